@@ -195,6 +195,8 @@ def _go_unlocked(arguments: tuple[str | Path, ...], folder: Path, programs: Path
             "GOCACHE": str(work / "build"),
             "GOPATH": str(work / "path"),
             "CGO_ENABLED": "0",
+            "GOGC": "600",  # the compiler collects seldom, as long as it stays below the limit
+            "GOMEMLIMIT": "2GiB",
             **({"GOBIN": str(programs)} if programs else {}),
         },
         seconds_max=BUILD_SECONDS_MAX,
