@@ -22,15 +22,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import httpx
+
 ROOT = Path(__file__).parent.parent
 sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
 
 from bench import yardstick  # noqa: E402 - the paths come first
+from bench.cost import MADE  # noqa: E402
 
 from kind_test_helpers.recipes import GO, KUBE_LOCAL  # noqa: E402
 from kind_test_helpers.tools import ensure  # noqa: E402
 from process.cluster import (  # noqa: E402
     TIED,
+    Cluster,
     Place,
     cluster,
     find_places,
@@ -45,7 +49,7 @@ SETTLE_S_MAX = 60.0
 
 @contextmanager
 def etcd() -> Iterator[list[str]]:
-    """Run three members of etcd; give their client addresses, the leader unknown."""
+    """Run three members of etcd; give their client addresses, the leader's first."""
     program = ensure(KUBE_LOCAL)
     places = find_places(3)
     peers = ",".join(f"m{p.id}=http://{p.host}:{p.peer_port}" for p in places)
@@ -74,7 +78,20 @@ def etcd() -> Iterator[list[str]]:
             stack.callback(member.kill)
         for p in places:
             wait_until(partial(is_taken, p), "etcd listens")
-        yield [f"{p.host}:{p.client_port}" for p in places]
+        leader = wait_until(lambda: next(filter(leads_etcd, places), None), "etcd has a leader")
+        yield addresses(places, leader)
+
+
+def leads_etcd(place: Place) -> bool:
+    metrics = httpx.get(
+        f"http://{place.host}:{place.client_port}/metrics", timeout=SETTLE_S_MAX, trust_env=False
+    )
+    return "etcd_server_is_leader 1" in metrics.text.splitlines()
+
+
+def addresses(places: Sequence[Place], leader: Place) -> list[str]:
+    """Return the leader first: a single client asks there, and a follower would cost it a hop."""
+    return [f"{p.host}:{p.client_port}" for p in sorted(places, key=lambda p: p != leader)]
 
 
 def is_taken(place: Place) -> bool:
@@ -83,12 +100,16 @@ def is_taken(place: Place) -> bool:
 
 @contextmanager
 def faunadb() -> Iterator[list[str]]:
-    """Run three members of ours; give their client addresses."""
+    """Run three members of ours; give their client addresses, the leader's first."""
     with cluster(3) as members:
-        made = 'Collection.create({name: "Bench", indexes: {byKey: {terms: [{field: ".key"}]}}})'
-        assert members.leader().query(made).status == 200
-        members.wait_until_all_agree()
-        yield [f"{m.place.host}:{m.place.client_port}" for m in members.members]
+        yield prepared(members)
+
+
+def prepared(members: Cluster) -> list[str]:
+    """Make the collection that the load generator asks; return the addresses for it."""
+    assert members.leader().query(MADE).status == 200
+    members.wait_until_all_agree()
+    return addresses([member.place for member in members.members], members.leader().place)
 
 
 SYSTEMS: dict[str, Callable[[], Any]] = {"etcd": etcd, "faunadb": faunadb}

@@ -28,6 +28,7 @@ from process.cluster import TIED, cluster  # noqa: E402
 
 CLIENTS = (1, 64, 512)
 WARM_S = 1.0
+TICK_S = 0.002  # by default it sends entries ten times a second, which would flatter us
 
 
 def main() -> None:
@@ -82,7 +83,7 @@ def serve(journal: str, own: str, others: list[str], seconds: float) -> None:
     from pysyncobj.batteries import ReplDict  # noqa: PLC0415
 
     state = ReplDict()
-    conf = SyncObjConf(journalFile=journal)
+    conf = SyncObjConf(journalFile=journal, autoTickPeriod=TICK_S, appendEntriesPeriod=TICK_S)
     member: Any = SyncObj(own, others, consumers=[state], conf=conf)
     while not (member.isReady() and member._isLeader()):  # noqa: SLF001 - there is no other way
         time.sleep(0.1)
