@@ -93,7 +93,7 @@ def decode_fields(data: bytes | memoryview) -> Fields:
 # ---------------------------------------------------------------- payloads of DATA entries
 
 
-class Answer(msgspec.Struct, frozen=True, array_like=True):
+class Answer(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What a client is told: fragments of the response body, already JSON.
 
     `data` is the value under "data" (or, with `http_status` other than 200, the whole "error"
@@ -185,13 +185,14 @@ Payload = (
     | CloseForClients
     | RaiseFeatureLevel
 )
+_VERSION_BYTE = bytes((FORMAT_VERSION,))
 _payload_encoder = msgspec.msgpack.Encoder()
 _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Payload)
 
 
 def encode_payload(payload: Payload) -> bytes:
     """Return the bytes of a DATA entry: a format version, then MessagePack."""
-    return bytes((FORMAT_VERSION,)) + _payload_encoder.encode(payload)
+    return _VERSION_BYTE + _payload_encoder.encode(payload)
 
 
 def decode_payload(data: bytes | memoryview) -> Payload:
@@ -199,6 +200,6 @@ def decode_payload(data: bytes | memoryview) -> Payload:
     if not data or data[0] != FORMAT_VERSION:
         raise Malformed("payload of an unknown format version")
     try:
-        return _payload_decoder.decode(memoryview(data)[1:])
+        return _payload_decoder.decode(data[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"not a payload: {error}") from error

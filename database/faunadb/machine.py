@@ -10,7 +10,7 @@ bookkeeping; members compare it where a HashPoint stands in the log.
 Trap: batches differ between members. Nothing may depend on where one ends.
 """
 
-import hashlib
+import struct
 from collections.abc import Iterable, Sequence
 from typing import Protocol, assert_never
 
@@ -52,6 +52,7 @@ from faunadb.store.requests import (
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # kinds of entries, as consensus numbers them
 _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
+_pack_length = struct.Struct(">H").pack
 
 
 class LogEntry(Protocol):
@@ -217,27 +218,30 @@ class StateHash:
         self._total = 0
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total += sum(_pair_hash(key, raw) for key, raw in pairs)
+        self._total += _hash_of(pairs)
 
     def digest(self) -> bytes:
         """Return the hash of all that was added, as the bookkeeping would hold it."""
         return (self._total % _HASH_MODULUS).to_bytes(16, "big")
 
 
-def _pair_hash(key: bytes, raw: bytes) -> int:
-    digest = hashlib.blake2b(len(key).to_bytes(2, "big") + key + raw, digest_size=16).digest()
-    return int.from_bytes(digest, "big")
+def _hash_of(pairs: Iterable[tuple[bytes, bytes]]) -> int:
+    """Return what these pairs add to the state hash."""
+    total, digest, number = 0, keys.digest, int.from_bytes
+    for key, raw in pairs:
+        total += number(digest(_pack_length(len(key)) + key + raw))
+    return total
 
 
 class _Batch:
-    """One write transaction. Puts wait until something must read, deletes are at once."""
+    """One write transaction. Puts wait until pairs or hash are asked for, deletes are at once."""
 
     def __init__(self, writer: Writer, record: Bookkeeping, oldest_request: int | None) -> None:
         self._writer = writer
         self._record = record
         self.oldest_request = oldest_request
         self._puts: list[tuple[bytes, bytes]] = []
-        self._requests: set[RequestId] = set()
+        self._requests: set[bytes] = set()
         self._hash = int.from_bytes(record.state_hash, "big")
         self._applied = record.applied
         self._last_ts = record.last_ts
@@ -254,8 +258,8 @@ class _Batch:
         )
 
     def finish(self) -> None:
-        self._puts.append(bookkeeping_pair(self.record()))
         self._flush()
+        self._writer.put_many([bookkeeping_pair(self.record())])
 
     def apply(self, entry: LogEntry) -> Outcome:
         term, index = self._applied
@@ -276,10 +280,10 @@ class _Batch:
 
     def _data(self, entry: LogEntry) -> Outcome:
         index, payload = entry.index, decode_payload(entry.payload)
+        if isinstance(payload, Transaction):
+            self._transaction(payload)
+            return Applied(index, payload)
         match payload:
-            case Transaction():
-                self._transaction(payload)
-                return Applied(index, payload)
             case RaiseCeiling(ceiling):
                 self._ceiling = max(self._ceiling, ceiling)
                 return CeilingRaised(index, self._ceiling)
@@ -319,9 +323,9 @@ class _Batch:
             if raw is None:
                 self._delete_key(key)
                 continue
-            if not key.endswith(end) or key[0] not in _VERSIONED:
+            if key[-keys.SUFFIX_BYTES :] != end or key[0] not in _VERSIONED:
                 raise Malformed("a transaction writes versions of its own time")
-            self._put(key, raw)
+            self._puts.append((key, raw))
         if transaction.request is not None:
             self._remember(transaction.request, transaction)
         oldest = self.oldest_request
@@ -332,15 +336,12 @@ class _Batch:
 
     def _remember(self, request: RequestId, transaction: Transaction) -> None:
         key, raw = request_pair(request, transaction)
-        known = request in self._requests or self._writer.get(key) is not None
+        known = key in self._requests or self._writer.get(key) is not None
         assert not known, "a request was applied twice"
-        self._requests.add(request)
-        self._put(key, raw)
-        self.oldest_request = min(request.born_us, self.oldest_request or request.born_us)
-
-    def _put(self, key: bytes, raw: bytes) -> None:
-        self._hash += _pair_hash(key, raw)
+        self._requests.add(key)
         self._puts.append((key, raw))
+        if self.oldest_request is None or request.born_us < self.oldest_request:
+            self.oldest_request = request.born_us
 
     def _delete_key(self, key: bytes) -> None:
         self._flush()
@@ -349,12 +350,15 @@ class _Batch:
             self._delete([(key, raw)])
 
     def _delete(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
-        self._hash -= sum([_pair_hash(key, raw) for key, raw in pairs])
+        self._hash -= _hash_of(pairs)
         self._writer.delete_many([key for key, _ in pairs])
 
     def _state_hash(self) -> bytes:
+        self._flush()
         return (self._hash % _HASH_MODULUS).to_bytes(16, "big")
 
     def _flush(self) -> None:
-        self._writer.put_many(self._puts)
-        self._puts = []
+        if self._puts:
+            self._hash += _hash_of(self._puts)
+            self._writer.put_many(self._puts)
+            self._puts = []

@@ -400,6 +400,9 @@ class SimReader:
         found: bytes | None = self._pairs.get(key)
         return found
 
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        return next(self.scan(start, end), None)
+
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:

@@ -9,14 +9,14 @@ BUGS = (
     Bug(
         name="the applied index is not in the transaction of its data",
         file="machine.py",
-        old="        self._puts.append(bookkeeping_pair(self.record()))\n",
+        old="        self._writer.put_many([bookkeeping_pair(self.record())])\n",
         new="",
         test=f"{MACHINE}::test_batches_and_crashes_make_no_difference",
     ),
     Bug(
         name="a request is applied twice without a word",
         file="machine.py",
-        old="known = request in self._requests or self._writer.get(key) is not None",
+        old="known = key in self._requests or self._writer.get(key) is not None",
         new="known = False",
         test=f"{MACHINE}::test_a_request_that_was_applied_is_a_crash",
         fails="Failed",
@@ -24,7 +24,7 @@ BUGS = (
     Bug(
         name="what is removed stays in the state hash",
         file="machine.py",
-        old="        self._hash -= sum([_pair_hash(key, raw) for key, raw in pairs])\n",
+        old="        self._hash -= _hash_of(pairs)\n",
         new="",
         test=f"{MACHINE}::test_a_deleted_key_leaves_the_hash",
     ),
@@ -53,8 +53,8 @@ BUGS = (
     Bug(
         name="the oldest request is the one that came first",
         file="machine.py",
-        old="self.oldest_request = min(request.born_us, self.oldest_request or request.born_us)",
-        new="self.oldest_request = self.oldest_request or request.born_us",
+        old="if self.oldest_request is None or request.born_us < self.oldest_request:",
+        new="if self.oldest_request is None:",
         test=f"{MACHINE}::test_the_oldest_request_is_known_whatever_order_they_come_in",
     ),
     Bug(
@@ -96,16 +96,15 @@ BUGS = (
     Bug(
         name="an index keeps entries of earlier versions",
         file="store/transaction.py",
-        old="        now += [(place, Entry(mvcc.DELETED, None)) "
-        "for place in base if place not in entries]\n",
-        new="",
+        old="entries[place] = Entry(mvcc.DELETED, None)",
+        new="continue",
         test=f"{STORE}/test_transaction.py::test_a_view_is_what_a_dictionary_says",
     ),
     Bug(
         name="a unique constraint is not looked at",
         file="store/transaction.py",
         old="            check_unique(doc_id, by_index, self._buffer.live)\n",
-        new="",
+        new="            pass\n",
         test=f"{STORE}/test_unique.py::test_a_tuple_is_taken_exactly_while_another_document_has_it",
         fails="Failed",
     ),

@@ -75,7 +75,7 @@ BUGS = (
     Bug(
         name="a request in the tail is not known",
         file="store/overlay.py",
-        old="return found if found is not None else find_request(reader, request)",
+        old="return remembered(found) if found is not None else find_request(reader, request)",
         new="return find_request(reader, request)",
         test=f"{STORE}/test_overlay.py::test_a_new_leader_takes_in_what_it_inherits",
     ),

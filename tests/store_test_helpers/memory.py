@@ -20,6 +20,9 @@ class MemoryTransaction:
         found: bytes | None = self.pairs.get(key)
         return found
 
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        return next(self.scan(start, end), None)
+
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:

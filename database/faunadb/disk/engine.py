@@ -12,9 +12,11 @@ would kill readers of other processes, therefore the map is 1 TiB from the first
 
 import errno
 import os
+import struct
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -37,6 +39,7 @@ CHECK_POLL_S = 0.1  # how soon a walk hears that it shall end
 WALK_SLICE_BYTES = 4 << 20  # maps up to 16 times as much
 SCRUB_BYTES_MAX = 1 << 20  # of values, in one slice
 CRC_BYTES = 4
+_pack_crc = struct.Struct("<I").pack
 
 _READ = os.O_RDONLY | os.O_CLOEXEC
 _WRITE = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
@@ -180,6 +183,15 @@ class LmdbReader:
             raise _as_corrupt(problem) from problem
         return None if stored is None else _open_value(key, stored)
 
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        try:
+            cursor = self._txn.cursor()
+            if not cursor.set_range(start) or (key := cursor.key()) >= end:
+                return None
+            return key, _open_value(key, cursor.value())
+        except _BROKEN as problem:
+            raise _as_corrupt(problem) from problem
+
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
@@ -218,14 +230,14 @@ class LmdbWriter(LmdbReader):
         self._engine.wrote(self._byte_count)
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        stored = [(key, _close_value(key, value)) for key, value in pairs]
+        stored = [(key, _pack_crc(crc32c(value, crc32c(key))) + value) for key, value in pairs]
         try:
             self._txn.cursor().putmulti(stored)
         except _BROKEN as problem:
             raise _as_corrupt(problem) from problem
         except lmdb.Error as problem:
             raise _as_oserror(problem) from problem
-        self._byte_count += sum(len(key) + len(value) for key, value in stored)
+        self._byte_count += sum(map(len, chain.from_iterable(stored)))
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
@@ -413,13 +425,9 @@ def _walk_pairs(
         yield key, _open_value(key, stored)
 
 
-def _close_value(key: bytes, value: bytes) -> bytes:
-    return crc32c(value, crc32c(key)).to_bytes(CRC_BYTES, "little") + value
-
-
 def _open_value(key: bytes, stored: bytes) -> bytes:
     value = stored[CRC_BYTES:]
-    if crc32c(value, crc32c(key)) != int.from_bytes(stored[:CRC_BYTES], "little"):
+    if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:
         raise Corrupt("state", f"the value of key {key.hex()} does not match its checksum")
     return value
 

@@ -33,6 +33,10 @@ class SlicedReader:
         with self._lock:
             return self._now().get(key)
 
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        with self._lock:
+            return self._now().first(start, end)
+
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:

@@ -24,7 +24,7 @@ from faunadb.raft.entries import Index, Term
 from faunadb.store.bookkeeping import read_bookkeeping
 from faunadb.store.effects import changes_schema, seal
 from faunadb.store.history import RemovalPlanner
-from faunadb.store.overlay import Overlay, TipReader
+from faunadb.store.overlay import Overlay
 from faunadb.store.ports import KeyValue, Reader
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
@@ -87,7 +87,7 @@ class LeaderTip:
                 return Evaluated(NO_ANSWER, view.effects(self._overlay.last, self._term))
         except BUGS as error:  # a computed field runs here: it may not end one leader after another
             self._language.broke(error)
-        return self._removals.next(self._reader(), ts)
+        return self._removals.next(self._view().tip, ts)
 
     def evaluate_in_worker(self, query: Query, ts: int, deadline_s: float, done: Came) -> None:
         self._settle()
@@ -142,16 +142,13 @@ class LeaderTip:
 
     def _root(self, ts: int) -> QueryView:
         """Return a view of the tip, in the root database."""
-        reader = self._reader()
+        reader = self._view().tip
         schema_of = partial(self._schema, reader, ts)
         return self._language.view(reader, schema_of, ts, self._draw_id)
 
-    def _reader(self) -> TipReader:
-        return self._overlay.over(self._view().reader)
-
     def _view(self) -> "Opened":
         if self._opened is None:
-            self._opened = Opened(self._kv)
+            self._opened = Opened(self._kv, self._overlay)
             self._overlay.prune(self._opened.applied_index)
         return self._opened
 
@@ -168,9 +165,10 @@ class LeaderTip:
 class Opened:
     """A reader of the state that stays open until it is closed."""
 
-    def __init__(self, kv: KeyValue) -> None:
+    def __init__(self, kv: KeyValue, overlay: Overlay) -> None:
         self._context = kv.read()
         self.reader: Reader = self._context.__enter__()
+        self.tip = overlay.over(self.reader)
         self.applied_index = read_bookkeeping(self.reader).applied[1]
 
     def close(self) -> None:

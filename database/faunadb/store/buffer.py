@@ -99,7 +99,7 @@ class Buffer:
 
     def is_untouched(self, start: bytes, end: bytes) -> bool:
         """Return whether no version at all, however old, lies in [start, end)."""
-        if next(iter(self.reader.scan(start, end)), None) is not None:
+        if self.reader.first(start, end) is not None:
             return False  # needs no record: what was written once stays written
         self._spans.append(_Span(start, end))
         return not self._own_between(start, end)
@@ -131,6 +131,8 @@ class Buffer:
 
     def reads(self) -> ReadSet:
         """Return what was read so far, also by scans that are not finished."""
+        if not self._spans:
+            return ReadSet(frozenset(self._points))
         ranges = tuple([(span.start, span.end) for span in self._spans if span.start < span.end])
         return ReadSet(frozenset(self._points), ranges)
 
@@ -156,12 +158,13 @@ class Buffer:
         return list(self._order.irange(start, end, (True, False)))
 
     def _sees(self, found: Version) -> bool:
+        ttl = mvcc.ttl_of(found.raw)
+        if ttl is None:
+            return found.raw != mvcc.DELETED
         if not found.live_at(self.ts):
             return False
-        ttl = found.ttl
-        if ttl is not None:
-            until = -(-ttl.nanos // 1000)
-            self.valid_before = min(until, self.valid_before or until)
+        until = -(-ttl.nanos // 1000)
+        self.valid_before = min(until, self.valid_before or until)
         return True
 
 

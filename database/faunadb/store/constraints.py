@@ -21,11 +21,11 @@ def check_unique(
     prefixes: Iterable[tuple[IndexDefinition, Iterable[bytes]]],
     live_entries: Scan,
 ) -> None:
-    """Raise `constraint_failure` when another live document has one of the tuples."""
+    """Raise `constraint_failure` when another live document has a tuple of these unique indexes."""
     failures: list[ConstraintFailure] = [
         (tuple(path.parts for path in index.terms), "Failed unique constraint")
         for index, entries in prefixes
-        if index.unique and any(_taken(head, doc_id, live_entries) for head in _heads(entries))
+        if any(_taken(head, doc_id, live_entries) for head in _heads(entries))
     ]
     if failures:
         raise QueryError(

@@ -22,7 +22,7 @@ def document_of(found: Version, coll: CollectionDefinition | None) -> Document:
     data = visible(mvcc.fields_of(found.raw, found.ts))
     if coll is not None and coll.reshapings:
         data = _of_today(coll, data, found.ts)
-    return Document(number, doc_id, found.ts, data, found.ttl)
+    return Document(number, doc_id, found.ts, data, mvcc.ttl_of(found.raw))
 
 
 def as_staged(staged: CollectionDefinition, document: Document) -> Document:

@@ -7,7 +7,9 @@ validated against what was written since their base (SAFETY 2, 3).
 Trap: prefixes, not keys, conflict: the key of a version contains its time.
 """
 
+from bisect import bisect_right
 from collections.abc import Iterable
+from itertools import accumulate
 
 import msgspec
 
@@ -68,12 +70,21 @@ def seal(effects: Effects, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
 
 def changes_schema(writes: Iterable[tuple[bytes, bytes | None]]) -> bool:
     """Return whether sealed writes hold a new version of a schema."""
-    return SCHEMA in {key[:1] for key, _ in writes}
+    for key, _ in writes:  # noqa: SIM110 - a generator costs more than the two keys of most
+        if key >= SCHEMA:  # the last of all spaces
+            return True
+    return False
 
 
 def conflicts(reads: ReadSet, written: Iterable[bytes]) -> bool:
-    """Return whether any written prefix was read."""
+    """Return whether any written prefix was read.
+
+    It runs on the event loop, and both may be many: a prefix is looked up, not held to each range.
+    """
+    if not reads.ranges:
+        return not reads.points.isdisjoint(written)
+    starts, ends = zip(*sorted(reads.ranges), strict=True)
+    reach = [b"", *accumulate(ends, max)]  # reach[n]: where the farthest of the first n ends
     return any(
-        prefix in reads.points or any(start <= prefix < end for start, end in reads.ranges)
-        for prefix in written
+        prefix in reads.points or prefix < reach[bisect_right(starts, prefix)] for prefix in written
     )

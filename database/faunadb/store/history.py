@@ -102,7 +102,7 @@ class RemovalPlanner:
             return None
         in_schemas = self._place >= keys.SCHEMA
         end = keys.successor(keys.SCHEMA if in_schemas else keys.INDEXES)
-        first = next(iter(reader.scan(self._place, end)), None)
+        first = reader.first(self._place, end)
         if first is None:
             self._place = keys.DOCUMENTS if in_schemas else keys.SCHEMA
             self._rests_until_us = now_us + REST_US if in_schemas else 0

@@ -14,7 +14,6 @@ gets the snapshot's time, in microseconds, for a version that has none before it
 from collections.abc import Callable, Sequence
 from itertools import product
 from math import prod
-from typing import NamedTuple
 
 import msgspec
 
@@ -50,7 +49,7 @@ class Late(msgspec.Struct, frozen=True, array_like=True):
         return keys.entry_prefix(head, keys.values_key(values, self.descending), self.doc_id)
 
 
-class Entry(NamedTuple):
+class Entry(msgspec.Struct, frozen=True, gc=False):
     """What stands in the map for one combination; `late` when its prefix is provisional."""
 
     raw: bytes
@@ -64,7 +63,7 @@ def _resolved(encoded: bytes, time: Time) -> list[Value]:
     return value
 
 
-class Site(NamedTuple):
+class Site(msgspec.Struct, frozen=True, gc=False):
     """Where entries are computed: database, collection, computed fields, snapshot (µs)."""
 
     scope: int
@@ -75,26 +74,30 @@ class Site(NamedTuple):
 
 def entries_of(site: Site, index: IndexDefinition, document: Document) -> dict[bytes, Entry]:
     """Return a version's entries by prefix. Refuses keys that are too many or too long."""
-    terms = [_column(site, path, document) for path in index.terms]
-    values = [_column(site, item.path, document) for item in index.values]
-    _check_count(index, document, terms + values)
-    descending = tuple([item.descending for item in index.values])
+    columns = [_column(site, path, document) for path in index.terms]
+    descending = []
+    for item in index.values:
+        columns.append(_column(site, item.path, document))
+        descending.append(item.descending)
+    _check_count(index, document, columns)
+    term_count = len(index.terms)
     found: dict[bytes, Entry] = {}
-    for term in product(*terms):
-        if term and all(item is None for item in term):
+    for term in product(*columns[:term_count]):
+        if term and term.count(None) == term_count:
             continue
         head = b""
-        for value in product(*values):
+        for value in product(*columns[term_count:]):
             raw = encode_version(list(value), document.ttl)
             _check_size(raw)
             late = None
-            if waits_for_time([*term, *value]):
+            if any(map(waits_for_time, term + value)):
                 encoded = encode_value(list(term)), encode_value(list(value))
-                late = Late(site.scope, index.id, *encoded, descending, document.id)
+                late = Late(site.scope, index.id, *encoded, tuple(descending), document.id)
                 prefix = late.prefix_at(site.now_us)
             else:
                 head = head or _head(site.scope, index, term)
-                prefix = keys.entry_prefix(head, keys.values_key(value, descending), document.id)
+                position = keys.values_key(value, descending) if value else b""
+                prefix = keys.entry_prefix(head, position, document.id)
             found.setdefault(prefix, Entry(raw, late))
     return found
 
@@ -110,7 +113,7 @@ def _head(scope: int, index: IndexDefinition, term: tuple[Value, ...]) -> bytes:
 def _check_count(
     index: IndexDefinition, document: Document, columns: Sequence[Sequence[Value]]
 ) -> None:
-    count = prod([len(column) for column in columns])
+    count = prod(map(len, columns))
     if count > ENTRIES_PER_VERSION_MAX:
         raise QueryError(
             "invalid_request",
@@ -144,8 +147,9 @@ def _value_at(site: Site, path: tuple[str | int, ...], document: Document) -> Va
         return None if rest else _META[first](document)
     if first == "data" and rest:
         return _inside(document.data, rest)
-    if any(field.name == first for field in site.coll.computed_fields):
-        return _inside(site.compute(site.coll, str(first), document, site.now_us), rest)
+    for field in site.coll.computed_fields:
+        if field.name == first:
+            return _inside(site.compute(site.coll, field.name, document, site.now_us), rest)
     return _inside(document.data, path)
 
 

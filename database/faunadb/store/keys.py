@@ -47,6 +47,7 @@ _SCHEMA = struct.Struct(">cI")
 _COLL = struct.Struct(">cII")
 _DOC = struct.Struct(">cIIQ")
 _U64 = struct.Struct(">Q")
+_HASHER = hashlib.blake2b(digest_size=HASH_BYTES)
 _AFTER = b"\xff" * (SUFFIX_BYTES + 1)
 
 
@@ -97,11 +98,11 @@ def terms_prefix(scope: int, index: int, terms: Sequence[Value]) -> bytes:
 
 def encoded_terms(terms: Sequence[Value]) -> bytes:
     """Return terms by value and type: 1, 1.0 and "1" differ, the order of keys does not."""
-    return encode_value([canonical(term) for term in terms])
+    return encode_value(list(map(canonical, terms)))
 
 
 def hashed_prefix(scope: int, index: int, encoded: bytes) -> bytes:
-    return _COLL.pack(b"i", scope, index) + _digest(encoded)
+    return _COLL.pack(b"i", scope, index) + digest(encoded)
 
 
 def canonical(value: Value) -> Value:
@@ -119,7 +120,7 @@ def values_key(values: Sequence[Value], descending: Sequence[bool]) -> bytes:
     if len(key) <= VALUES_PREFIX_BYTES:
         return key
     full = encode_value([canonical(value) for value in values])
-    return key[:VALUES_PREFIX_BYTES] + _digest(full)
+    return key[:VALUES_PREFIX_BYTES] + digest(full)
 
 
 def entry_prefix(head: bytes, position: bytes, doc_id: int) -> bytes:
@@ -143,5 +144,8 @@ def successor(start: bytes) -> bytes:
     return stripped[:-1] + bytes((stripped[-1] + 1,))
 
 
-def _digest(data: bytes) -> bytes:
-    return hashlib.blake2b(data, digest_size=HASH_BYTES).digest()
+def digest(data: bytes) -> bytes:
+    """Return the 128-bit BLAKE2b of `data`."""
+    hasher = _HASHER.copy()  # half the time of making one
+    hasher.update(data)
+    return hasher.digest()

@@ -14,11 +14,12 @@ Trap: a version that expired is still a version; only `Version.live_at` says wha
 
 import struct
 from collections.abc import Iterator
-from typing import NamedTuple
+
+import msgspec
 
 from faunadb.codec import decode_value, encode_value
 from faunadb.errors import Malformed, QueryError
-from faunadb.store.keys import SUFFIX_BYTES, TS_MAX, after, suffix
+from faunadb.store.keys import SUFFIX_BYTES, TS_MAX, after, suffix, ts_of
 from faunadb.store.ports import Reader
 from faunadb.values import Fields, Time, Value, resolved
 
@@ -30,7 +31,7 @@ _TTL_END = 1 + _TTL.size
 _PLACEHOLDER = b"\xc7\x00\x05"  # extension 5 without content
 
 
-class Version(NamedTuple):
+class Version(msgspec.Struct, frozen=True, gc=False):
     """One version as it lies in the map; `ts` in microseconds, `None` before the commit."""
 
     prefix: bytes
@@ -112,9 +113,8 @@ def values_of(raw: bytes, ts: int | None) -> tuple[Value, ...]:
 
 def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
     """Return the version of `prefix` in force at `ts`, also if it is a deletion or expired."""
-    for key, raw in reader.scan(prefix + suffix(ts), after(prefix)):
-        return Version(prefix, TS_MAX - int.from_bytes(key[-SUFFIX_BYTES:], "big"), raw)
-    return None
+    found = reader.first(prefix + suffix(ts), after(prefix))
+    return None if found is None else Version(prefix, ts_of(found[0]), found[1])
 
 
 def scan_newest(

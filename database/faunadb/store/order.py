@@ -25,6 +25,7 @@ _REF, _TIME, _DATE, _UUID = b"\x38", b"\x40", b"\x48", b"\x50"
 _FALSE, _TRUE, NULL = b"\x58", b"\x59", b"\xf0"
 _NAN = _NUMBER + b"\xff" * 10
 END = b"\x01"
+_NESTING = (dict, list)
 
 _DOUBLE, _BITS, _REST = struct.Struct(">d"), struct.Struct(">Q"), struct.Struct(">H")
 _REF_KEY, _TIME_KEY = struct.Struct(">IQ"), struct.Struct(">QI")
@@ -58,19 +59,21 @@ def array_prefix(value: list[Value], *, descending: bool) -> bytes:
 def waits_for_time(value: Value) -> bool:
     """Return whether a TransactionTime is anywhere in it."""
     if isinstance(value, dict):
-        return any(waits_for_time(item) for item in value.values())
+        return any(map(waits_for_time, value.values()))
     if isinstance(value, list):
-        return any(waits_for_time(item) for item in value)
+        return any(map(waits_for_time, value))
     return isinstance(value, TransactionTime)
 
 
 def depth_of(value: Value) -> int:
     """Return how deep arrays and objects are nested, 0 for a scalar."""
-    if isinstance(value, dict):
-        return 1 + max([depth_of(item) for item in value.values()], default=0)
-    if isinstance(value, list):
-        return 1 + max([depth_of(item) for item in value], default=0)
-    return 0
+    if not isinstance(value, _NESTING):
+        return 0
+    deepest = 0
+    for item in value.values() if isinstance(value, dict) else value:
+        if isinstance(item, _NESTING):
+            deepest = max(deepest, depth_of(item))
+    return 1 + deepest
 
 
 def _double_bits(value: float) -> bytes:

@@ -13,10 +13,10 @@ Trap: `Window` forgets by bytes. Effects whose base lies below it are evaluated 
 validated (SAFETY 3).
 """
 
+from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-
-from sortedcontainers import SortedDict
+from itertools import chain, takewhile
 
 from faunadb.codec import (
     CloseForClients,
@@ -27,13 +27,16 @@ from faunadb.codec import (
     Transaction,
 )
 from faunadb.store.bookkeeping import Bookkeeping
-from faunadb.store.effects import ReadSet
+from faunadb.store.effects import ReadSet, conflicts
 from faunadb.store.keys import SUFFIX_BYTES
 from faunadb.store.ports import Reader
 from faunadb.store.requests import Remembered, find_request, remembered
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
-_PREFIX_OVERHEAD_BYTES = 150  # measured size of an entry of a dict of short bytes
+_PREFIX_OVERHEAD_BYTES = 150  # at most: the object, and its share of what holds it
+_INSERTED_SINGLY_MAX = 256  # keys of one transaction; more are merged in by one sort
+
+_Pairs = dict[bytes, tuple[int, bytes | None]]  # by key: the index of its entry, and its value
 
 
 class Overlay:
@@ -45,9 +48,10 @@ class Overlay:
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
         self.window = Window(applied.applied[1])
-        self._pairs: SortedDict[bytes, tuple[int, bytes | None]] = SortedDict()
-        self._requests: dict[RequestId, Remembered] = {}
-        self._entries: deque[tuple[int, Sequence[bytes], RequestId | None]] = deque()
+        self._pairs: _Pairs = {}
+        self._keys: list[bytes] = []  # those of `_pairs`, in order
+        self._requests: dict[RequestId, Transaction] = {}
+        self._entries: deque[tuple[int, Transaction]] = deque()
 
     def load(self, tail: Iterable[tuple[tuple[int, int], Payload | None]]) -> None:
         """Take in an inherited tail; `None` stands for entries that are no payloads."""
@@ -74,37 +78,47 @@ class Overlay:
         assert transaction.ts > self.last_ts, "the order of the log is the order of timestamps"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
-        pairs, written, prefixes = self._pairs, [], []
+        pairs, new, prefixes = self._pairs, [], []
         for key, raw in transaction.writes:
+            if key not in pairs:
+                new.append(key)
             pairs[key] = index, raw
-            written.append(key)
             if raw is not None:  # removals of old versions change nothing that is seen
                 prefixes.append(key[:-SUFFIX_BYTES])
+        if len(new) > _INSERTED_SINGLY_MAX:
+            self._keys += new
+            self._keys.sort()
+        else:
+            for key in new:
+                insort(self._keys, key)
         if transaction.request is not None:
             assert transaction.request not in self._requests, "a request is appended once"
-            self._requests[transaction.request] = remembered(transaction)
-        self._entries.append((index, written, transaction.request))
+            self._requests[transaction.request] = transaction
+        self._entries.append((index, transaction))
         self.window.note(index, prefixes)
 
     def prune(self, through: int) -> None:
         """Forget entries up to index `through`: every open view's state has applied them."""
-        while self._entries and self._entries[0][0] <= through:
-            index, written, request = self._entries.popleft()
-            for key in written:
-                kept = self._pairs.get(key)
+        pairs, entries = self._pairs, self._entries
+        while entries and entries[0][0] <= through:
+            index, transaction = entries.popleft()
+            for key, _ in transaction.writes:
+                kept = pairs.get(key)
                 if kept is not None and kept[0] == index:
-                    del self._pairs[key]
-            if request is not None:
-                del self._requests[request]
+                    del pairs[key]
+            if transaction.request is not None:
+                del self._requests[transaction.request]
+        if len(pairs) < len(self._keys):
+            self._keys[:] = filter(pairs.__contains__, self._keys)
 
     def over(self, reader: Reader) -> "TipReader":
-        """Return a reader of the tip; valid until the next `append` or `prune`."""
-        return TipReader(reader, self._pairs)
+        """Return a reader of the tip; a scan of it is valid until the next `append` or `prune`."""
+        return TipReader(reader, self._pairs, self._keys)
 
     def find_request(self, reader: Reader, request: RequestId) -> Remembered | None:
         """Return how a request was answered, in the tail or in the state (SAFETY 5)."""
         found = self._requests.get(request)
-        return found if found is not None else find_request(reader, request)
+        return remembered(found) if found is not None else find_request(reader, request)
 
     def __len__(self) -> int:
         """Return how many transactions it holds."""
@@ -114,20 +128,29 @@ class Overlay:
 class TipReader:
     """A `Reader` of the applied state and the tail on top."""
 
-    def __init__(self, base: Reader, pairs: "SortedDict[bytes, tuple[int, bytes | None]]") -> None:
-        self._base = base
-        self._pairs = pairs
+    def __init__(self, base: Reader, pairs: _Pairs, keys: list[bytes]) -> None:
+        self._base, self._pairs, self._keys = base, pairs, keys
 
     def get(self, key: bytes) -> bytes | None:
         found = self._pairs.get(key)
         return self._base.get(key) if found is None else found[1]
+
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        at = bisect_left(self._keys, start)
+        if at == len(self._keys) or self._keys[at] >= end:
+            return self._base.first(start, end)
+        return next(self.scan(start, end), None)
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield pairs with start <= key < end, descending if `reverse`."""
         stored = self._base.scan(start, end, reverse=reverse)
-        above = self._pairs.irange(start, end, (True, False), reverse)
+        keys = self._keys
+        places = range(
+            bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)
+        )
+        above = map(keys.__getitem__, reversed(places) if reverse else places)
         first = next(above, None)
         if first is None:
             return stored
@@ -165,24 +188,18 @@ class Window:
         self.start = start
         self._bytes_max = bytes_max
         self._bytes = 0
-        self._last: dict[bytes, int] = {}
-        self._entries: deque[tuple[int, list[bytes]]] = deque()
+        # Tuples of bytes: the collector looks at them once, and at lists each time.
+        self._entries: deque[tuple[int, tuple[bytes, ...], int]] = deque()
 
-    def note(self, index: int, prefixes: list[bytes]) -> None:
+    def note(self, index: int, prefixes: Sequence[bytes]) -> None:
         """Remember what the entry at `index` wrote; forget the oldest beyond the limit."""
-        self._entries.append((index, prefixes))
-        for prefix in prefixes:
-            self._last[prefix] = index
-        self._bytes += _bytes_of(prefixes)
+        size = sum(map(len, prefixes)) + _PREFIX_OVERHEAD_BYTES * len(prefixes)
+        if size:
+            self._entries.append((index, tuple(prefixes), size))
+            self._bytes += size
         while self._bytes > self._bytes_max:
-            self._forget()
-
-    def _forget(self) -> None:
-        self.start, prefixes = self._entries.popleft()
-        self._bytes -= _bytes_of(prefixes)
-        for prefix in prefixes:
-            if self._last[prefix] == self.start:
-                del self._last[prefix]
+            self.start, _, size = self._entries.popleft()
+            self._bytes -= size
 
     def covers(self, base: int) -> bool:
         """Return whether effects computed at index `base` can be validated here."""
@@ -191,16 +208,5 @@ class Window:
     def conflicts(self, reads: ReadSet, base: int) -> bool:
         """Return whether anything read at `base` was written since; needs `covers(base)`."""
         assert self.covers(base)
-        if any(self._last.get(point, 0) > base for point in reads.points):
-            return True
-        for index, prefixes in reversed(self._entries):
-            if index <= base:
-                return False
-            for prefix in prefixes:
-                if any(start <= prefix < end for start, end in reads.ranges):
-                    return True
-        return False
-
-
-def _bytes_of(prefixes: Sequence[bytes]) -> int:
-    return sum(map(len, prefixes)) + _PREFIX_OVERHEAD_BYTES * len(prefixes)
+        later = takewhile(lambda entry: entry[0] > base, reversed(self._entries))
+        return conflicts(reads, chain.from_iterable(entry[1] for entry in later))

@@ -19,6 +19,10 @@ class Reader(Protocol):
 
     def get(self, key: bytes) -> bytes | None: ...
 
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        """Return what `scan` would yield first: how one version of one thing is found."""
+        ...
+
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:

@@ -25,6 +25,7 @@ EVICTION_SLACK_US = 1_000_000  # forget in swarms, not one at a time
 EVICTED_AT_ONCE_MAX = 1024
 ANSWER_BYTES_MAX = 4096
 _ANSWER_FRAME_BYTES = 64  # more than numbers and lengths take in an encoded answer
+_encode = msgspec.msgpack.Encoder().encode
 _WITH_SECRET = frozenset({SystemCollection.KEY, SystemCollection.TOKEN})
 
 
@@ -44,7 +45,7 @@ def answer_to_keep(answer: Answer, effects: Effects) -> tuple[Answer | None, byt
     size = len(answer.data) + 4 * len(answer.summary) + len(answer.stats)  # at most
     if size + _ANSWER_FRAME_BYTES <= ANSWER_BYTES_MAX and not _shows_secret(effects):
         return answer, b""
-    encoded = msgspec.msgpack.encode(answer)
+    encoded = _encode(answer)
     if len(encoded) <= ANSWER_BYTES_MAX and not _shows_secret(effects):
         return answer, b""
     return None, hashlib.sha256(encoded).digest()
@@ -72,7 +73,7 @@ def remembered(transaction: Transaction) -> Remembered:
 
 def request_pair(request: RequestId, transaction: Transaction) -> tuple[bytes, bytes]:
     """Return the pair that keeps the outcome of a request."""
-    return request_key(request), msgspec.msgpack.encode(remembered(transaction))
+    return request_key(request), _encode(remembered(transaction))
 
 
 def request_key(request: RequestId) -> bytes:

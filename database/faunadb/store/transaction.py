@@ -98,7 +98,7 @@ class QueryView:
         self._schema_of = schema_of
         self._settled_us = snapshot_ts if settled_us is None else settled_us
         self.above = above
-        self._schema = schema
+        self.schema = schema
         self._draw_id = draw_id
         self._computer = computer
         self._touched: dict[bytes, _Touched] = {}
@@ -110,13 +110,10 @@ class QueryView:
     def snapshot_ts(self) -> int:
         return self._buffer.ts
 
-    @property
-    def schema(self) -> Schema:
-        return self._schema
-
-    @property
-    def _compute(self) -> Compute:
-        return self._computer(self._schema)
+    def _compute(
+        self, coll: CollectionDefinition, name: str, document: Document, now_us: int
+    ) -> Value:
+        return self._computer(self.schema)(coll, name, document, now_us)
 
     # ------------------------------------------------------------ other databases
 
@@ -129,7 +126,7 @@ class QueryView:
 
     def database(self, number: int) -> "QueryView | None":
         """Return the same snapshot of a database, None when it or one above it is gone."""
-        if number == self._schema.scope:
+        if number == self.schema.scope:
             return self
         way = definitions_on_the_way(self._buffer, number)
         if way is None:
@@ -149,7 +146,7 @@ class QueryView:
         """Return this database as it was at `ts` microseconds, with the schema of now."""
         return QueryView(
             self._buffer.reader,
-            self._schema,
+            self.schema,
             snapshot_ts=ts,
             draw_id=self._draw_id,
             computer=self._computer,
@@ -173,7 +170,7 @@ class QueryView:
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
         """Return the version in force, `None` when missing, deleted, or expired by ttl."""
-        prefix = keys.document_prefix(self._schema.scope, coll, doc_id)
+        prefix = keys.document_prefix(self.schema.scope, coll, doc_id)
         past = self._past(at, coll)
         if past is None:
             found = self._buffer.visible(prefix)
@@ -188,16 +185,16 @@ class QueryView:
 
     def _document(self, found: Version, coll: int) -> Document:
         self.bytes_read += len(found.raw)
-        return document_of(found, self._schema.collections.get(coll))
+        return document_of(found, self.schema.collections.get(coll))
 
     def is_empty(self, coll: int) -> bool:
         """Return whether a collection has no version of a document, however old or deleted."""
-        start = keys.collection_prefix(self._schema.scope, coll)
+        start = keys.collection_prefix(self.schema.scope, coll)
         return self._buffer.is_untouched(start, keys.successor(start))
 
     def was_deleted(self, coll: int, doc_id: int) -> bool:
         """Return whether this very query deleted it."""
-        touched = self._touched.get(keys.document_prefix(self._schema.scope, coll, doc_id))
+        touched = self._touched.get(keys.document_prefix(self.schema.scope, coll, doc_id))
         return touched is not None and touched.deleted
 
     def scan(
@@ -210,7 +207,7 @@ class QueryView:
         at: int | None = None,
     ) -> Iterator[Document]:
         """Yield a collection's documents in order of id. Bounds use `id` only."""
-        start, end = collection_range(self._schema.scope, coll, lower, upper)
+        start, end = collection_range(self.schema.scope, coll, lower, upper)
         for found in self._live(start, end, reverse=reverse, past=self._past(at, coll)):
             yield self._document(found, coll)
 
@@ -235,12 +232,12 @@ class QueryView:
             return
         now = Time.from_micros(self._buffer.ts)
         known = [resolved(term, now) for term in terms]
-        head = keys.terms_prefix(self._schema.scope, index.id, known)
+        head = keys.terms_prefix(self.schema.scope, index.id, known)
         stretch = index_range(head, index, _known(lower, now), _known(upper, now))
         past = self._past(at, coll)
         entries = self._live(stretch.start, stretch.end, reverse=reverse, past=past)
         if past is not None and past < index.since_us:
-            site = Site(self._schema.scope, self._schema.collections[coll], self._compute, past)
+            site = Site(self.schema.scope, self.schema.collections[coll], self._compute, past)
             then = entries_before(self._buffer.reader, site, index, stretch.start, stretch.end)
             entries = reversed(then) if reverse else iter(then)
         descending = [item.descending for item in index.values]
@@ -279,7 +276,7 @@ class QueryView:
         if at is None or at == now:
             return None
         assert at < now, "the language refuses the future"
-        known = self._schema.collections.get(coll)
+        known = self.schema.collections.get(coll)
         check_readable(at, system_horizon(coll, now) if known is None else horizon_of(known, now))
         return at
 
@@ -291,23 +288,26 @@ class QueryView:
         Raises `constraint_failure` for a unique constraint, `invalid_request` beyond 8 MiB.
         """
         raw = _encoded(data, ttl)
-        prefix = keys.document_prefix(self._schema.scope, coll.id, doc_id)
+        prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
         touched = self._touch(coll, prefix)
         touched.deleted = False
         entries: dict[bytes, Entry] = {}
         document = Document(coll.id, doc_id, None, data, ttl)
-        if coll.indexes:
-            by_index = [(each, self._entries(coll, each, document)) for each in _kept(coll)]
+        by_index = []
+        for index in _kept(coll):
+            some = self._entries(coll, index, document)
+            entries.update(some)
+            if index.unique:
+                by_index.append((index, some))
+        if by_index:
             check_unique(doc_id, by_index, self._buffer.live)
-            for _, some in by_index:
-                entries.update(some)
         if coll.staged is not None:
             entries.update(self._staged_entries(coll.staged, document))
         self._replace(touched, prefix, Entry(raw, None), entries)
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
         """Delete a document that is there."""
-        prefix = keys.document_prefix(self._schema.scope, coll.id, doc_id)
+        prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
         touched = self._touch(coll, prefix)
         touched.deleted = True
         gone = touched.base is None or touched.base.deleted
@@ -321,7 +321,7 @@ class QueryView:
         """Draw an id that no document of the collection has had (SAFETY 27)."""
         while True:
             drawn = self.new_id()
-            prefix = keys.document_prefix(self._schema.scope, coll, drawn)
+            prefix = keys.document_prefix(self.schema.scope, coll, drawn)
             if self._buffer.current(prefix) is None:
                 self._touched[prefix] = _Touched(None, {}, [])  # else the write would look again
                 return drawn
@@ -343,11 +343,11 @@ class QueryView:
         self, coll: CollectionDefinition, index: IndexDefinition, document: Document
     ) -> dict[bytes, Entry]:
         now_us = self._buffer.ts
-        found = entries_of(Site(self._schema.scope, coll, self._compute, now_us), index, document)
+        found = entries_of(Site(self.schema.scope, coll, self._compute, now_us), index, document)
         is_exact = self._settled_us == now_us  # it commits at this very time, or not at all
         if is_exact or document.ts is not None or not coll.computed_fields:
             return found
-        then = Site(self._schema.scope, coll, self._compute, now_us + ANOTHER_TIME_US)
+        then = Site(self.schema.scope, coll, self._compute, now_us + ANOTHER_TIME_US)
         if _settled(found) != _settled(entries_of(then, index, document)):
             raise QueryError(
                 "invalid_request",
@@ -378,18 +378,17 @@ class QueryView:
         version: Entry | None,
         entries: dict[bytes, Entry],
     ) -> None:
+        """Write how a document and its `entries`, which are used up, differ from its base."""
         self._buffer.take_back(touched.own)
-        base = touched.base_entries
-        now = [
-            (place, entry)
-            for place, entry in entries.items()
-            if place not in base or base[place].raw != entry.raw
-        ]
-        now += [(place, Entry(mvcc.DELETED, None)) for place in base if place not in entries]
+        for place, before in touched.base_entries.items():
+            if place not in entries:
+                entries[place] = Entry(mvcc.DELETED, None)
+            elif entries[place].raw == before.raw:
+                del entries[place]
         if version is not None:
-            now.append((prefix, version))
-        touched.own = [place for place, _ in now]
-        self._buffer.write(now)
+            entries[prefix] = version
+        touched.own = list(entries)
+        self._buffer.write(entries.items())
 
     # ------------------------------------------------------------ writing definitions
 
@@ -432,7 +431,7 @@ class QueryView:
         return free_index_id(self._buffer, ())
 
     def _write_definition(self, coll: int, doc_id: int, raw: bytes | None) -> None:
-        prefix = keys.document_prefix(self._schema.scope, coll, doc_id)
+        prefix = keys.document_prefix(self.schema.scope, coll, doc_id)
         touched = self._touched.get(prefix)
         if touched is None:
             touched = self._touched[prefix] = _Touched(self._buffer.current(prefix), {}, [])
@@ -481,7 +480,7 @@ class QueryView:
 
     def fill(self, index: int) -> None:
         """Do one step of building this index of the database."""
-        fill(self._buffer, self._schema, self._compute, index)
+        fill(self._buffer, self.schema, self._compute, index)
 
     # ------------------------------------------------------------ the end
 
@@ -498,15 +497,20 @@ class QueryView:
         """Return what the query read and would write, from a view that ended at `base`."""
         if self._schema_changed:
             mark_schema(self._buffer)
-        own = self._buffer.own
+        own, writes, late = self._buffer.own, [], []
+        for place, entry in own.items():
+            if entry.late is None:
+                writes.append((place, entry.raw))
+            else:
+                late.append((entry.late, entry.raw))
         return Effects(
             base,
             leader_term,
             self._buffer.ts,
             self._buffer.reads(),
-            tuple([(place, entry.raw) for place, entry in own.items() if not entry.late]),
-            tuple([(entry.late, entry.raw) for entry in own.values() if entry.late]),
-            keys.schema_prefix(self._schema.scope) in own,
+            tuple(writes),
+            tuple(late),
+            keys.schema_prefix(self.schema.scope) in own,
             self._buffer.valid_before,
         )
 

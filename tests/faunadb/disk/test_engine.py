@@ -63,6 +63,7 @@ def test_it_is_an_ordered_map(either: LmdbEngine | SimEngine) -> None:
                 expected = [(k, model[k]) for k in model.irange(start, end, (True, False))]
                 assert expected == list(reader.scan(start, end))
                 assert expected[::-1] == list(reader.scan(start, end, reverse=True))
+                assert next(iter(expected), None) == reader.first(start, end or b"z")
             assert reader.get(b"nothing") is None
     assert either.written_bytes() > 0
 
@@ -120,6 +121,7 @@ def test_a_value_that_rots_is_never_served(engine: LmdbEngine, tmp_path: Path) -
         assert b"innocent" == reader.get(b"a")
         for read in (
             lambda: reader.get(b"b"),
+            lambda: reader.first(b"b", b"c"),
             lambda: list(reader.scan(b"", None)),
             lambda: scrub(reader, b"", 10),
         ):

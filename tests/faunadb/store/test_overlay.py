@@ -67,6 +67,7 @@ def test_a_deleted_pair_hides_the_applied_one() -> None:
         with world.kv.read() as reader:
             assert [] == list(world.overlay.over(reader).scan(b"d", b"e", reverse=reverse))
             assert world.overlay.over(reader).get(keys[0]) is None
+            assert world.overlay.over(reader).first(b"d", b"e") is None
     world.apply()
     assert not [key for key in world.kv.pairs if key.startswith(b"d")]
 
@@ -139,7 +140,7 @@ def test_what_breaks_the_order_of_the_log_is_a_crash() -> None:
     st.lists(st.lists(small_keys, max_size=3), max_size=8),
     st.integers(0, 8),
     st.frozensets(small_keys, max_size=2),
-    st.lists(st.tuples(small_keys, small_keys), max_size=2),
+    st.lists(st.tuples(small_keys, small_keys), max_size=4),
 )
 def test_the_window_finds_what_was_written_since(
     entries: list[list[bytes]],
@@ -152,7 +153,45 @@ def test_the_window_finds_what_was_written_since(
     for number, written in enumerate(entries):
         window.note(number + 1, written)
     later = [prefix for written in entries[base:] for prefix in written]
-    assert conflicts(reads, later) == window.conflicts(reads, base)
+    met = [p for p in later if p in points or any(start <= p < end for start, end in ranges)]
+    assert bool(met) == conflicts(reads, later) == window.conflicts(reads, base)
+
+
+def test_validation_does_not_hold_each_write_to_each_range() -> None:
+    """A bulk load under a unique constraint reads a range a document; no heartbeat waits for it."""
+    compared = 0
+
+    class Counted(bytes):
+        def __lt__(self, other: bytes) -> bool:
+            nonlocal compared
+            compared += 1
+            return super().__lt__(other)
+
+    window, count = Window(0), 1024
+    for number in range(count):
+        window.note(number + 1, [Counted(b"%04dc" % number)])
+    ranges = tuple((b"%04da" % number, b"%04db" % number) for number in range(count))
+
+    assert not window.conflicts(ReadSet(frozenset(), ranges), 0)
+    assert count <= compared <= count * (count.bit_length() + 1)
+
+
+@pytest.mark.parametrize("count", [3, 1000])
+def test_the_tail_is_in_order_however_large_its_transactions_are(count: int) -> None:
+    """Scans and first pairs are those of a sorted map, also after a part was pruned."""
+    world = World()
+    overlay = Overlay(world.machine.record)
+    pairs = [(b"d%012d" % number, b"x") for number in range(2 * count)]
+    overlay.append((1, 1), Transaction(1, 1, tuple(pairs[::2])))
+    overlay.append((1, 2), Transaction(2, 2, tuple(pairs[::-2])))
+    with world.kv.read() as reader:
+        tip = overlay.over(reader)
+        assert pairs == list(tip.scan(b"d", b"e"))
+        assert pairs[2] == tip.first(pairs[2][0], b"e")
+        overlay.prune(1)
+        assert pairs[::-2] == list(tip.scan(b"d", b"e", reverse=True))
+        assert pairs[3] == tip.first(pairs[2][0], b"e")
+        assert tip.first(pairs[2][0], pairs[3][0]) is None
 
 
 def test_the_window_forgets_by_bytes() -> None:
@@ -164,7 +203,7 @@ def test_the_window_forgets_by_bytes() -> None:
     assert not window.covers(window.start - 1)
     assert window.conflicts(ReadSet(frozenset({b"same"})), 18)
     assert not window.conflicts(ReadSet(frozenset({b"same"})), 19)
-    assert len(window._last) < 10
+    assert sum(len(prefixes) for _, prefixes, _ in window._entries) < 10
     with pytest.raises(AssertionError):
         window.conflicts(ReadSet(), 0)
 
