@@ -35,6 +35,7 @@ _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
 USABLE = (
     "a root secret is of printable ASCII characters, without `:`, and begins and ends with no space"
 )
+HEADERS_CACHED_MAX = 256
 _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
 
 
@@ -44,8 +45,11 @@ class Authenticator:
     def __init__(self, root_secret: str) -> None:
         assert root_secret, "an empty root secret would open to everybody"
         self._root = root_secret.encode()
+        # What a header claims never changes; whether that is true is not decided here.
+        self.jwt = lru_cache(HEADERS_CACHED_MAX)(self._jwt)
+        self.caller = lru_cache(HEADERS_CACHED_MAX)(self._caller)
 
-    def jwt(self, authorization: str | None) -> str | None:
+    def _jwt(self, authorization: str | None) -> str | None:
         """Return the JWT that a request comes with instead of a secret, for `bearers`."""
         secret = parse_secret(authorization)
         if secret is None or not secret.key.startswith("ey") or "." not in secret.key:
@@ -53,7 +57,7 @@ class Authenticator:
         is_root = hmac.compare_digest(secret.key.encode(), self._root)
         return None if is_root or secret.role is not None else secret.key
 
-    def caller(self, authorization: str | None) -> Caller:
+    def _caller(self, authorization: str | None) -> Caller:
         """Return who asks, for the language to prove; raises `Unauthorized`."""
         secret = parse_secret(authorization)
         if secret is None:
@@ -96,7 +100,6 @@ def own_request(caller: Caller, request: RequestId | None) -> RequestId | None:
     return RequestId(request.born_us, nonce)
 
 
-@lru_cache(256)
 def parse_secret(authorization: str | None) -> Secret | None:
     """Read `Bearer <secret>` or Basic with the secret as user; None when there is none."""
     scheme, _, credentials = (authorization or "").partition(" ")

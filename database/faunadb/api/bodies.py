@@ -4,8 +4,6 @@ Shapes: FQL.md §2. A query's answer carries `txn_ts`, `stats`, `summary`; a pro
 request never reached the language) has only `error`.
 """
 
-from http import HTTPStatus
-
 import msgspec
 
 from faunadb.codec import Answer
@@ -47,11 +45,11 @@ class Response(msgspec.Struct, frozen=True):
 
 def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) -> Response:
     """Return the answer of `/query/1`, which says how long it took."""
-    match outcome:
-        case Answer(http_status=HTTPStatus.UNAUTHORIZED):
+    if isinstance(outcome, Answer):
+        if outcome.http_status == Unauthorized.http_status:
             return refusal(Unauthorized("Access token required"), tags)
-        case Answer():
-            return _answered(outcome, tags, took_ms)
+        return _answered(outcome, tags, took_ms)
+    match outcome:
         case QueryError():
             return _failed(outcome, form, tags)
         case DeadlineExceeded() if 0 < took_ms < AGGRESSIVE_MS:
@@ -94,21 +92,19 @@ def channel_error(status: int, text: str) -> Response:
 def _answered(answer: Answer, tags: str, took_ms: int) -> Response:
     name = b"data" if answer.http_status == 200 else b"error"
     stats = _EMPTY_STATS if answer.stats == b"{}" else answer.stats
-    parts = [
-        b'{"%s":' % name,
-        answer.data,
-        b',"summary":',
-        _encode(answer.summary),
-        b',"txn_ts":%d,"stats":' % answer.txn_ts,
-        stats.replace(_UNTIMED, b'"query_time_ms":%d' % took_ms),
-        b',"schema_version":%d' % answer.schema_version,
-    ]
-    if answer.static_type:
-        parts.append(b',"static_type":' + _encode(answer.static_type))
+    more = b',"static_type":' + _encode(answer.static_type) if answer.static_type else b""
     if tags:
-        parts.append(b',"query_tags":' + _encode(tags))
-    parts.append(b"}")
-    return Response(answer.http_status, b"".join(parts))
+        more += b',"query_tags":' + _encode(tags)
+    body = b'{"%b":%b,"summary":%b,"txn_ts":%d,"stats":%b,"schema_version":%d%b}' % (
+        name,
+        answer.data,
+        _encode(answer.summary),
+        answer.txn_ts,
+        stats.replace(_UNTIMED, b'"query_time_ms":%d' % took_ms),
+        answer.schema_version,
+        more,
+    )
+    return Response(answer.http_status, body)
 
 
 def _failed(error: QueryError, form: Format, tags: str) -> Response:

@@ -224,7 +224,9 @@ class Http1:
         if self._refusal is not None or self._finished:
             return
         method = self._parser.get_method().decode("latin-1")
-        target = _ABSOLUTE.sub("/", self._target.decode("latin-1"))
+        target = self._target.decode("latin-1")
+        if target[:1] != "/":
+            target = _ABSOLUTE.sub("/", target)
         request = Request(method, target, self._headers, bytes(self._body))
         self._queue.append((request, self._parser.should_keep_alive()))
         self._wants_continue = False
@@ -330,7 +332,7 @@ class Http1:
         self._quiet_since_s = self._hub.now_s()
         if not keep:
             self._close()
-        else:
+        elif self._queue or self._waiting:
             self._pump()
             self._read_or_wait()
 
@@ -379,11 +381,9 @@ class Http1:
         self._read_or_wait()
 
     def _read_or_wait(self) -> None:
-        if self._transport.is_closing():
-            return
         full = len(self._queue) >= self._limits.requests_per_connection_max
         wait = self._paused or self._resting or full
-        if wait == self._waiting:
+        if wait == self._waiting or self._transport.is_closing():
             return
         self._waiting = wait
         if wait:

@@ -7,7 +7,6 @@ too long.
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable
-from http import HTTPStatus
 
 from faunadb.api.bodies import Response, refusal
 from faunadb.api.limits import Limits
@@ -48,7 +47,7 @@ class Hub:
 
         def done(response: Response | Streaming) -> None:
             self.requests_in_flight -= 1
-            self.faults_total += response.status == HTTPStatus.INTERNAL_SERVER_ERROR
+            self.faults_total += response.status == 500
             seconds = self.now_s() - began_s
             self.durations[bisect_left(DURATIONS_S, seconds)] += 1
             self.durations_sum_s += seconds

@@ -95,12 +95,8 @@ class Routes:
         self._bearers.believe(jwt, believed)
 
     def _route(self, path: str, query_string: str, request: Request, respond: Respond) -> None:
-        if path.startswith(SCHEMA_PREFIX) or path == SCHEMA_PREFIX.rstrip("/"):
-            self._schema(request, path, query_string, respond)
-        elif path.startswith(_PREFIXES):
-            self._not_built(path, request, respond)
-        elif path not in _METHODS:
-            respond(protocol_error(404, "not_found", "Not found"))
+        if path not in _METHODS:
+            self._route_by_prefix(path, query_string, request, respond)
         elif request.method not in _METHODS[path]:
             respond(protocol_error(405, "method_not_allowed", "Method not allowed"))
         elif path == "/ping":
@@ -109,6 +105,14 @@ class Routes:
             self._for_believed(request, respond, self._cluster)
         else:
             self._handlers[path](request, respond)
+
+    def _route_by_prefix(self, path: str, options: str, request: Request, respond: Respond) -> None:
+        if path.startswith(SCHEMA_PREFIX) or path == SCHEMA_PREFIX.rstrip("/"):
+            self._schema(request, path, options, respond)
+        elif path.startswith(_PREFIXES):
+            self._not_built(path, request, respond)
+        else:
+            respond(protocol_error(404, "not_found", "Not found"))
 
     def _caller(self, request: Request) -> Caller:
         """Return who asks; raises `FaunaError`."""

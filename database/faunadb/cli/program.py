@@ -197,10 +197,10 @@ class MemberDatabase:
         return self.running.node if self.running is not None else None
 
     def submit(self, query: Query, reply: Reply) -> None:
-        if self.node is None:
+        if self.running is None:
             reply(TooManyPending("This member waits to be added to a cluster.", retry_after_s=1))
         else:
-            self.node.submit(query, reply)
+            self.running.node.submit(query, reply)
 
     def read_here(self, query: Query, reply: Reply) -> None:
         running = self.running

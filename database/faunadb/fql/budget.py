@@ -9,6 +9,8 @@ of `RECURSION_LIMIT_DEEP` on a thread with `STACK_BYTES_DEEP` of stack; without 
 recursive query is over budget like a long one.
 """
 
+import msgspec
+
 RECURSION_LIMIT_DEEP = 60_000  # 2048 frames of the language, at most 20 of Python each, and slack
 STACK_BYTES_DEEP = 512 * 1024 * 1024
 FRAMES_MAX = 2048  # schema.md §11
@@ -30,12 +32,9 @@ class OverBudget(Exception):
         self.what = what
 
 
-class Budget:
+class Budget(msgspec.Struct, eq=False, gc=False):
     """What one evaluation may spend; `spent` is filled in when it ends, well or not."""
 
-    __slots__ = ("deep", "spent", "steps_max")
-
-    def __init__(self, steps_max: int = STEPS_ON_LOOP, *, deep: bool = False) -> None:
-        self.steps_max = steps_max
-        self.deep = deep
-        self.spent = 0
+    steps_max: int = STEPS_ON_LOOP
+    deep: bool = False
+    spent: int = 0

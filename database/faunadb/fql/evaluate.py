@@ -38,6 +38,7 @@ from faunadb.fql.view import View
 from faunadb.values import Ref
 
 STEPS_PER_COMPUTE_OP = 50
+_AS_THEY_ARE = frozenset({str, int, float, bool, type(None)})
 
 
 class Stats(msgspec.Struct, frozen=True):
@@ -71,16 +72,18 @@ def run(
     Raises `QueryError`, whose `log` attribute holds what was logged, `InvalidRequest` for a
     variable that the schema does not have, and `OverBudget`.
     """
-    rt = Runtime(view, context, program.compiler, steps=budget.steps_max)
+    rt = Runtime(view, context, program.compiler, left=budget.steps_max)
     if program.read_only:
         rt.limit, rt.place = READ, "a query that is proven to be read-only"
     if context.hints:
         rt.hints = Hints()
     try:
-        given = _values(rt, program, arguments)
-        bound = _variables(rt, program, variables or {})
-        value = program.body(rt, [*given, *bound, *([None] * program.slots)])
-        _check_schema(rt, program.span)
+        frame = _values(rt, program, arguments)
+        if program.names:
+            frame += _variables(rt, program, variables or {})
+        value = program.body(rt, frame + [None] * program.slots)
+        if rt.redefined:
+            _check_schema(rt, program.span)
         result = materialize(rt, value)
     except QueryError as error:
         error.log, error.read_ops = _said(rt), rt.reads
@@ -113,12 +116,12 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
 def _values(rt: Runtime, program: Program, arguments: Sequence[Any]) -> list[Any]:
     """Return what the placeholders stand for; raises `InvalidQuery` at the placeholder."""
     assert len(arguments) == len(program.places)
-    values = []
-    for value, place in zip(arguments, program.places, strict=True):
+    values: list[Any] = []
+    for value in arguments:
         try:
             values.append(decode_argument(rt, value))
         except ValueRefused as refusal:
-            raise InvalidQuery(Diagnostic(str(refusal), place)) from None
+            raise InvalidQuery(Diagnostic(str(refusal), program.places[len(values)])) from None
     return values
 
 
@@ -137,6 +140,8 @@ def decode_argument(rt: Runtime, value: Any) -> Any:
 
     Raises `ValueRefused` for modules and documents that the schema does not have.
     """
+    if type(value) in _AS_THEY_ARE:
+        return value
     match value:
         case list():
             return [decode_argument(rt, item) for item in value]

@@ -37,7 +37,7 @@ def authenticate(
     `scope` is "" for none. Raises `Unauthorized`; `OverBudget` beyond `steps`.
     """
     context = msgspec.structs.replace(base, role="server", roles=())
-    rt = Runtime(view, context, compiler, steps=steps)
+    rt = Runtime(view, context, compiler, left=steps)
     rt.limit, rt.place = READ, "authentication"
     if secret is None:
         return _scoped(rt, scope or "admin")

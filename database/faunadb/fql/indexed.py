@@ -62,7 +62,7 @@ def computer(
     def compute(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
         field = next(field for field in coll.computed_fields if field.name == name)
         steps_max = STEPS_MAX if document.ts is None else STORED_STEPS_MAX
-        rt = Runtime(_Blind(schema), Context(), compiler, steps=steps_max)
+        rt = Runtime(_Blind(schema), Context(), compiler, left=steps_max)
         rt.limit, rt.place, rt.computing = READ, "computed fields", 1
         doc = Doc(coll.id, document.id)
         doc.version, doc.epoch = _dated(document, now_us), rt.epoch

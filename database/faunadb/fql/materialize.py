@@ -58,13 +58,13 @@ def materialize(rt: Runtime, value: Any, sets: int = 0, *, inside: bool = False)
         return {key: materialize(rt, item, sets, inside=inside) for key, item in value.items()}
     if kind is list:
         return [materialize(rt, item, sets, inside=inside) for item in value]
+    if kind is Id:
+        return IdResult(value.value)
     if kind is Doc:
         return _reference(rt, value) if inside else _document(rt, value, sets)
     if isinstance(value, SetValue):
         return _set(rt, value, sets, inside=inside)
     match value:
-        case Id():
-            return IdResult(value.value)
         case Module() | Collection():
             return ModuleResult(value.name)
         case Cursor():

@@ -44,6 +44,8 @@ def explain(error: QueryError, text: str, schema: Schema, *, everything: bool = 
 
 def notes(log: Sequence[LogLine], text: str, schema: Schema, *, everything: bool = True) -> str:
     """Return the summary of a log; `text` is the query's, `everything` shows functions' too."""
+    if not log:
+        return ""
     shown, chars = list[str](), 0
     for line in log:
         if line.source != QUERY and not everything:

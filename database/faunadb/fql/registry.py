@@ -250,9 +250,9 @@ class Method:
         )
 
     def _convert(self, rt: Runtime, overload: Overload, args: Sequence[Any]) -> list[Any]:
-        converted = []
+        converted, last = [], len(overload.parameters) - 1
         for position, value in enumerate(args):
-            nth = min(position, len(overload.parameters) - 1)
+            nth = min(last, position)
             coerce = overload.coercers[nth]
             if coerce is None:
                 converted.append(value)

@@ -12,12 +12,13 @@ House rules: values are never changed in place; state is in `Runtime`, one a que
 Trap: a `Doc` remembers the version it read only until the query writes anything (`epoch`).
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
 import msgspec
 
 from faunadb.definitions import (
+    EMPTY_SCHEMA,
     CollectionDefinition,
     FunctionDefinition,
     Schema,
@@ -293,79 +294,39 @@ class Compiler(Protocol):
     def closed(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode: ...
 
 
-class Runtime:
-    """One query that is running."""
+class Runtime(msgspec.Struct, eq=False):
+    """One query that is running; `left` are the steps that it may still take."""
 
-    __slots__ = (
-        "arguments",
-        "at",
-        "base_at",
-        "changed",
-        "compiler",
-        "computing",
-        "context",
-        "definer",
-        "depth",
-        "epoch",
-        "functions",
-        "grants",
-        "hints",
-        "left",
-        "limit",
-        "log",
-        "null_of",
-        "place",
-        "reads",
-        "redefined",
-        "schema",
-        "shift",
-        "valid_before",
-        "variables",
-        "view",
-        "weighed",
-        "writes",
-    )
+    view: View
+    context: Context
+    compiler: Compiler
+    left: int
+    schema: Schema = EMPTY_SCHEMA  # always the view's
+    definer: tuple[str, tuple[int, int]] | None = None  # the call that defined last
+    depth: int = 0
+    limit: int = WRITE
+    place: str = ""
+    at: int | None = None
+    base_at: int | None = None
+    epoch: int = 0
+    changed: set[tuple[str, int]] = set()  # (definition or documents, collection)
+    computing: int = 0
+    functions: dict[int, LambdaCode] = {}
+    grants: dict[tuple[tuple[str, ...], str, int], Any] = {}  # of `rights`
+    hints: Any = None  # `hints.Hints`, for who asks what makes a query slow
+    log: list["LogLine"] = []
+    # what gave the null that stands there: an empty array, a missing document, no such field
+    null_of: dict[tuple[str, tuple[int, int]], Any] = {}
+    reads: int = 0
+    # definitions written, by (collection, number); a collection's with its indexes as they are
+    redefined: dict[tuple[int, int], CollectionDefinition | None] = {}
+    writes: int = 0
+    valid_before: int | None = None
+    weighed: int = 0
+    shift: int = 0
 
-    def __init__(
-        self,
-        view: View,
-        context: Context,
-        compiler: Compiler,
-        *,
-        steps: int,
-        arguments: Sequence[Any] = (),
-        variables: Mapping[str, Any] | None = None,
-    ) -> None:
-        self.view = view
-        self.schema: Schema = view.schema
-        self.context = context
-        self.compiler = compiler
-        self.arguments = arguments
-        self.variables = variables or {}
-        self.left = steps
-        self.definer: tuple[str, tuple[int, int]] | None = None  # the call that defined last
-        self.depth = 0
-
-        self.limit = WRITE
-        self.place = ""
-        self.at: int | None = None
-        self.base_at: int | None = None
-        self.epoch = 0
-        self.changed: set[tuple[str, int]] = set()  # (definition or documents, collection)
-        self.computing = 0
-        self.functions: dict[int, LambdaCode] = {}
-        self.grants: dict[tuple[tuple[str, ...], str, int], Any] = {}  # of `rights`
-        self.hints: Any = None  # `hints.Hints`, for who asks what makes a query slow
-        self.log: list[LogLine] = []
-        # what gave the null that stands there: an empty array, a missing document, no such field
-        self.null_of: dict[tuple[str, tuple[int, int]], Any] = {}
-        self.reads = 0
-        # definitions written, by (collection, number); a collection's with its indexes as they are
-        self.redefined: dict[tuple[int, int], CollectionDefinition | None] = {}
-        self.writes = 0
-        self.valid_before: int | None = None
-        self.weighed = 0
-        self.shift = 0
+    def __post_init__(self) -> None:
+        self.schema = self.view.schema
 
     @property
     def own_at(self) -> int | None:

@@ -96,7 +96,7 @@ def answer_schema(
     if asked.version is not None and asked.version != view.schema.version:
         return Told(409, {"message": STALE})
     # definitions are written with the rights of an admin: a check by a reader keeps nothing
-    rt = Runtime(view, msgspec.structs.replace(context, role="admin"), compiler, steps=steps)
+    rt = Runtime(view, msgspec.structs.replace(context, role="admin"), compiler, left=steps)
     staged = staged_schema(rt)
     if asked.action in ("commit", "abandon"):
         (commit if asked.action == "commit" else abandon)(rt, staged)

@@ -15,6 +15,7 @@ from faunadb.fql.runtime import Doc, Lambda, Runtime
 from faunadb.values import Date, Long, Ref, Time, TransactionTime, Uuid, whole
 
 _PLAIN = frozenset({type(None), bool, int, float, str, bytes, Time, Date, Uuid, TransactionTime})
+_MAY_BE_OR_HOLD_NULL = frozenset({type(None), dict, list})
 Path = tuple[str | int, ...]
 
 
@@ -49,15 +50,15 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
         return value
     if kind is Long:
         return int(value)
-    if kind is dict or kind is list:
-        rt.tick(1 + (len(value) >> 2))
     if kind is dict:
-        return {
-            whole(key): to_stored(rt, item, (*path, key), keep_nulls=keep_nulls)
-            for key, item in value.items()
-            if keep_nulls or item is not None
-        }
+        rt.tick(1 + (len(value) >> 2))
+        fields = {}
+        for key, item in value.items():
+            if keep_nulls or item is not None:
+                fields[whole(key)] = to_stored(rt, item, (*path, key), keep_nulls=keep_nulls)
+        return fields
     if kind is list:
+        rt.tick(1 + (len(value) >> 2))
         return [
             to_stored(rt, item, (*path, place), keep_nulls=keep_nulls)
             for place, item in enumerate(value)
@@ -70,6 +71,8 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
 def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
     """Drop null fields of objects at any depth, and nulls of arrays unless `in_arrays`."""
     if type(value) is dict:
+        if _MAY_BE_OR_HOLD_NULL.isdisjoint(map(type, value.values())):
+            return value.copy()
         return {
             key: without_nulls(item, in_arrays=in_arrays)
             for key, item in value.items()

@@ -109,20 +109,20 @@ def decode_simple(json: object) -> RequestValue:
 
 
 def _decode_tagged(json: object, depth: int) -> RequestValue:
-    if json is None or isinstance(json, str | bool):
+    if isinstance(json, str) or json is None or isinstance(json, bool):
         return json
-    if isinstance(json, int | float):
+    if isinstance(json, dict):
+        _check_depth(depth)
+        for key in json:
+            if key[:1] == "@":
+                if len(json) > 1:
+                    raise ValueRefused("too many keys in tagged value")
+                return _decode_tag(key, json[key], depth)
+        return _decode_fields(json, depth)
+    if not isinstance(json, list):
         raise ValueRefused("numbers must be tagged")
     _check_depth(depth)
-    if isinstance(json, list):
-        return [_decode_tagged(element, depth + 1) for element in json]
-    assert isinstance(json, dict)
-    tag = next((key for key in json if key[:1] == "@"), None)
-    if tag is None:
-        return _decode_fields(json, depth)
-    if len(json) > 1:
-        raise ValueRefused("too many keys in tagged value")
-    return _decode_tag(tag, json[tag], depth)
+    return [_decode_tagged(element, depth + 1) for element in json]
 
 
 def _decode_fields(json: dict[str, Any], depth: int) -> dict[str, RequestValue]:
@@ -175,7 +175,8 @@ def _decode_long(text: str) -> int:
 
 
 def _decode_integer(text: str) -> int | None:
-    return int(text) if _DIGITS.fullmatch(text) else None
+    is_plain = text.isdecimal() and text.isascii() and len(text) <= 20
+    return int(text) if is_plain or _DIGITS.fullmatch(text) else None
 
 
 def _decode_double(text: str) -> float:

@@ -8,7 +8,7 @@ Trap: check constraints come after unique ones and see the new document; all are
 """
 
 from functools import reduce
-from math import prod
+from operator import attrgetter
 from typing import Any
 
 from faunadb.definitions import CollectionDefinition
@@ -27,6 +27,8 @@ from faunadb.times import TIME_MAX
 from faunadb.values import Time
 
 Fields = dict[str, Any]
+_PATH_OF = attrgetter("path")
+_RESERVED_BUT_ID = RESERVED - {"id"}
 
 
 def allow_write(rt: Runtime, name: str, action: str, coll: int) -> None:
@@ -69,14 +71,13 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
         doc_id = given_id(rt, data, what)
     given, ttl = separated(rt, definition, data, raw=raw)
     doc = Doc(coll, rt.view.free_id(coll) if doc_id is None else doc_id)
-    new = future(rt, doc, without_nulls(given), ttl)
     if doc_id is not None:
-        permit_id(rt, new)
-    permit(rt, "create", coll, lambda: [new])
+        permit_id(rt, future(rt, doc, without_nulls(given), ttl))
+    permit(rt, "create", coll, lambda: [future(rt, doc, without_nulls(given), ttl)])
     if doc_id is not None:
         refuse_taken(rt, coll, doc_id, definition.name)
     if not raw:
-        refuse_reserved(data, RESERVED - {"id"}, "create", what)
+        refuse_reserved(data, _RESERVED_BUT_ID, "create", what)
     put(rt, definition, doc, completed(rt, definition, given, "create", what), ttl, "create")
     return doc
 
@@ -146,9 +147,9 @@ def separated(
         ttl = min(ttl, TIME_MAX)
     if raw:
         return to_stored(rt, data, keep_nulls=True), ttl
-    given = to_stored(
-        rt, {key: value for key, value in data.items() if key != "id"}, keep_nulls=True
-    )
+    if "id" in data:
+        data = {key: value for key, value in data.items() if key != "id"}
+    given = to_stored(rt, data, keep_nulls=True)
     return given, given.pop("ttl", ttl)
 
 
@@ -165,14 +166,14 @@ def completed(
 
 
 def refuse_reserved(data: Fields, names: frozenset[str], action: str, what: str) -> None:
-    failures: list[Failure] = [
-        (((key,),), "Is a reserved field and cannot be used") for key in data if key in names
-    ]
-    if failures:
-        raise constraint(action, what, failures)
+    if not names.isdisjoint(data):
+        problem = "Is a reserved field and cannot be used"
+        raise constraint(action, what, [(((key,),), problem) for key in data if key in names])
 
 
 def refuse_computed(definition: CollectionDefinition, data: Fields, action: str, what: str) -> None:
+    if not definition.computed_fields:
+        return
     failures: list[Failure] = [
         (((field.name,),), "Cannot write to a computed field")
         for field in definition.computed_fields
@@ -283,9 +284,11 @@ def _many_entries(definition: CollectionDefinition, stored: Any) -> int:
     """Return how many entries there are because indexes take arrays apart."""
     found = 0
     for index in definition.indexes:
-        paths = [*index.terms, *(covered.path for covered in index.values)]
-        items = [reduce(_inside, path.parts, stored) for path in paths if path.mva]
-        found += prod(len(item) for item in items if item and type(item) is list) - 1
+        count = 1
+        for path in (*index.terms, *map(_PATH_OF, index.values)):
+            if path.mva and type(items := reduce(_inside, path.parts, stored)) is list:
+                count *= len(items) or 1
+        found += count - 1
     return found
 
 

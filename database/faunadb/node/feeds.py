@@ -109,7 +109,7 @@ def _open(asked: FeedAsked, reading: Reading) -> _Source:
         reading.view_at(reading.ts),
         reading.context,
         compiler_of(reading.schema),
-        steps=reading.budget.steps_max,
+        left=reading.budget.steps_max,
     )
     try:
         source, start = decode_event_source(rt, asked.token)
@@ -284,7 +284,7 @@ class _Page:
     def _runtime(self, view: QueryView) -> Runtime:
         reading = self._reading
         left = reading.budget.steps_max - reading.budget.spent
-        rt = Runtime(view, reading.context, self._compiler, steps=left)
+        rt = Runtime(view, reading.context, self._compiler, left=left)
         rt.limit, rt.place = READ, "set functions"
         return rt
 

@@ -7,6 +7,7 @@ Trap: a program is cached with the schema version that its proof of reading only
 """
 
 import string
+from collections import OrderedDict
 from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any
@@ -44,7 +45,9 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView, SchemaOf
 
 PROGRAMS_CACHED_MAX = 4096
+CONTEXTS_CACHED_MAX = 64
 PREPARED_KEPT_MAX = 256  # reads that wait for their read point: 16 MiB of bodies at most
+_json = msgspec.json.Encoder().encode
 _SEE_FUNCTIONS = frozenset({"admin", "server", "server-readonly"})
 _FORMATS = {form.value: form for form in Format}
 BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger one takes longer than the step budget
@@ -102,11 +105,15 @@ class Language:
         draw: Callable[[int], bytes],
         broke: Callable[[Exception], object],
     ) -> None:
-        self._cursor_key, self._incarnation, self._draw = cursor_key, incarnation, draw
+        lent = partial(Context, cursor_key=cursor_key, incarnation=incarnation, draw=draw)
+        self._context_of = lru_cache(CONTEXTS_CACHED_MAX)(
+            lambda role, hints: lent(role=role, hints=hints)
+        )
         self.broke = broke
         self._compile = lru_cache(PROGRAMS_CACHED_MAX)(_compile)
         # By the id of the body, which is held here and so keeps its id.
-        self._prepared: dict[int, tuple[bytes, tuple[Any, ...], Prepared | Answer]] = {}
+        self._prepared: OrderedDict[int, tuple[bytes, tuple[Any, ...], Prepared | Answer]]
+        self._prepared = OrderedDict()
         self._schema_key = _SchemaKey.of(EMPTY_SCHEMA)  # of the schema that was asked for last
 
     def prepare(
@@ -140,7 +147,7 @@ class Language:
         if self.is_large(query):
             return prepared  # in a worker, which asks once
         if len(self._prepared) >= PREPARED_KEPT_MAX:
-            del self._prepared[next(iter(self._prepared))]
+            self._prepared.popitem(last=False)
         self._prepared[id(body)] = body, key, prepared
         return prepared
 
@@ -269,14 +276,10 @@ class Language:
             return _unauthorized(error)
 
     def _context(self, query: Query, view: QueryView) -> Context:
-        context = Context(
-            role=query.caller.role,
-            cursor_key=self._cursor_key,
-            incarnation=self._incarnation,
-            draw=self._draw,
-            hints=query.hints,
-            payload=payload_of(query.caller.claim),
-        )
+        caller = query.caller
+        context = self._context_of(caller.role, query.hints)
+        if caller.claim is not None:
+            context = msgspec.structs.replace(context, payload=payload_of(caller.claim))
         return settled(context, view.above) if view.above else context
 
     def answer(self, query: Query, view: QueryView, budget: Budget) -> tuple[Answer, QueryView]:
@@ -330,8 +333,8 @@ class Language:
             told = Told(error.http_status, {"message": str(error)})
         except QueryError as error:
             told = Told(error.http_status, {"message": describe(error)})
-        changed = msgspec.json.encode({"changed": told.changed})
-        return Answer(told.status, msgspec.json.encode(told.body), "", 0, version, changed)
+        changed = _json({"changed": told.changed})
+        return Answer(told.status, _json(told.body), "", 0, version, changed)
 
     def evaluate(
         self, prepared: Prepared, view: QueryView, budget: Budget, context: Context
@@ -365,7 +368,7 @@ class Language:
             storage_bytes_read=view.bytes_read,
             storage_bytes_write=view.bytes_written,
         )
-        answer = Answer(200, data, said, 0, schema.version, msgspec.json.encode(stats))
+        answer = Answer(200, data, said, 0, schema.version, _json(stats))
         checked = prepared.checked
         if checked is None:
             return answer
@@ -381,7 +384,7 @@ def _is_long(text: str) -> bool:
 
 
 def _unauthorized(error: Unauthorized) -> Answer:
-    said = msgspec.json.encode({"code": error.code, "message": str(error)})
+    said = _json({"code": error.code, "message": str(error)})
     return Answer(error.http_status, said, "", 0, 0)
 
 
@@ -395,7 +398,7 @@ def _refusal(
         said,
         0,
         schema_version,
-        msgspec.json.encode(stats or Stats(0, 0, 0)),
+        _json(stats or Stats(0, 0, 0)),
     )
 
 

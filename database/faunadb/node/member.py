@@ -186,6 +186,7 @@ class Member:
         process: bytes,
     ) -> None:
         self.identity, self.core, self.state = identity, core, state
+        self.own_id = identity.member_id
         self.gateway = Gateway(self, clock, chance)
         self.leadership: Leader | None = None
         self._log, self._peers, self._snapshots = log, peers, snapshots
@@ -338,10 +339,6 @@ class Member:
         if leader == self.own_id and self.leadership is None:
             return NOBODY
         return leader
-
-    @property
-    def own_id(self) -> MemberId:
-        return self.identity.member_id
 
     def is_read_only(self, query: Query) -> bool:
         return self.state.is_read_only(query)

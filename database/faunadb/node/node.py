@@ -10,6 +10,7 @@ member would say afterwards can be believed.
 
 import asyncio
 from collections.abc import Callable, Sequence
+from typing import TypeVarTuple
 
 from faunadb.errors import TooManyPending
 from faunadb.node.member import TICK_S, Member
@@ -18,6 +19,8 @@ from faunadb.node.query import Query, Reply
 from faunadb.raft.entries import MemberId
 from faunadb.raft.events import Token
 from faunadb.raft.messages import Message
+
+Arguments = TypeVarTuple("Arguments")
 
 TICKS_AT_ONCE_MAX = 5  # a loop that was blocked does not make up for all of the time it lost
 
@@ -41,30 +44,30 @@ class Node:
         if self._stopped:
             reply(TooManyPending("This member has left the cluster: ask another.", retry_after_s=1))
         else:
-            self.act(lambda: self.member.submit(query, reply))
+            self.act(self.member.submit, query, reply)
 
     def received(self, nonce: bytes, message: Message) -> None:
-        self.act(lambda: self.member.received(nonce, message))
+        self.act(self.member.received, nonce, message)
 
     def received_node_message(self, sender: MemberId, kind: int, body: bytes | memoryview) -> None:
-        self.act(lambda: self.member.received_node_message(sender, kind, body))
+        self.act(self.member.received_node_message, sender, kind, body)
 
     def peer_lost(self, member: MemberId) -> None:
-        self.act(lambda: self.member.peer_lost(member))
+        self.act(self.member.peer_lost, member)
 
     def disconnected(self, member: MemberId) -> None:
-        self.act(lambda: self.member.disconnected(member))
+        self.act(self.member.disconnected, member)
 
     def persisted(self, tokens: Sequence[Token]) -> None:
         """The log synced these writes; the newest says it of all."""
-        self.act(lambda: self.member.persisted(tokens[-1]))
+        self.act(self.member.persisted, tokens[-1])
 
-    def act(self, event: Callable[[], None]) -> None:
+    def act(self, event: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
         """Let `event` happen to the member within this turn."""
         if self._stopped:
             return
         try:
-            event()
+            event(*arguments)
         except Exception as error:  # noqa: BLE001 - whatever it is, it is fatal
             self._crash(error)
             return

@@ -130,7 +130,7 @@ class AppliedState:
                     self._newest.clear()
                 self.followers.applied(ts, writes)
                 self._recent.applied(ts, writes)
-            if isinstance(outcome, Hashed):
+            elif isinstance(outcome, Hashed):
                 self._hashes[Index(outcome.index)] = outcome.state_hash
                 self._new_hashes.append((Index(outcome.index), outcome.state_hash))
                 if len(self._hashes) > HASHES_KEPT_MAX:

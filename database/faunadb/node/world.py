@@ -8,8 +8,7 @@ import time
 class SystemClock:
     """Implements `ports.Clock`."""
 
-    def monotonic_s(self) -> float:
-        return time.monotonic()
+    monotonic_s = staticmethod(time.monotonic)
 
     def wall_us(self) -> int:
         return time.time_ns() // 1000
