@@ -13,10 +13,11 @@ Trap: `Window` forgets by bytes. Effects whose base lies below it are evaluated 
 validated (SAFETY 3).
 """
 
-from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, takewhile
+
+from sortedcontainers import SortedList
 
 from faunadb.codec import (
     CloseForClients,
@@ -34,7 +35,6 @@ from faunadb.store.requests import Remembered, find_request, remembered
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
 _PREFIX_OVERHEAD_BYTES = 150  # at most: the object, and its share of what holds it
-_INSERTED_SINGLY_MAX = 256  # keys of one transaction; more are merged in by one sort
 
 _Pairs = dict[bytes, tuple[int, bytes | None]]  # by key: the index of its entry, and its value
 
@@ -49,7 +49,7 @@ class Overlay:
         self.open_for_clients = applied.open_for_clients
         self.window = Window(applied.applied[1])
         self._pairs: _Pairs = {}
-        self._keys: list[bytes] = []  # those of `_pairs`, in order
+        self._keys: SortedList[bytes] = SortedList()  # those of `_pairs`
         self._requests: dict[RequestId, Transaction] = {}
         self._entries: deque[tuple[int, Transaction]] = deque()
 
@@ -78,19 +78,13 @@ class Overlay:
         assert transaction.ts > self.last_ts, "the order of the log is the order of timestamps"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
-        pairs, new, prefixes = self._pairs, [], []
+        pairs, prefixes = self._pairs, []
         for key, raw in transaction.writes:
             if key not in pairs:
-                new.append(key)
+                self._keys.add(key)
             pairs[key] = index, raw
             if raw is not None:  # removals of old versions change nothing that is seen
                 prefixes.append(key[:-SUFFIX_BYTES])
-        if len(new) > _INSERTED_SINGLY_MAX:
-            self._keys += new
-            self._keys.sort()
-        else:
-            for key in new:
-                insort(self._keys, key)
         if transaction.request is not None:
             assert transaction.request not in self._requests, "a request is appended once"
             self._requests[transaction.request] = transaction
@@ -99,17 +93,22 @@ class Overlay:
 
     def prune(self, through: int) -> None:
         """Forget entries up to index `through`: every open view's state has applied them."""
-        pairs, entries = self._pairs, self._entries
+        pairs, entries, gone = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
             index, transaction = entries.popleft()
             for key, _ in transaction.writes:
                 kept = pairs.get(key)
                 if kept is not None and kept[0] == index:
                     del pairs[key]
+                    gone.append(key)
             if transaction.request is not None:
                 del self._requests[transaction.request]
-        if len(pairs) < len(self._keys):
-            self._keys[:] = filter(pairs.__contains__, self._keys)
+        if len(pairs) < 4 * len(gone):  # to sort a key again costs a fraction of removing one
+            self._keys.clear()
+            self._keys.update(pairs)
+        else:
+            for key in gone:
+                self._keys.remove(key)
 
     def over(self, reader: Reader) -> "TipReader":
         """Return a reader of the tip; a scan of it is valid until the next `append` or `prune`."""
@@ -128,7 +127,7 @@ class Overlay:
 class TipReader:
     """A `Reader` of the applied state and the tail on top."""
 
-    def __init__(self, base: Reader, pairs: _Pairs, keys: list[bytes]) -> None:
+    def __init__(self, base: Reader, pairs: _Pairs, keys: "SortedList[bytes]") -> None:
         self._base, self._pairs, self._keys = base, pairs, keys
 
     def get(self, key: bytes) -> bytes | None:
@@ -136,8 +135,7 @@ class TipReader:
         return self._base.get(key) if found is None else found[1]
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        at = bisect_left(self._keys, start)
-        if at == len(self._keys) or self._keys[at] >= end:
+        if next(self._keys.irange(start, end, (True, False)), None) is None:
             return self._base.first(start, end)
         return next(self.scan(start, end), None)
 
@@ -146,11 +144,7 @@ class TipReader:
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield pairs with start <= key < end, descending if `reverse`."""
         stored = self._base.scan(start, end, reverse=reverse)
-        keys = self._keys
-        places = range(
-            bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)
-        )
-        above = map(keys.__getitem__, reversed(places) if reverse else places)
+        above = self._keys.irange(start, end, (True, False), reverse)
         first = next(above, None)
         if first is None:
             return stored

@@ -176,22 +176,22 @@ def test_validation_does_not_hold_each_write_to_each_range() -> None:
     assert count <= compared <= count * (count.bit_length() + 1)
 
 
-@pytest.mark.parametrize("count", [3, 1000])
-def test_the_tail_is_in_order_however_large_its_transactions_are(count: int) -> None:
-    """Scans and first pairs are those of a sorted map, also after a part was pruned."""
+@pytest.mark.parametrize("pruned", [1, 9])
+def test_the_tail_stays_in_order_however_much_of_it_goes(pruned: int) -> None:
+    """Scans and first pairs are those of a sorted map of what is left."""
     world = World()
     overlay = Overlay(world.machine.record)
-    pairs = [(b"d%012d" % number, b"x") for number in range(2 * count)]
-    overlay.append((1, 1), Transaction(1, 1, tuple(pairs[::2])))
-    overlay.append((1, 2), Transaction(2, 2, tuple(pairs[::-2])))
+    pairs = [(b"d%012d" % (7 * number % 10), b"x") for number in range(10)]
+    for index, pair in enumerate(pairs, 1):
+        overlay.append((1, index), Transaction(index, index, (pair,)))
+    left = sorted(pairs[pruned:])
     with world.kv.read() as reader:
         tip = overlay.over(reader)
-        assert pairs == list(tip.scan(b"d", b"e"))
-        assert pairs[2] == tip.first(pairs[2][0], b"e")
-        overlay.prune(1)
-        assert pairs[::-2] == list(tip.scan(b"d", b"e", reverse=True))
-        assert pairs[3] == tip.first(pairs[2][0], b"e")
-        assert tip.first(pairs[2][0], pairs[3][0]) is None
+        overlay.prune(pruned)
+        assert left == list(tip.scan(b"d", b"e"))
+        assert left[::-1] == list(tip.scan(b"d", b"e", reverse=True))
+        assert left[0] == tip.first(b"d", b"e")
+        assert tip.first(b"d", left[0][0]) is None
 
 
 def test_the_window_forgets_by_bytes() -> None:
