@@ -8,7 +8,7 @@ INPUTS ?= 100000
 SECONDS_EACH ?= 60
 export PYTHONDONTWRITEBYTECODE = 1
 
-.PHONY: help run down dev tools test check unit e2e e2e-new process sim planted fuzz fuzz-guided bench
+.PHONY: help run down dev tools test check unit e2e e2e-new process process-new sim planted fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
@@ -43,6 +43,9 @@ unit: dev ## unit tests and tables
 
 process: dev ## members as real processes
 	@$(PYTHON) tests/stages.py process
+
+process-new: dev ## those on probation: the matrix of faults in network namespaces, bad disks
+	@$(PYTHON) tests/stages.py process-new
 
 e2e: dev tools ## end to end on a real Kubernetes
 	@$(PYTHON) tests/stages.py e2e

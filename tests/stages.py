@@ -47,6 +47,7 @@ STAGES: dict[str, list[list[str]]] = {
     ],
     "planted": [[VENV_PYTHON, "-m", "planted"]],
     "process": [[*PYTEST, "-m", "process and not new", "tests/process"]],
+    "process-new": [[*PYTEST, "-m", "process and new", "tests/process"]],
     "tools": [["make", "--no-print-directory", "tools"]],
     "e2e": [[*PYTEST, "-m", "e2e and not new", "tests/e2e"]],
     "e2e-new": [[*PYTEST, "-m", "e2e and new", "tests/e2e"]],

@@ -157,7 +157,7 @@ BUGS = (
     Bug(
         name="a value of the state that rotted is served",
         file="disk/engine.py",
-        old='    if crc32c(value, crc32c(key)) != int.from_bytes(stored[:CRC_BYTES], "little"):\n',
+        old="    if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:\n",
         new="    if False:\n",
         test=f"{TESTS}/test_engine.py::test_a_value_that_rots_is_never_served",
         fails="Failed",

@@ -147,6 +147,13 @@ BUGS = (
         test=f"{TESTS}/test_sliced.py::test_lmdb_lets_go_of_a_scan_that_is_under_way",
     ),
     Bug(
+        name="a scan that goes on skips records",
+        file="node/sliced.py",
+        old='start = pair[0] + b"\\0"',
+        new='start = pair[0][:-1] + b"\\xff"',
+        test=f"{TESTS}/test_sliced.py::test_a_scan_in_slices_is_a_scan",
+    ),
+    Bug(
         name="a member of another incarnation is welcome",
         file="net/frames.py",
         old="return number == own.incarnation and (unknown or salt == own.incarnation_salt)",

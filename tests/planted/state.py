@@ -29,6 +29,13 @@ BUGS = (
         test=f"{MACHINE}::test_a_deleted_key_leaves_the_hash",
     ),
     Bug(
+        name="the state depends on the hash seed of its process",
+        file="machine.py",
+        old="total += number(digest(_pack_length(len(key)) + key + raw))",
+        new="total += hash((key, raw))",
+        test=f"{MACHINE}::test_the_hash_seed_of_python_makes_no_difference",
+    ),
+    Bug(
         name="a removal does not see what its own batch wrote",
         file="machine.py",
         old="                self._flush()\n                pairs",

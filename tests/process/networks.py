@@ -72,10 +72,10 @@ class Network:
         for host in self._others(member, to):
             self._in(member, "iptables", "-A", "OUTPUT", "-d", host, "-j", "DROP")
 
-    def cut(self, member: int) -> None:
+    def cut(self, member: int, to: Sequence[int] = ()) -> None:
         """Lose both ways."""
-        self.deafen(member)
-        self.silence(member)
+        self.deafen(member, to)
+        self.silence(member, to)
 
     def lose(self, member: int, share: float) -> None:
         """Lose a share of the packets that the others send to a member."""

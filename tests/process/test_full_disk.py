@@ -1,15 +1,26 @@
 """A volume that fills up: what is refused first, what never is, and how it ends."""
 
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from e2e.workload import Workload
+from faunadb.cli.exits import IO_ERROR
 from faunadb.disk.space import APPLY_RESERVE_BYTES, LAST_RESERVE_BYTES, MIB
 from faunadb.disk.wal import SEGMENT_BYTES
-from process.cluster import NO_ANSWER, SECRET, Answer, MemberProcess, find_places, wait_until
+from process.cluster import (
+    NO_ANSWER,
+    SECRET,
+    Answer,
+    MemberProcess,
+    cluster,
+    find_places,
+    wait_until,
+)
 
 pytestmark = pytest.mark.process
 VOLUME_BYTES = 640 * MIB
@@ -76,6 +87,32 @@ def test_a_volume_that_fills_up(member: MemberProcess, volume: Path) -> None:
     assert "not even a delete" in at_last
     assert (200, DOCUMENTS - 1, True) == (deleted.status, read.data, still_read.data)
     assert 1 < _asked(member, "A.all().count()").data < DOCUMENTS
+
+
+@pytest.mark.new
+def test_a_volume_that_somebody_else_fills_to_the_last_block(volume: Path) -> None:
+    """The member ends and says why, the others go on; with space it is one of a majority again."""
+    with cluster(3) as members:
+        hurt, other = members.followers()
+        hurt.kill()
+        hurt.data_dir.symlink_to(shutil.move(hurt.data_dir, volume))
+        hurt.start()
+        members.wait_until_all_agree()
+        with Workload([member.place.endpoint for member in members.members], seed=1) as workload:
+            workload.run_until(writes=100)
+            with workload.fault("a volume is full"):
+                with pytest.raises(OSError, match="No space left"):
+                    _leave(volume, -MIB)
+                assert IO_ERROR == hurt.exit_code()
+            assert "No space left" in hurt.last_line()["detail"]
+            workload.run_until(writes=500)
+            (volume / "ballast").unlink()
+            hurt.start()
+            members.wait_until_all_agree()
+            other.kill()
+            workload.run_until(writes=500)
+
+    workload.assert_linearizable()
 
 
 def _asked(member: MemberProcess, text: str) -> Answer:

@@ -1,4 +1,4 @@
-"""Everything that processes and networks can do to three and five members, under one load.
+"""Everything that processes, networks and disks can do to three and five members, under load.
 
 Registers, unique seats and transfers between accounts are written through all members while one
 thing after the other goes wrong; all answers together must be linearizable and the sum of all
@@ -7,14 +7,18 @@ money stays. `MATRIX_ROUNDS=10` goes through it all ten times, each time in anot
 """
 
 import contextlib
+import errno
 import os
 import signal
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from random import Random
 
 import pytest
 
 from e2e.workload import Workload
+from faunadb.cli.exits import IO_ERROR
+from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from process.cluster import Cluster, MemberProcess, cluster
 from process.networks import Network, network
 
@@ -24,15 +28,17 @@ RESTARTS = int(os.environ.get("MATRIX_RESTARTS", "5"))
 SEED = int(os.environ.get("MATRIX_SEED", "1"))
 WRITES = 40  # acknowledged under each fault that leaves a majority, and after each
 WRITES_MIN = 1000  # a run with fewer proves nothing
-FAULTS_OF_MANY = 5  # five members share two processors
+NTH_MAX = 20  # call of a disk that fails
 IDLE_SHARE_MAX = 0.3  # of the faults may come when no write is under way
 
 
 class World:
-    """The members, their links, and which member is meant."""
+    """The members, their links and disks, and which member is meant."""
 
-    def __init__(self, members: Cluster, net: Network, chance: Random) -> None:
-        self.members, self.net, self.chance = members, net, chance
+    def __init__(
+        self, members: Cluster, net: Network, disks: dict[int, BadDisk], chance: Random
+    ) -> None:
+        self.members, self.net, self.disks, self.chance = members, net, disks, chance
 
     def follower(self) -> MemberProcess:
         return self.chance.choice(self.members.followers())
@@ -83,6 +89,29 @@ def linked(act: Callable[[Network, int], None], whom: Callable[[World], MemberPr
     return fault
 
 
+def split(world: World) -> contextlib.AbstractContextManager[None]:
+    """The leader keeps as many others as are no majority with it."""
+    minority = {member.place.id for member in world.minority()}
+    majority = [place.id for place in world.net.places if place.id not in minority]
+    for member in minority:
+        world.net.cut(member, majority)
+    return healed(world.net)
+
+
+def broken(call: Call, code: int) -> Fault:
+    """The leader's disk says `code` from some n-th call on, which must end it."""
+
+    @contextlib.contextmanager
+    def fault(world: World) -> Iterator[None]:
+        hurt, nth = world.members.leader(), world.chance.randrange(1, NTH_MAX)
+        with world.disks[hurt.place.id].obeys(failing(call, f"{hurt.data_dir}/", code, nth)):
+            assert IO_ERROR == hurt.exit_code()
+        yield
+        hurt.start()
+
+    return fault
+
+
 def leader(world: World) -> MemberProcess:
     return world.members.leader()
 
@@ -105,15 +134,19 @@ FAULTS: dict[str, Fault] = {
     "the leader's links are lossy": linked(lambda net, of: net.lose(of, 0.2), leader),
     "a follower's links are lossy": linked(lambda net, of: net.lose(of, 0.2), follower),
     "a follower's link is slow": linked(lambda net, of: net.slow(of, "1mbit"), follower),
+    "the leader is in the smaller half": split,
+    "the leader's writes fail": broken("write", errno.EIO),
+    "the leader's syncs fail": broken("sync", errno.EIO),
+    "the leader's disk has no space": broken("write", errno.ENOSPC),
 }
 
 
 @pytest.mark.parametrize("count", [3, 5])
-def test_matrix(count: int) -> None:
+def test_matrix(count: int, tmp_path: Path) -> None:
     """Whatever happens to a minority, the others go on; all answers fit one order."""
     chance = Random(SEED * 10 + count)
-    with world_of(count, chance) as world, workload_of(world.members, count) as workload:
-        for name in order(chance, count):
+    with world_of(count, chance, tmp_path) as world, workload_of(world.members, count) as workload:
+        for name in order(chance):
             with workload.fault(f"{count} members, {name}") as fault:
                 undone = FAULTS[name](world)
             with undone:
@@ -127,10 +160,9 @@ def test_matrix(count: int) -> None:
     judge(workload)
 
 
-def order(chance: Random, count: int) -> list[str]:
-    """Return all faults, in another order in each round; some of them where members are many."""
-    each = len(FAULTS) if count == 3 or ROUNDS > 1 else FAULTS_OF_MANY
-    return [name for _ in range(ROUNDS) for name in chance.sample(list(FAULTS), each)]
+def order(chance: Random) -> list[str]:
+    """Return all faults, in another order in each round."""
+    return [name for _ in range(ROUNDS) for name in chance.sample(list(FAULTS), len(FAULTS))]
 
 
 def judge(workload: Workload) -> None:
@@ -153,12 +185,17 @@ def restarts(members: Cluster, workload: Workload, count: int) -> None:
 
 
 @contextlib.contextmanager
-def world_of(count: int, chance: Random) -> Iterator[World]:
+def world_of(count: int, chance: Random, folder: Path) -> Iterator[World]:
+    library = compile_shim(folder)
+    disks = {n: BadDisk(library, folder / f"order-{n}") for n in range(1, count + 1)}
+    environments = {number: disk.environment for number, disk in disks.items()}
     with (
         network(count) as net,
-        cluster(count, places=net.places, programs=net.programs) as members,
+        cluster(
+            count, places=net.places, programs=net.programs, environments=environments
+        ) as members,
     ):
-        yield World(members, net, chance)
+        yield World(members, net, disks, chance)
 
 
 def workload_of(members: Cluster, seed: int) -> Workload:

@@ -9,6 +9,7 @@ from faunadb.errors import DeadlineExceeded, InvalidRequest, OutcomeUnknown, Too
 from faunadb.node.leader import BACKLOG_BYTES_MAX, NO_SPACE, NO_SPACE_LEFT, PROPOSALS_PENDING_MAX
 from faunadb.node.query import NotReadOnly, Outcome
 from faunadb.raft.log import READY_ENTRIES_MAX
+from faunadb.raft.state import CoreConfig
 from faunadb.store.bookkeeping import read_bookkeeping
 from faunadb.store.definition_writes import BUILT_AT_ONCE_MAX
 from faunadb.store.requests import REQUEST_HORIZON_US
@@ -52,6 +53,28 @@ def request(host: Host, nonce: int = 1) -> RequestId:
 def held(host: Host) -> None:
     """From here on nothing becomes durable at this member."""
     host.log.hangs = True
+
+
+def test_two_election_timeouts_after_healing_no_write_waits(three: Cluster) -> None:
+    """Who led and was cut off has caught up by then, and has disturbed nobody by coming back."""
+    (old,) = three.leaders()
+    three.isolate(old)
+    new = three.elect(after=old)
+    term = new.member.core.term
+    for _ in range(20):
+        new.data("A.create({}).id")
+        three.tick(10)
+    three.heal()
+    three.tick(2 * CoreConfig().election_ticks)
+    answers: list[object] = []
+    for host in three.hosts:
+        host.member.submit(query("A.create({}).id"), answers.append)
+    three.pump()
+
+    assert [200] * 3 == statuses(answers)
+    assert {(term, new.state.applied)} == {
+        (h.member.core.term, h.state.applied) for h in three.hosts
+    }
 
 
 def test_a_disk_that_is_well_again_counts_at_once() -> None:
