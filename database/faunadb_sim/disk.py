@@ -129,6 +129,9 @@ class SimFile:
             raise
         self._inode.sync()
 
+    def begin_write_out(self, length: int, offset: int) -> None:
+        """Promise nothing."""
+
     def write_out(self, length: int, offset: int) -> None:
         """Promise nothing."""
 

@@ -142,10 +142,26 @@ BUGS = (
     Bug(
         name="a resumed transfer trusts what was never synced",
         file="disk/transfers.py",
-        old="            self._file.pwrite(data, at)  #",
-        new="            pass  #",
+        old="            self._write(self._file, data)  #",
+        new="            self._hasher.update(data); self._offset += len(data)  #",
         test=f"{TESTS}/test_transfers.py::test_what_a_failed_sync_left_is_written_again",
         fails="Corrupt",
+    ),
+    Bug(
+        name="what was received is not synced",
+        file="disk/transfers.py",
+        old="            file.fdatasync()  #",
+        new="            pass  #",
+        test=f"{TESTS}/test_transfers.py::test_an_interrupted_installation_is_finished[True]",
+        fails="Corrupt",
+    ),
+    Bug(
+        name="what was received is believed for its checksums",
+        file="disk/transfers.py",
+        old="if sha256 != manifest.data_sha256:",
+        new="if False:",
+        test=f"{TESTS}/test_transfers.py::test_checksums_alone_are_not_believed",
+        fails="Failed",
     ),
     Bug(
         name="a half finished installation is taken for a state",

@@ -21,7 +21,7 @@ from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_iden
 from faunadb.disk.incarnation import Begin
 from faunadb.disk.ports import DATA_NAME, Describe, Engine, Engines
 from faunadb.disk.recover import Opened, recover
-from faunadb.disk.snapshots import Snapshots, copy_verified
+from faunadb.disk.snapshots import Snapshots
 from faunadb.disk.states import States
 from faunadb.disk.wal import DIRECTORY, Position, Wal, WalLimits
 from faunadb.errors import Corrupt
@@ -50,14 +50,13 @@ class DataDirectory:
     `recovered` was made durable again; `notes` are sentences for the process's log.
     """
 
-    def __init__(self, files: Files, identity: Identity, opened: Opened) -> None:
+    def __init__(self, identity: Identity, opened: Opened) -> None:
         self.identity = identity
         self.recovered: Recovered = opened.recovered
         self.wal: Wal = opened.wal
         self.engine: Engine = opened.engine
         self.snapshots: Snapshots = opened.snapshots
         self.notes = opened.notes
-        self._files = files
         self._states: States = opened.states
         self._state_number = opened.state_number
         self._replaced: list[Engine] = []
@@ -72,7 +71,7 @@ class DataDirectory:
         if snapshot is None:
             raise Corrupt("snapshot", f"the snapshot at {id_.index} is not there any more")
         number, path = self._states.prepare()
-        copy_verified(self._files, snapshot, f"{path}/{DATA_NAME}")
+        self.snapshots.copy(snapshot, f"{path}/{DATA_NAME}")
         self._states.believe(number)
         return Built(number, self._states.open(number))
 
@@ -149,7 +148,7 @@ def open_data_directory(
         pause=pause,
         begin=begin,
     )
-    return DataDirectory(files, identity, opened)
+    return DataDirectory(identity, opened)
 
 
 def recover_single(

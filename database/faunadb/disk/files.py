@@ -18,6 +18,8 @@ from faunadb.errors import Unavailable
 
 ZEROS = bytes(1024 * 1024)
 _WRITE_OUT = 1 | 2 | 4  # SYNC_FILE_RANGE: WAIT_BEFORE, WRITE, WAIT_AFTER
+_BEGIN_WRITE_OUT = 2  # WRITE alone: an error is kept for who waits
+_LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 class DirectoryInUse(Unavailable):
@@ -57,16 +59,20 @@ class DirectoryFile:
     def fdatasync(self) -> None:
         os.fdatasync(self.fd)
 
+    def begin_write_out(self, length: int, offset: int) -> None:
+        self._sync_range(length, offset, _BEGIN_WRITE_OUT)
+
     def write_out(self, length: int, offset: int) -> None:
         """Wait until a range was handed to the device: paces a later fdatasync, promises nothing.
 
         Does nothing where the system cannot.
         """
-        libc = ctypes.CDLL(None, use_errno=True)
-        if not hasattr(libc, "sync_file_range"):
+        self._sync_range(length, offset, _WRITE_OUT)
+
+    def _sync_range(self, length: int, offset: int, flags: int) -> None:
+        if not hasattr(_LIBC, "sync_file_range"):
             return
-        libc.sync_file_range.argtypes = [ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_int]
-        if libc.sync_file_range(self.fd, offset, length, _WRITE_OUT) != 0:
+        if _LIBC.sync_file_range(self.fd, ctypes.c_int64(offset), ctypes.c_int64(length), flags):
             code = ctypes.get_errno()
             if code not in {errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EPERM}:
                 raise OSError(code, os.strerror(code))

@@ -14,7 +14,7 @@ Trap: the log is cut only behind the older of two snapshots whose data were read
 import hashlib
 import re
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 import msgspec
@@ -23,10 +23,11 @@ from crc32c import crc32c
 from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Engine, Engines
 from faunadb.disk.seals import read_whole, seal, unseal, write_new
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.ports import Files, Identity
+from faunadb.node.ports import File, Files, Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, SnapshotMeta
 
 CHUNK_BYTES = 1024 * 1024
+BEHIND_BYTES = 2 * CHUNK_BYTES  # that the device may lag: a sync of the log stands behind them
 KEPT = 2
 MANIFEST, RECEIVED = "MANIFEST", "RECEIVED"
 TAKING = "snap.taking.tmp"
@@ -143,26 +144,43 @@ def list_snapshots(files: Files, identity: Identity) -> tuple[list[Snapshot], li
 
 def copy_verified(files: Files, snapshot: Snapshot, target: str) -> None:
     """Copy a snapshot's data to a new file, not synced. Raises `Corrupt` when they do not match."""
+    _copy(files, verified_chunks(files, snapshot), target)
+
+
+def _copy(files: Files, chunks: Iterable[bytes], target: str) -> None:
     file = files.open(target, create=True)
     try:
         file.truncate(0)
-        at = 0
-        for chunk in verified_chunks(files, snapshot):
-            file.pwrite(chunk, at)
-            at += len(chunk)
-            if at % PACE_BYTES == 0:
-                file.write_out(PACE_BYTES, at - PACE_BYTES)
+        for number, chunk in enumerate(chunks):
+            write_paced(file, chunk, number * CHUNK_BYTES)
     finally:
         file.close()
 
 
+def write_paced(file: File, chunk: bytes, offset: int) -> None:
+    """Write the next chunk of a large file; wait until the device lags `BEHIND_BYTES` at most."""
+    file.pwrite(chunk, offset)
+    file.begin_write_out(len(chunk), offset)
+    if offset >= BEHIND_BYTES:
+        file.write_out(CHUNK_BYTES, offset - BEHIND_BYTES)
+
+
 def verified_chunks(files: Files, snapshot: Snapshot) -> Iterator[bytes]:
     """Yield the data; raises `Corrupt` at the first chunk, or at the end, that does not match."""
+    hasher = hashlib.sha256()
+    for chunk in checked_chunks(files, snapshot):
+        hasher.update(chunk)
+        yield chunk
+    if hasher.digest() != snapshot.manifest.data_sha256:
+        raise Corrupt("snapshot", f"{snapshot.path} does not match its digest")
+
+
+def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> Iterator[bytes]:
+    """Yield data whose SHA-256 the caller answers for; raises `Corrupt` where a CRC32C differs."""
     try:
         file = files.open(snapshot.data_path)
     except FileNotFoundError:
         raise Corrupt("snapshot", f"{snapshot.path} has no data") from None
-    hasher = hashlib.sha256()
     manifest = snapshot.manifest
     try:
         if file.size() != manifest.data_bytes:
@@ -173,15 +191,13 @@ def verified_chunks(files: Files, snapshot: Snapshot) -> Iterator[bytes]:
             except OSError as problem:
                 detail = f"{snapshot.path}: chunk {number}: {problem}"
                 raise Corrupt("snapshot", detail) from problem
-            file.forget(CHUNK_BYTES, number * CHUNK_BYTES)
+            if forget:
+                file.forget(CHUNK_BYTES, number * CHUNK_BYTES)
             if crc32c(chunk) != manifest.chunk_crc(number):
                 raise Corrupt("snapshot", f"{snapshot.path}: chunk {number} does not match")
-            hasher.update(chunk)
             yield chunk
     finally:
         file.close()
-    if hasher.digest() != manifest.data_sha256:
-        raise Corrupt("snapshot", f"{snapshot.path} does not match its digest")
 
 
 @contextmanager
@@ -274,6 +290,11 @@ class Snapshots:
                 self._pause()
             self._verified.add(snapshot.path)
 
+    def copy(self, snapshot: Snapshot, target: str) -> None:
+        """As `copy_verified`; what this process has hashed before is held against its CRCs only."""
+        read = checked_chunks if snapshot.path in self._verified else verified_chunks
+        _copy(self._files, read(self._files, snapshot), target)
+
     def take(self, engine: Engine) -> Snapshot | None:
         """Copy, sync, walk and keep the present state; None when nothing new was applied.
 
@@ -292,7 +313,7 @@ class Snapshots:
         ):
             self._files.remove(TAKING)
             return None
-        self.sync_paced(data)
+        self._sync_paced(data)
         size, sha256, crcs = self._digest(data)
         with _copied_from_the_state():  # last: what has this digest was walked, wherever it lies
             self._engines.check(TAKING, self._go_on)
@@ -377,7 +398,7 @@ class Snapshots:
         if TAKING in self._files.list(""):
             self._files.remove(TAKING)
 
-    def sync_paced(self, path: str) -> None:
+    def _sync_paced(self, path: str) -> None:
         """Make a large file durable in pieces: one big fsync would look like a hanging disk."""
         file = self._files.open(path)
         try:

@@ -9,26 +9,30 @@ from which it wants data: 0 for a manifest that it does not know, else what it a
     ...                            Receiver.finish() -> Snapshot, verified and durable
 
 House rules: everything blocks; a thread of the node calls it. What a peer sent is never trusted:
-each chunk is checked against the manifest, the manifest against its digest.
+each chunk is checked against the manifest, the manifest against its digest. The SHA-256 is of the
+bytes as they come; what the disk made of them is read back and held against the checksums.
 Trap: a snapshot that was received says nothing about our own log; it is marked so.
 """
 
 import errno
+import hashlib
 
 from crc32c import crc32c
 
-from faunadb.disk.ports import DATA_NAME, PACE_BYTES, Describe, Description, Engines
+from faunadb.disk.ports import DATA_NAME, Describe, Description, Engines
 from faunadb.disk.seals import read_whole, write_new
 from faunadb.disk.snapshots import (
+    BEHIND_BYTES,
     CHUNK_BYTES,
     MANIFEST,
     Manifest,
     Snapshot,
     Snapshots,
+    checked_chunks,
     decode_manifest,
     digest_of,
     is_of,
-    verified_chunks,
+    write_paced,
 )
 from faunadb.disk.space import LAST_RESERVE_BYTES
 from faunadb.errors import Corrupt, Malformed
@@ -82,6 +86,7 @@ class Receiver:
         self._digest = b""
         self._file: File | None = None
         self._offset = 0
+        self._hasher = hashlib.sha256()  # of the data before `_offset`
 
     def begin(self, manifest_block: bytes, digest: bytes) -> int:
         """Start or go on with the transfer named `digest`; return from where data are wanted.
@@ -97,7 +102,11 @@ class Receiver:
         if self._manifest is None or digest != self._digest:
             self._close()
             self._manifest, self._digest, self._block = manifest, digest, manifest_block
-            self._offset = self._resume(manifest, manifest_block)
+            try:
+                self._resume(manifest, manifest_block)
+            except OSError:
+                self._close()
+                raise
             self._demand_room(manifest.data_bytes - self._offset)
         return self._offset
 
@@ -134,11 +143,11 @@ class Receiver:
         return self._offset
 
     def _write(self, file: File, data: bytes) -> None:
-        file.pwrite(data, self._offset)
+        write_paced(file, data, self._offset)
+        if self._offset >= BEHIND_BYTES:
+            file.forget(CHUNK_BYTES, self._offset - BEHIND_BYTES)
+        self._hasher.update(data)
         self._offset += len(data)
-        if self._offset % PACE_BYTES == 0:
-            file.write_out(PACE_BYTES, self._offset - PACE_BYTES)
-            file.forget(PACE_BYTES, self._offset - PACE_BYTES)
 
     def finish(self) -> Snapshot:
         """Verify everything, make it durable and keep it.
@@ -147,29 +156,35 @@ class Receiver:
         are not what the manifest says, and the transfer starts at 0; OSError. The trees were walked
         by who took the snapshot; its digest says that these are the same bytes.
         """
-        manifest, block = self._manifest, self._block
-        if manifest is None or self._offset != manifest.data_bytes:
+        manifest, block, file = self._manifest, self._block, self._file
+        if manifest is None or file is None or self._offset != manifest.data_bytes:
             raise Malformed("the end of a snapshot whose chunks are missing")
-        self._close()
+        sha256 = self._hasher.digest()
         try:
-            self._verify(manifest)
+            file.fdatasync()  # short: the device has all but `BEHIND_BYTES`
+            file.forget(manifest.data_bytes, 0)
+        finally:
+            self._close()
+        try:
+            self._verify(manifest, sha256)
         except Corrupt:
             self._files.remove(RECEIVING)
             raise
-        self._snapshots.sync_paced(f"{RECEIVING}/{DATA_NAME}")
         return self._snapshots.keep(RECEIVING, manifest, block, received=True)
 
-    def _verify(self, manifest: Manifest) -> None:
+    def _verify(self, manifest: Manifest, sha256: bytes) -> None:
+        if sha256 != manifest.data_sha256:
+            raise Corrupt("snapshot", f"{RECEIVING} does not match its digest")
         partial = Snapshot(RECEIVING, manifest, b"", received=True)
-        for _ in verified_chunks(self._files, partial):
+        for _ in checked_chunks(self._files, partial, forget=False):  # they are copied next
             pass
         said = Description(manifest.id, manifest.configuration, manifest.configuration_id)
         found = self._engines.describe(RECEIVING, self._describe)
         if found != said:
             raise Corrupt("snapshot", f"the data hold {found.applied}, not {manifest.id}")
 
-    def _resume(self, manifest: Manifest, manifest_block: bytes) -> int:
-        """Open the partial data; return how much of them verifies, and was written again."""
+    def _resume(self, manifest: Manifest, manifest_block: bytes) -> None:
+        """Open the partial data, and take as much of them as verifies as if it came now."""
         kept = self._manifest_block() == manifest_block
         if not kept:
             if RECEIVING in self._files.list(""):
@@ -183,9 +198,8 @@ class Receiver:
             data = self._file.pread(length, at)
             if len(data) != length or crc32c(data) != manifest.chunk_crc(number):
                 self._file.truncate(at)
-                return at
-            self._file.pwrite(data, at)  # the kernel may believe that it is on the disk
-        return manifest.data_bytes
+                return
+            self._write(self._file, data)  # the kernel may believe that it is on the disk
 
     def _manifest_block(self) -> bytes:
         try:
@@ -197,3 +211,4 @@ class Receiver:
         if self._file is not None:
             self._file.close()
         self._file, self._manifest, self._digest, self._offset = None, None, b"", 0
+        self._hasher = hashlib.sha256()

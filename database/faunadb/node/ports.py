@@ -40,6 +40,10 @@ class File(Protocol):
 
     def fdatasync(self) -> None: ...
 
+    def begin_write_out(self, length: int, offset: int) -> None:
+        """Let the device begin with a range, and do not wait for it."""
+        ...
+
     def write_out(self, length: int, offset: int) -> None:
         """Wait until a range was handed to the device; paces a later sync and promises nothing."""
         ...

@@ -281,6 +281,7 @@ def test_real_files(tmp_path: Path) -> None:
     file = files.open("a/x", create=True)
     file.allocate(3_000_000)
     file.pwrite(memoryview(b"hello"), 2_999_999)
+    file.begin_write_out(1 << 20, 0)
     file.write_out(1 << 20, 0)
     file.fdatasync()
     assert 3_000_004 == file.size()

@@ -4,12 +4,23 @@ import contextlib
 import errno
 from collections.abc import Callable
 from hashlib import sha256
+from pathlib import Path
 from random import Random
 
+import msgspec
 import pytest
 
 from disk_test_helpers.member import Logged, Storage, describe
-from faunadb.disk.snapshots import CHUNK_BYTES, RECEIVED
+from faunadb.disk.files import DirectoryFile, DirectoryFiles
+from faunadb.disk.snapshots import (
+    BEHIND_BYTES,
+    CHUNK_BYTES,
+    RECEIVED,
+    decode_manifest,
+    digest_of,
+    encode_manifest,
+    write_paced,
+)
 from faunadb.disk.space import LAST_RESERVE_BYTES
 from faunadb.disk.transfers import RECEIVING, Receiver, Source
 from faunadb.errors import Corrupt, Malformed
@@ -180,6 +191,71 @@ def test_data_that_rot_before_they_are_kept(source: Source) -> None:
     assert 0 == receiver.begin(source.manifest_block, source.digest)
 
 
+def with_another_sha256(source: Source) -> bytes:
+    """Return a manifest of which every checksum fits, and the digest of the whole does not."""
+    manifest = decode_manifest(source.manifest_block)
+    return encode_manifest(msgspec.structs.replace(manifest, data_sha256=bytes(32)))
+
+
+def test_checksums_alone_are_not_believed(source: Source) -> None:
+    """The whole must have its SHA-256, and the next transfer is hashed from its own beginning."""
+    storage, block = member(1), with_another_sha256(source)
+    receiver = receiver_of(storage)
+    at = receiver.begin(block, digest_of(block))
+    while at < source.data_bytes:
+        at = receiver.add(at, source.chunk(at))
+
+    with pytest.raises(Corrupt, match="its digest"):
+        receiver.finish()
+
+    assert () == storage.opened.snapshots.all()
+    receive(receiver, source)
+    assert source.digest == receiver.finish().meta.digest
+
+
+def test_data_that_rot_before_they_are_installed(source: Source) -> None:
+    """What was verified a moment ago is checked again on its way into a state."""
+    storage = member(1)
+    receiver = receiver_of(storage)
+    receive(receiver, source)
+    received = receiver.finish()
+    storage.disk.flip_bit(received.data_path, CHUNK_BYTES + 5)
+
+    with pytest.raises(Corrupt, match="chunk 1"):
+        storage.opened.build_state(received.id)
+
+
+def test_what_an_earlier_life_kept_is_hashed_again(sender: Storage, source: Source) -> None:
+    """Only this process's own word saves the SHA-256 of a copy."""
+    sender.disk.open(f"{source.path}/MANIFEST").pwrite(with_another_sha256(source), 0)
+    sender.disk.crash_process()
+    (snapshot,) = sender.open().snapshots.all()
+
+    with pytest.raises(Corrupt, match="its digest"):
+        sender.opened.build_state(snapshot.id)
+
+
+def test_the_device_lags_by_little(tmp_path: Path) -> None:
+    """The sync at the end of a large file has little to do: it looks like no hanging disk."""
+
+    class Watched(DirectoryFile):
+        """Knows up to where the device has everything."""
+
+        out_bytes = 0
+
+        def write_out(self, length: int, offset: int) -> None:
+            assert self.out_bytes == offset
+            self.out_bytes += length
+
+    with (
+        contextlib.closing(DirectoryFiles(tmp_path)) as files,
+        contextlib.closing(Watched(files.open("large", create=True).fd)) as file,
+    ):
+        for at in range(0, 3 * BEHIND_BYTES, CHUNK_BYTES):
+            write_paced(file, bytes(CHUNK_BYTES), at)
+            assert min(file.size(), BEHIND_BYTES) == file.size() - file.out_bytes
+
+
 def test_a_sender_whose_disk_lies(sender: Storage, source: Source) -> None:
     """A damaged chunk never leaves."""
     snapshot = sender.opened.snapshots.newest()
@@ -311,6 +387,27 @@ def test_after_a_failed_write_everything_is_written_again(source: Source) -> Non
 
     assert at == receiver.begin(source.manifest_block, source.digest)
     assert 1 == len(written)
+
+
+def test_a_resumption_that_failed_begins_anew(source: Source) -> None:
+    """The same holds for a write that fails while what is there is written again."""
+    storage = member(1)
+    receive(receiver_of(storage), source)
+    receiver, written = receiver_of(storage), []
+
+    def fail_the_second(number: int, operation: str, _path: str) -> None:
+        if operation == "pwrite":
+            written.append(number)
+            if len(written) == 2:
+                raise OSError(errno.EIO, "no")
+
+    storage.disk.plan = fail_the_second
+    with pytest.raises(OSError, match="no"):
+        receiver.begin(source.manifest_block, source.digest)
+
+    assert source.data_bytes == receiver.begin(source.manifest_block, source.digest)
+    assert 2 + 3 == len(written)
+    assert source.digest == receiver.finish().meta.digest
 
 
 def test_a_snapshot_without_room_is_not_begun(source: Source) -> None:
