@@ -5,14 +5,16 @@ Disk work happens on a thread of its own, so that a slow disk never delays a hea
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from concurrent.futures import Executor
+from concurrent.futures import Executor, Future
 
 from faunadb.disk.ports import CopyAborted
-from faunadb.disk.snapshots import Snapshot, Snapshots
+from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot, Snapshots
 from faunadb.disk.transfers import Receiver, Source
 from faunadb.errors import Corrupt
 from faunadb.node.ports import Files
 from faunadb.raft.entries import MemberId
+
+CHUNKS_AHEAD_MAX = 3  # else each read costs its sender two turns of a busy event loop
 
 
 class OutgoingSnapshot:
@@ -30,10 +32,17 @@ class OutgoingSnapshot:
         self.digest = self._source.digest
         self.manifest_block = self._source.manifest_block
         self.data_bytes = self._source.data_bytes
+        self._reads: dict[int, Future[bytes]] = {}  # by offset
 
     async def chunk(self, offset: int) -> bytes:
-        """Return a chunk. Raises `Corrupt`."""
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._read, offset)
+        """Return a chunk, and begin to read the next ones. Raises `Corrupt`."""
+        following = range(offset + CHUNK_BYTES, self.data_bytes, CHUNK_BYTES)[:CHUNKS_AHEAD_MAX]
+        self._reads = {
+            at: self._reads.get(at) or self._threads.submit(self._read, at)
+            for at in (offset, *following)
+        }
+        read = self._reads.pop(offset)
+        return read.result() if read.done() else await asyncio.wrap_future(read)
 
     def _read(self, offset: int) -> bytes:
         try:

@@ -53,7 +53,7 @@ class PeerSettings:
     keepalive_s: float = 0.5
     silent_s: float = 3.0  # without a sign of life the connection is given up
     arrivals_max: int = 64
-    snapshot_bytes_per_s: float = 256 * 1024 * 1024
+    snapshot_bytes_per_s: float = 512 * 1024 * 1024
 
 
 class Inbox(Protocol):

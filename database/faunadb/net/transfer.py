@@ -1,16 +1,17 @@
-"""A snapshot on its way between members: its own connection, one chunk under way.
+"""A snapshot on its way between members: its own connection, a few chunks under way.
 
     caller    BEGIN(digest, manifest)        CHUNK(offset, data) …        END
     receiver          WANT(offset)      WANT(next offset)            DONE(1 | 0)
 
-Stop and wait: the receiver's disk sets the pace, the sender's limit caps it, and a heartbeat
-never stands behind more than one chunk of ours. Chunks carry the frame's CRC32C and are checked
-against the manifest again by the sink.
+Every chunk is answered, and at most `CHUNKS_UNANSWERED_MAX` wait for that: the receiver's disk sets
+the pace, the sender's limit caps it, and reading, the wire and writing work at the same time.
+Chunks carry the frame's CRC32C and are checked against the manifest again by the sink.
 
 Trap: the sink decides from which offset it wants; a sender starts nowhere else.
 """
 
 import asyncio
+from collections import deque
 from typing import Protocol
 
 from faunadb.errors import Malformed
@@ -26,6 +27,8 @@ from faunadb.net.frames import (
 from faunadb.raft.entries import MemberId
 
 STEP_S = 60.0  # a receiver that reads everything again before DONE takes long
+FRAMES_QUEUED_MAX = 4  # part of the wire's version: a receiver hangs up on more
+CHUNKS_UNANSWERED_MAX = FRAMES_QUEUED_MAX - 1  # the end of the connection needs a place, too
 
 
 class Source(Protocol):
@@ -58,7 +61,7 @@ class Frames:
     """The frames of one channel, awaited one by one; more than a few at once are refused."""
 
     def __init__(self) -> None:
-        self._queue: asyncio.Queue[Frame | None] = asyncio.Queue(4)
+        self._queue: asyncio.Queue[Frame | None] = asyncio.Queue(FRAMES_QUEUED_MAX)
 
     def put(self, frame: Frame | None) -> None:
         """Queue a frame, or the end (None). Raises `Malformed` when nobody asked for so many."""
@@ -82,15 +85,21 @@ async def send(channel: Channel, frames: Frames, source: Source, bytes_per_s: fl
     loop = asyncio.get_running_loop()
     channel.send(Kind.SNAPSHOT_BEGIN, encode_body((source.digest, source.manifest_block)))
     offset = await _wanted(frames)
-    while offset < source.data_bytes:
-        began_s = loop.time()
-        data = await source.chunk(offset)
-        channel.send(Kind.SNAPSHOT_CHUNK, encode_chunk(offset, data))
-        wanted = await _wanted(frames)
-        if wanted <= offset:
-            return False
-        offset = wanted
-        await asyncio.sleep(max(0.0, began_s + len(data) / bytes_per_s - loop.time()))
+    unanswered = deque[int]()
+    due_s = loop.time()
+    while offset < source.data_bytes or unanswered:
+        if offset < source.data_bytes and len(unanswered) < CHUNKS_UNANSWERED_MAX:
+            await asyncio.sleep(max(0.0, due_s - loop.time()))  # one chunk a turn, at most
+            data = await source.chunk(offset)
+            channel.send(Kind.SNAPSHOT_CHUNK, encode_chunk(offset, data))
+            unanswered.append(offset)
+            offset += len(data)
+            due_s = max(due_s + len(data) / bytes_per_s, loop.time())
+        else:
+            wanted = await _wanted(frames)
+            if wanted <= unanswered.popleft():
+                return False
+            offset = max(offset, wanted)
     channel.send(Kind.SNAPSHOT_END, b"")
     done = await frames.next(STEP_S * 10)
     return done.kind is Kind.SNAPSHOT_DONE and done.body == b"\x01"

@@ -9,8 +9,8 @@ from random import Random
 import pytest
 
 from disk_test_helpers.member import Storage
-from faunadb.cli.transfers import OutgoingSnapshot
-from faunadb.disk.snapshots import Snapshot
+from faunadb.cli.transfers import CHUNKS_AHEAD_MAX, OutgoingSnapshot
+from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot
 from faunadb.errors import Corrupt
 from faunadb_sim.disk import SimDisk
 
@@ -86,6 +86,32 @@ def test_a_read_that_nobody_waits_for_does_not_make_it_broken() -> None:
 
     asyncio.run(leave())
     assert (snapshot,) == storage.opened.snapshots.all()
+
+
+@pytest.mark.parametrize(
+    ("numbers", "reads"), [([0], 1 + CHUNKS_AHEAD_MAX), (range(7), 7), ([6, 5], 3)]
+)
+def test_a_few_chunks_are_read_ahead(numbers: list[int], reads: int) -> None:
+    """Each once while they are asked for in order, and none beyond the end."""
+    storage, _ = with_a_snapshot()
+    storage.append(1)
+    storage.apply(4)
+    with storage.opened.engine.write() as writer:
+        writer.put_many([(b"big", Random(1).randbytes(6 * CHUNK_BYTES))])
+    storage.snapshot()
+    snapshot = storage.opened.snapshots.all()[-1]
+    file = storage.disk.open(snapshot.data_path)
+    expected = [file.pread(CHUNK_BYTES, number * CHUNK_BYTES) for number in numbers]
+    operations: list[str] = []
+    storage.disk.plan = lambda _number, operation, _path: operations.append(operation)
+
+    async def ask() -> list[bytes]:
+        with ThreadPoolExecutor(1) as threads:
+            source = OutgoingSnapshot(storage.disk, snapshot, threads, storage.opened.snapshots)
+            return [await source.chunk(number * CHUNK_BYTES) for number in numbers]
+
+    assert expected == asyncio.run(ask())
+    assert reads == operations.count("pread")
 
 
 def test_two_may_find_it_broken() -> None:

@@ -414,6 +414,38 @@ async def test_a_snapshot_to_a_member_that_left_ends(folder: Path) -> None:
         sink.freed.set()
 
 
+async def test_a_few_chunks_are_under_way(folder: Path) -> None:
+    """Three leave without an answer: every receiver of this wire version has room for them."""
+    sink, source = StuckSink(), MemorySource(bytes(range(256)) * 40)
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
+    async with started(a, b) as group:
+        sending = group.create_task(a.network.send_snapshot(b.id, source))
+        await until(lambda: len(source.asked) >= 3)
+        await asyncio.sleep(0.05)
+        asked = source.asked[:]
+        sink.freed.set()
+        assert await sending
+    assert [0, 1000, 2000] == asked
+    assert source.data == bytes(sink.data)
+
+
+@pytest.mark.parametrize(("has", "asked"), [(7000, [0, 1000, 2000, 7000]), (0, [0, 1000, 2000])])
+async def test_the_receiver_says_how_it_goes_on(folder: Path, has: int, asked: list[int]) -> None:
+    """What it got from somebody else is left out; when it does not get on, the transfer fails."""
+
+    class Wilful(MemorySink):
+        """Has so much, whatever comes before that."""
+
+        async def add(self, offset: int, data: bytes) -> int:
+            return has and max(has, offset + len(data))
+
+    source = MemorySource(bytes(8000))
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=Wilful())
+    async with started(a, b):
+        assert bool(has) == await a.network.send_snapshot(b.id, source)
+    assert asked == source.asked
+
+
 class Cable:
     """Carries connections to a port until it is unplugged; then they stay open and say nothing."""
 
