@@ -153,6 +153,7 @@ class Snapshots:
 
     def __init__(self) -> None:
         self.takes_writes = self.takes_deletes = True
+        self.ticks = 0
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.takes_deletes if only_deletes else self.takes_writes
@@ -164,6 +165,7 @@ class Snapshots:
         raise AssertionError("no log is ever cut")
 
     def tick(self, applied: Index) -> Index:
+        self.ticks += 1
         return Index(0)
 
 

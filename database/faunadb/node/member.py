@@ -69,6 +69,7 @@ CLOCK_EVERY_TICKS = 100
 HEARD_TICKS_MAX = 50  # the shortest election timeout: who is silent longer may be gone
 LATE_EVERY_TICKS = 10
 HASH_EVERY_TICKS = 3000
+CUT_EVERY_BYTES = 4 * 1024 * 1024  # applied; who catches up applies 100 MB in a second
 
 
 class State(Protocol):
@@ -203,6 +204,7 @@ class Member:
         self._stall_ticks = 0
         self._replies = Replies(self.send, clock.monotonic_s)
         self._cut = Index(0)
+        self._uncut_bytes = 0
         self._voters_of: Configuration | None = None
         self._voter_ids: tuple[MemberId, ...] = ()
         self.diverged: set[MemberId] = set()  # members whose state differed from ours
@@ -225,6 +227,7 @@ class Member:
         if self._ticks % CLOCK_EVERY_TICKS == 1:
             self._tell_clock()
             self._raise_feature_level()
+        if self._ticks % CLOCK_EVERY_TICKS == 1 or self._uncut_bytes >= CUT_EVERY_BYTES:
             self._cut_log()
         if self._ticks % LATE_EVERY_TICKS == 0:
             self._replies.tick()
@@ -388,6 +391,7 @@ class Member:
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
         self.state.apply(entries)
+        self._uncut_bytes += sum(len(entry.raw) for entry in entries)
         leadership = self.leadership
         if leadership is not None:
             leadership.end_view()
@@ -555,6 +559,7 @@ class Member:
             self.gateway.leader_changed()  # writes without a request id waited for it
 
     def _cut_log(self) -> None:
+        self._uncut_bytes = 0
         cut = self._snapshots.tick(self.state.applied)
         if cut > self._cut:
             self._cut = cut

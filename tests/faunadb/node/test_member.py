@@ -7,6 +7,7 @@ import pytest
 from faunadb.codec import Answer, RequestId
 from faunadb.errors import DeadlineExceeded, InvalidRequest, OutcomeUnknown, TooManyPending
 from faunadb.node.leader import BACKLOG_BYTES_MAX, NO_SPACE, NO_SPACE_LEFT, PROPOSALS_PENDING_MAX
+from faunadb.node.member import CUT_EVERY_BYTES
 from faunadb.node.query import NotReadOnly, Outcome
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
@@ -743,6 +744,16 @@ def test_an_index_waits_for_space(one: Host) -> None:
     one.cluster.tick(2 * SECONDS)
 
     assert ["building", "complete"] == [without, one.data(status)]
+
+
+def test_who_applies_much_does_not_wait_to_cut_its_log(one: Host) -> None:
+    """It asks with the next tick what may leave memory, and once."""
+    before = one.snapshots.ticks
+    for _ in range(CUT_EVERY_BYTES // 60_000 + 1):
+        one.data(f'A.create({{big: "{"y" * 60_000}"}}).id')
+    one.cluster.tick(3)
+
+    assert before + 1 == one.snapshots.ticks
 
 
 def test_a_log_that_does_not_commit_refuses_what_is_large(three: Cluster) -> None:
