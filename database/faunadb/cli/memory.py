@@ -8,7 +8,9 @@ An encrypted connection keeps buffers as large as what it has carried: half a me
 request of 100 KiB (measured). All of them together may take a quarter.
 
 What large messages took stays with glibc after they are gone: 32 MiB of 210 after a member had
-joined. It is given back every minute, which takes up to 6 ms of a thread.
+joined. It is given back every ten seconds, which takes up to 6 ms of a thread. Not at once: left to
+itself glibc does that with each MiB of a snapshot, and half of what sending costs the event loop is
+page faults (measured).
 """
 
 import asyncio
@@ -20,7 +22,10 @@ WORKER_BYTES_MIN = 96 * MIB  # an idle one has 40
 WORKER_BYTES_MAX = 768 * MIB
 ENCRYPTED_BYTES = 512 * 1024
 CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
-GIVE_BACK_S = 60.0
+GIVE_BACK_S = 10.0
+REUSED_BYTES_MAX = 4 * MIB  # a larger buffer is mapped by itself
+SPARE_BYTES_MAX = 8 * MIB  # free at the end of a heap: the copies of a few chunks
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _LIMITS = ("memory.max", "memory/memory.limit_in_bytes")  # of cgroup v2 and v1
 
 
@@ -33,6 +38,14 @@ def encrypted_connections_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
     """Return how many clients may be connected by TLS."""
     room = _container_bytes(cgroups) // 4 // ENCRYPTED_BYTES
     return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, room))
+
+
+def reuse_buffers() -> None:
+    """Let the next message have the memory of the last; nothing where the C library cannot."""
+    libc = ctypes.CDLL(None)
+    if hasattr(libc, "mallopt"):
+        libc.mallopt(_M_MMAP_THRESHOLD, REUSED_BYTES_MAX)
+        libc.mallopt(_M_TRIM_THRESHOLD, SPARE_BYTES_MAX)
 
 
 async def give_back() -> None:

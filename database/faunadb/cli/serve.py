@@ -24,7 +24,7 @@ from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.cli.exits import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, halt
 from faunadb.cli.log_stream import open_log
 from faunadb.cli.logs import Logger, log_changes
-from faunadb.cli.memory import encrypted_connections_max, give_back
+from faunadb.cli.memory import encrypted_connections_max, give_back, reuse_buffers
 from faunadb.cli.metrics import render_metrics
 from faunadb.cli.opening import Opening, describe
 from faunadb.cli.program import MemberDatabase, RunningMember
@@ -364,4 +364,5 @@ async def serve_member(settings: MemberSettings) -> None:
         credentials = Credentials(settings.tls_dir, settings.client_tls_dir)
     except OSError as error:
         fail(IO_ERROR, "certificates", f"they cannot be read or do not fit together: {error}")
+    reuse_buffers()
     await MemberServer(settings, credentials).run()

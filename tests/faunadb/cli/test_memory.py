@@ -1,10 +1,22 @@
 """A worker gets a part of what its container has."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from faunadb.cli.memory import MIB, encrypted_connections_max, worker_bytes_max
+
+FAULTS = """
+import resource
+from faunadb.cli.memory import MIB, reuse_buffers
+reuse_buffers()
+before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+for _ in range(100):
+    [b"x" * MIB for _ in range(4)]
+print((resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before) * resource.getpagesize())
+"""
 
 
 @pytest.mark.parametrize(
@@ -33,3 +45,10 @@ def test_connections_that_keep_buffers(tmp_path: Path, mib: int, expected: int) 
     (tmp_path / "memory.max").write_text(f"{mib * MIB}\n")
 
     assert expected == encrypted_connections_max(tmp_path)
+
+
+def test_large_buffers_are_used_again() -> None:
+    """400 MiB that come and go in pieces take a few from the system, once."""
+    faulted_bytes = int(subprocess.check_output([sys.executable, "-c", FAULTS]))
+
+    assert faulted_bytes < 20 * MIB
