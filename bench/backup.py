@@ -17,6 +17,7 @@ import sys
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -91,16 +92,22 @@ def fill(members: Cluster, mib: int) -> None:
     leader = members.leader()
     definition = '{name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}}'
     assert leader.query(f"Collection.create({definition})").status == 200
-    chance = random.Random(1)
-    for _ in range(mib * 1024 * 1024 // (BATCH * DOCUMENT_BYTES)):
+
+    def create(batch: int) -> None:
+        nonlocal leader
+        chance = random.Random(batch)
         texts = [chance.randbytes(DOCUMENT_BYTES // 2).hex() for _ in range(BATCH)]
         body = {
             "query": "texts.forEach(text => Bench.create({ n: 1, text: text }))",
             "arguments": {"texts": texts},
         }
         sent = json.dumps(body).encode()
-        while members.leader().post(sent, timeout_s=60).status != 200:
+        while leader.post(sent, timeout_s=60).status != 200:
             print("again: leadership moved")
+            leader = members.leader()
+
+    with ThreadPoolExecutor(2) as threads:  # one is evaluated while the other is committed
+        list(threads.map(create, range(mib * 1024 * 1024 // (BATCH * DOCUMENT_BYTES))))
     members.wait_until_all_agree()
 
 

@@ -3,27 +3,35 @@
 Three members with so many MiB of documents of 1 KiB. Measured: anonymous memory; seconds from the
 start of a process to its first answer, after a clean stop and after kill -9; throughput with one
 follower whose syncs take 50 ms longer; by how much the state's file grows more beside a query that
-reads every document; and a fourth member that joins: MB/s from the call that
-adds it to the moment it has applied everything (sent, verified, installed), with the leader's p99
-under load before and meanwhile. The result goes to `bench/results/<date>-large-member.json`.
+reads every document; and a fourth member that joins under load, from the call that adds it:
 
-Trap: members and load share the processors; the yardstick says how busy the machine was.
+    received    the leader's snapshot is on its disk, verified and synced
+    installed   it runs on a state of that snapshot; MB/s are of the snapshot's bytes
+    joined      it has applied what was committed when it was added; MB/s are of the leader's state
+    caught up   it has applied what was committed a moment ago
+
+The leader's p99 is of all answers before, of all until `installed`, and of all until `joined`.
+The result goes to `bench/results/<date>-large-member.json`.
+
+Trap: members and load share the processors and one disk, where who joins writes every byte twice;
+the yardsticks say what the machine could do.
 """
 
 import argparse
+import asyncio
 import datetime as dt
 import json
 import signal
 import statistics
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+import uvloop
 
 ROOT = Path(__file__).parent.parent
 sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
@@ -38,7 +46,8 @@ from process.cluster import Cluster, MemberProcess, cluster, wait_until  # noqa:
 RESULTS = Path(__file__).parent / "results"
 CLIENTS = 16
 SLOW_S = 0.05  # of each sync of the slow member
-WINDOW_S = 2.0  # of the load beside a transfer
+BEFORE_S = 6.0  # of load before a member is added
+LOOK_EVERY_S = 0.1  # each look costs a TLS handshake, on the processors that are measured
 HANG_S = 600.0
 SLOW, NEW = 3, 4
 MB = 1_000_000
@@ -67,6 +76,7 @@ def main() -> None:
             result["filled_mb_per_s"] = round(options.mib * 2**20 / MB / _since(began_s), 1)
             measured(result, members, disk, options.seconds)
             result["growth_by_long_query"] = long_query(members, options.seconds)
+            result["disk_mb_per_s"] = round(yardstick.written_bytes_per_s(temporary) / MB)
             result |= joined(members, all_four[NEW])
             result["anonymous_mib_after"] = [anonymous_mib(m) for m in all_four.members]
     result["yardstick_after"] = yardstick.measure(temporary)
@@ -126,51 +136,108 @@ def grown(members: Cluster, seconds: float) -> tuple[int, float]:
 
 def joined(members: Cluster, fresh: MemberProcess) -> dict[str, Any]:
     """Add a member under load; return how fast, and what it cost the leader's p99."""
-    before = [run(members, WINDOW_S) for _ in range(3)]
     fresh.start()
     wait_until(fresh.status, "the new member answers")
-    size = state_bytes(members.leader())
-    with beside(members) as meanwhile:
-        began_s = time.monotonic()
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        return runner.run(Joining(members.leader(), fresh).under_load())
+
+
+class Joining:
+    """One member is added beside a load without a gap, of which every answer counts."""
+
+    def __init__(self, leader: MemberProcess, fresh: MemberProcess) -> None:
+        self._leader, self._fresh = leader, fresh
+        self._times: list[float] = []  # of all clients, in the order of the answers
+        self._began_s = 0.0
+        self._status: dict[str, Any] = {}
+        self._peaks_mib = {"leader": 0, "new": 0}
+
+    async def under_load(self) -> dict[str, Any]:
+        loop, place = asyncio.get_running_loop(), self._leader.place
+        clients = []
+        for _ in range(CLIENTS):
+            _, client = await loop.create_connection(
+                lambda: load.Client(writes()), place.host, place.client_port
+            )
+            client.times = self._times
+            clients.append(client)
+        try:
+            await asyncio.sleep(load.WARM_S)
+            self._times.clear()
+            await asyncio.sleep(BEFORE_S)
+            figures = await asyncio.to_thread(self._watch)
+        finally:
+            for client in clients:
+                client.transport.close()
+        return figures | {"writes_failed": sum(client.failed for client in clients)}
+
+    def _watch(self) -> dict[str, Any]:
+        before, size = self._times[:], state_bytes(self._leader)
+        commit = self._add()
+        received_s = self._until(lambda status: status["snapshot"])
+        index = self._status["snapshot"]["index"]
+        (data,) = self._fresh.data_dir.glob(f"snap-{index}-*/data.mdb")
+        snapshot_mb = data.stat().st_size / MB
+        installed_s, installing = self._until_applied(index), self._times[:]
+        joined_s, joining = self._until_applied(commit), self._times[:]
+        caught_up_s = self._until_caught_up()
+        return {
+            "snapshot_mb": round(snapshot_mb),
+            "received_s": received_s,
+            "installed_s": installed_s,
+            "installed_mb_per_s": round(snapshot_mb / installed_s, 1),
+            "entries_after_snapshot": commit - index,
+            "joined_s": joined_s,
+            "joined_mb_per_s": round(size / MB / joined_s, 1),
+            "caught_up_s": caught_up_s,
+            "p99_ms_before": p99_ms(before),
+            "p99_ms_until_installed": p99_ms(installing),
+            "p99_ratio_until_installed": round(p99_ms(installing) / p99_ms(before), 2),
+            "p99_ms_meanwhile": p99_ms(joining),
+            "p99_ratio": round(p99_ms(joining) / p99_ms(before), 2),
+            "writes_per_s_before": round(len(before) / BEFORE_S),
+            "writes_per_s_meanwhile": round(len(joining) / joined_s),
+            "anonymous_mib_peak": self._peaks_mib,
+        }
+
+    def _add(self) -> int:
+        """Start the clock and add the member; return what was committed then."""
+        status, place = self._leader.status(), self._fresh.place
         body = {
             "op": "add_learner",
-            "member": {"id": fresh.place.id, "name": fresh.place.name},
-            "if": members.leader().status()["configuration"]["id"],
+            "member": {"id": place.id, "name": place.name},
+            "if": status["configuration"]["id"],
         }
-        commit = members.leader().status()["commit"]
-        answer = members.leader().admin("/cluster/membership", body)
+        self._times.clear()
+        self._began_s = time.monotonic()
+        answer = self._leader.admin("/cluster/membership", body)
         assert answer.status == 200, answer.body
-        wait_until(lambda: fresh.status().get("applied", 0) >= commit, "it has all", HANG_S)
-        took_s = _since(began_s)
-    p99_before = statistics.median(figures.p99_ms for figures in before)
-    p99_beside = statistics.median(figures.p99_ms for figures in meanwhile)
-    return {
-        "joined_s": round(took_s, 2),
-        "joined_mb_per_s": round(size / MB / took_s, 1),
-        "p99_ms_before": p99_before,
-        "p99_ms_meanwhile": p99_beside,
-        "p99_ratio": round(p99_beside / p99_before, 2),
-        "writes_per_s": [figures.per_second for figures in (*before, *meanwhile)],
-    }
+        return int(status["commit"])
+
+    def _until_caught_up(self) -> float:
+        """Follow the leader's commit until the member has it within a look or two."""
+        while True:
+            asked_s = _since(self._began_s)
+            reached_s = self._until_applied(self._leader.status()["commit"])
+            if reached_s - asked_s < 3 * LOOK_EVERY_S:
+                return reached_s
+
+    def _until_applied(self, index: int) -> float:
+        return self._until(lambda status: status["applied"] >= index)
+
+    def _until(self, holds: Callable[[dict[str, Any]], object]) -> float:
+        """Wait for something in the new member's status; return the seconds since it was added."""
+        while not (self._status and holds(self._status)):
+            assert _since(self._began_s) < HANG_S, self._status
+            time.sleep(LOOK_EVERY_S)
+            self._status = self._fresh.status()
+            for name, member in (("leader", self._leader), ("new", self._fresh)):
+                self._peaks_mib[name] = max(self._peaks_mib[name], anonymous_mib(member))
+        return round(_since(self._began_s), 2)
 
 
-@contextmanager
-def beside(members: Cluster) -> Iterator[list[load.Figures]]:
-    """Keep the load on the leader, in windows, while the block runs."""
-    found: list[load.Figures] = []
-    stop = threading.Event()
-
-    def work() -> None:
-        while not stop.is_set():
-            found.append(run(members, WINDOW_S))
-
-    thread = threading.Thread(target=work)
-    thread.start()
-    try:
-        yield found
-    finally:
-        stop.set()
-        thread.join()
+def p99_ms(times_s: list[float]) -> float:
+    return round(sorted(times_s)[len(times_s) * 99 // 100] * 1e3, 2)
 
 
 def run(members: Cluster, seconds: float) -> load.Figures:

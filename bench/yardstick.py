@@ -9,6 +9,7 @@ from typing import Any
 
 SYNCS_COUNT = 200
 LOOP_COUNT = 3_000_000
+WRITTEN_MIB = 512
 
 
 def measure(folder: Path) -> dict[str, Any]:
@@ -34,6 +35,16 @@ def syncs_us(folder: Path) -> list[float]:
             os.fdatasync(descriptor)
             times.append((time.perf_counter() - began_s) * 1e6)
     return times
+
+
+def written_bytes_per_s(folder: Path) -> float:
+    """Time one large new file, written from its beginning to its end and then synced."""
+    block = os.urandom(1024 * 1024)
+    with tempfile.NamedTemporaryFile(dir=folder) as file:
+        began_s = time.perf_counter()
+        written = sum(os.write(file.fileno(), block) for _ in range(WRITTEN_MIB))
+        os.fdatasync(file.fileno())
+        return written / (time.perf_counter() - began_s)
 
 
 def loop_ns() -> float:
