@@ -174,7 +174,8 @@ class Joining:
     def _watch(self) -> dict[str, Any]:
         before, size = self._times[:], state_bytes(self._leader)
         commit = self._add()
-        received_s = self._until(lambda status: status["snapshot"])
+        received_s = self._until(lambda status: status["snapshot"] or status["applied"])
+        assert self._status["snapshot"], "so few data are sent as a log: raise --mib"
         index = self._status["snapshot"]["index"]
         (data,) = self._fresh.data_dir.glob(f"snap-{index}-*/data.mdb")
         snapshot_mb = data.stat().st_size / MB
@@ -186,7 +187,7 @@ class Joining:
             "received_s": received_s,
             "installed_s": installed_s,
             "installed_mb_per_s": round(snapshot_mb / installed_s, 1),
-            "entries_after_snapshot": commit - index,
+            "entries_after_snapshot": max(0, commit - index),
             "joined_s": joined_s,
             "joined_mb_per_s": round(size / MB / joined_s, 1),
             "caught_up_s": caught_up_s,
@@ -215,12 +216,14 @@ class Joining:
         return int(status["commit"])
 
     def _until_caught_up(self) -> float:
-        """Follow the leader's commit until the member has it within a look or two."""
-        while True:
-            asked_s = _since(self._began_s)
-            reached_s = self._until_applied(self._leader.status()["commit"])
-            if reached_s - asked_s < 3 * LOOK_EVERY_S:
-                return reached_s
+        """Wait until the member has what was committed one look earlier."""
+        commits = [self._leader.status()["commit"]]
+
+        def has_it(status: dict[str, Any]) -> bool:
+            commits.append(self._leader.status()["commit"])
+            return bool(status["applied"] >= commits[-2])
+
+        return self._until(has_it)
 
     def _until_applied(self, index: int) -> float:
         return self._until(lambda status: status["applied"] >= index)
