@@ -103,7 +103,7 @@ class Faults:
                 fault()
                 self._repeat(rate, fault)
 
-        wait_us = self._world.chance.expovariate(rate) * US_PER_S
+        wait_us = int(self._world.chance.expovariate(rate) * US_PER_S)
         self._world.after(wait_us, "storm", happen)
 
     def _some(self) -> Host:

@@ -50,7 +50,7 @@ from faunadb_sim.options import Options
 from faunadb_sim.snapshots import SimSnapshots, Target
 from faunadb_sim.watch import Watch
 from faunadb_sim.workers import SimWorkers
-from faunadb_sim.world import US_PER_MS, US_PER_S, SimChance, SimClock, Violation, World
+from faunadb_sim.world import US_PER_MS, US_PER_S, Gate, SimChance, SimClock, Violation, World
 
 CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
@@ -73,7 +73,7 @@ class WatchedCore(Core):
     has_moved = True
 
     def step(self, event: Event) -> Update:
-        update = super().step(event)
+        update = Core.step(self, event)
         if update is not EMPTY or type(event) is not Tick:  # else only a timer went on
             self.has_moved = True
         return update
@@ -91,7 +91,7 @@ class WatchedState(AppliedState):
 
     def settle(self) -> None:
         before = self._machine.record
-        super().settle()
+        AppliedState.settle(self)
         if self._machine.record is not before:
             self.settled(self.applied, self._machine.record.state_hash)
 
@@ -150,7 +150,7 @@ class Life:
             state=self.state,
             log=self.log,
             stored_log=SimStoredLog(world, host.disk, host.later, host.act),
-            peers=SimPeers(host.network, member_id, nonce, host.sent),
+            peers=SimPeers(host.network, member_id, nonce, host.watch.sent),
             snapshots=self.snapshots,
             clock=host.clock,
             chance=SimChance(world),
@@ -219,6 +219,7 @@ class Host:
         self.language, self.target = language, target
         self.clock = SimClock(world)
         self.life = 0
+        self._gate = self._gate_of(self.life)
         self.process: Life | None = None
         self.paused_until_us = 0
         self.stalled_until_us = 0
@@ -229,6 +230,7 @@ class Host:
         self.has_rotted = False  # so it may be corrupt, now or later
         self._turn_is_open = False
         self._tick_label, self._turn_label = f"m{member_id} tick", f"m{member_id} turn"
+        self._late_label = f"m{member_id} late"
         self.identity = self._begin_empty()
 
     def _begin_empty(self) -> Identity:
@@ -341,7 +343,7 @@ class Host:
 
     def _start(self) -> None:
         self.watch.started(self.id)
-        self.life += 1
+        self._next_life()
         self._turn_is_open = False
         directory = self._open()
         self.books.recovered(directory.recovered)
@@ -351,7 +353,6 @@ class Host:
         self.world.say(f"m{self.id} starts life {self.life}")
         self.later(self.world.between(0, TICK_US), self._tick_label, self._tick)
         self.later(self.world.between(0, SYNC_EVERY_US), "state sync", self._sync_state)
-        self._look()
 
     def _open(self) -> DataDirectory:
         directory = self._open_as(Expected(CLUSTER, self.id, self.incarnation.number))
@@ -404,10 +405,14 @@ class Host:
         if self.process is None:
             return
         self.process = None
-        self.life += 1
+        self._next_life()
         for other in self.network.members.values():
             if other is not self and isinstance(other, Host) and other.is_up:
                 self._be_missed_by(other)
+
+    def _next_life(self) -> None:
+        self.life += 1
+        self._gate = self._gate_of(self.life)
 
     def _be_missed_by(self, other: "Host") -> None:
         def missed() -> None:
@@ -420,54 +425,57 @@ class Host:
 
     # ------------------------------------------------------------ events
 
-    def later(self, delay_us: float, label: str, event: Callable[[], None]) -> None:
+    def later(self, delay_us: int, label: str, event: Callable[[], None]) -> None:
         """Let something happen to this life; not while the process is paused."""
-        life = self.life
+        self.world.after(delay_us, label, event, self._gate)
 
-        def happen() -> None:
+    def _gate_of(self, life: int) -> Gate:
+        def gate(label: str, event: Callable[[], None]) -> None:
             if self.life != life:
                 return
-            paused_us = self.paused_until_us - self.world.now_us
-            if paused_us > 0:
-                self.world.after(paused_us, label, happen)
+            if self.paused_until_us > self.world.now_us:
+                self.later(self.paused_until_us - self.world.now_us, label, event)
             else:
                 self._guarded(event)
 
-        self.world.after(delay_us, label, happen)
+        return gate
 
     def act(self, event: Callable[[], None]) -> None:
         """Let something happen to the member within a turn."""
         event()
-        if not self._turn_is_open:
-            self._turn_is_open = True
-            self.later(self.world.between(0, TURN_US_MAX), self._turn_label, self._end_turn)
+        self._open_turn()
 
     def came(self, nonce: bytes, message: Message) -> None:
-        self._when_awake(f"m{self.id} late", lambda: self.member.received(nonce, message))
+        def receive() -> None:
+            self.member.received(nonce, message)
+            self._open_turn()
+
+        self._gate(self._late_label, receive)
 
     def node_came(self, sender: MemberId, kind: int, body: bytes) -> None:
-        self._when_awake(
-            f"m{self.id} late", lambda: self.member.received_node_message(sender, kind, body)
-        )
+        self.do(lambda: self.member.received_node_message(sender, kind, body))
 
     def do(self, event: Callable[[], None]) -> None:
         """Let something happen to the member now, if there is one, as a caller outside does."""
         if self.process is not None:
-            self._when_awake(f"m{self.id} late", event)
+            self._gate(self._late_label, lambda: self.act(event))
 
-    def _when_awake(self, label: str, event: Callable[[], None]) -> None:
-        if self.paused_until_us > self.world.now_us:
-            self.later(self.paused_until_us - self.world.now_us, label, lambda: self.act(event))
-        else:
-            self._guarded(lambda: self.act(event))
+    def _open_turn(self) -> None:
+        if not self._turn_is_open:
+            self._turn_is_open = True
+            world = self.world
+            world.after(world.between(0, TURN_US_MAX), self._turn_label, self._end_turn, self._gate)
 
     def _end_turn(self) -> None:
+        assert self.process is not None
         self._turn_is_open = False
-        self.member.end_of_turn()
+        self.process.member.end_of_turn()
 
     def _tick(self) -> None:
-        self.later(TICK_US, self._tick_label, self._tick)
-        self.act(self.member.tick)
+        assert self.process is not None
+        self.world.after(TICK_US, self._tick_label, self._tick, self._gate)
+        self.process.member.tick()
+        self._open_turn()
 
     def _guarded(self, event: Callable[[], None]) -> None:
         """Let it happen; what the disk does to it is part of the game."""
@@ -488,13 +496,10 @@ class Host:
             self.kill()
             self.is_lost = True
         else:
-            self._look()
-
-    def _look(self) -> None:
-        process = self.process
-        if process is not None and process.core.has_moved:
-            process.core.has_moved = False
-            self.watch.look(self.id, process.core, process.member.gateway.pending_count)
+            process = self.process
+            if process is not None and process.core.has_moved:
+                process.core.has_moved = False
+                self.watch.look(self.id, process.core, process.member.gateway.pending_count)
 
     # ------------------------------------------------------------ the disk
 
@@ -518,10 +523,6 @@ class Host:
     def _is_on_platter(self) -> bool:
         assert self.process is not None
         return self.disk.is_durable(segment_path(self.process.log.segment))
-
-    def sent(self, to: MemberId, message: Message) -> None:
-        """Judge a message before it leaves."""
-        self.watch.sent(self.id, to, message)
 
 
 def check_same_states(hosts: Sequence[Host]) -> None:

@@ -24,7 +24,7 @@ QUEUE_WRITES_MAX = 20_000
 class Later(Protocol):
     """Lets something happen to the process later, unless it has ended by then."""
 
-    def __call__(self, delay_us: float, label: str, event: Callable[[], None]) -> None: ...
+    def __call__(self, delay_us: int, label: str, event: Callable[[], None]) -> None: ...
 
 
 class LogWatch(Protocol):

@@ -88,8 +88,7 @@ class Network:
         self._called[member] = called
 
     def are_linked(self, one: MemberId, other: MemberId) -> bool:
-        nobody = frozenset[MemberId]()
-        return other in self._called.get(one, nobody) or one in self._called.get(other, nobody)
+        return other in self._called.get(one, ()) or one in self._called.get(other, ())
 
     def reaches(self, sender: MemberId, to: MemberId) -> bool:
         """Say whether something sent now would arrive."""
@@ -137,7 +136,7 @@ class SimPeers:
         network: Network,
         own: MemberId,
         nonce: bytes,
-        sent: Callable[[MemberId, Message], None],
+        sent: Callable[[MemberId, MemberId, Message], None],
     ) -> None:
         self._network, self._own, self._nonce, self._sent = network, own, nonce, sent
 
@@ -145,7 +144,7 @@ class SimPeers:
         self._network.calls(self._own, frozenset(peer.id for peer in configuration.everyone()))
 
     def send(self, to: MemberId, message: Message) -> None:
-        self._sent(to, message)
+        self._sent(self._own, to, message)
         if self._network.are_linked(self._own, to):
             self._network.send(self._own, self._nonce, to, message)
 

@@ -99,11 +99,11 @@ class Watch:
         books = self.books[sender]
         if message.term > books.hard_state.term:
             raise Violation(f"member {sender} speaks in term {message.term}: not durable")
-        if isinstance(message, VoteResponse) and message.granted:
+        if type(message) is VoteResponse and message.granted:
             if books.hard_state.term == message.term and books.hard_state.vote != to:
                 raise Violation(f"the vote of {sender} for {to} is not on its disk")
             self._voted(message.term, sender, to)
-        if isinstance(message, AppendResponse) and not message.refused:
+        if type(message) is AppendResponse and not message.refused:
             self._acknowledged(books, message)
 
     def _voted(self, term: int, voter: MemberId, candidate: MemberId) -> None:
@@ -125,12 +125,12 @@ class Watch:
     def look(self, member: MemberId, core: Core, pending_count: int) -> None:
         """Judge a member after an event."""
         core.check()
-        seen = self._commit_seen.get(member, 0)
-        if core.commit < seen:
-            raise Violation(f"the commit index of {member} fell from {seen} to {core.commit}")
+        commit, seen = core.commit, self._commit_seen.get(member, 0)
+        if commit < seen:
+            raise Violation(f"the commit index of {member} fell from {seen} to {commit}")
         if core.role is Role.LEADER:
             self._look_at_leader(member, core, seen)
-        self._commit_seen[member] = core.commit
+        self._commit_seen[member] = commit
         if self._answers:
             self._judge_answers()
         if pending_count > QUERIES_PENDING_MAX:
@@ -175,9 +175,9 @@ class Watch:
 
     def _held(self, member: MemberId, index: int, term: int) -> bool:
         """Say whether an entry is, or was, on the platter of a member."""
-        volumes = [self.books[member].durable] if member in self.books else []
-        volumes += [self._gone[member]] if member in self._gone else []
-        return any(volume.holds(index, term) for volume in volumes)
+        if member in self.books and self.books[member].durable.holds(index, term):
+            return True
+        return member in self._gone and self._gone[member].holds(index, term)
 
     # ------------------------------------------------------------ the state
 

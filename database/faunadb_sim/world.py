@@ -9,9 +9,10 @@ that two runs of one seed went different ways.
 """
 
 import hashlib
-import heapq
 from collections import Counter
 from collections.abc import Callable
+from heapq import heappop, heappush
+from math import floor
 from random import Random
 
 import msgspec
@@ -21,6 +22,8 @@ US_PER_S = 1_000_000
 EVENTS_WAITING_MAX = 200_000  # far more than the network and the clocks of five members hold
 SAID_MAX = 2_000  # numbers and texts that wait for the digest
 EPOCH_US = 1_700_000_000 * US_PER_S  # what a true wall clock shows at the beginning
+
+Gate = Callable[[str, Callable[[], None]], None]  # gets a label and its event when they are due
 
 
 class Violation(Exception):
@@ -36,7 +39,7 @@ class World:
         self.now_us = 0
         self.event_count = 0
         self.faults: Counter[str] = Counter()
-        self._heap: list[tuple[int, int, str, Callable[[], None]]] = []
+        self._heap: list[tuple[int, int, str, Callable[[], None], Gate | None]] = []
         self._sequence = 0
         self._digest = hashlib.blake2b(digest_size=16)
         self._said: list[int | str] = []  # not in the digest yet
@@ -47,20 +50,25 @@ class World:
         """Say whether a person reads along, and wants to see where it broke."""
         return self._trace is not None
 
-    def after(self, delay_us: float, label: str, event: Callable[[], None]) -> None:
-        """Let `event` happen `delay_us` from now."""
+    def after(
+        self, delay_us: int, label: str, event: Callable[[], None], gate: Gate | None = None
+    ) -> None:
+        """Let `event` happen `delay_us` from now; with a `gate`, if and when that lets it."""
+        assert delay_us >= 0
         self._sequence += 1
-        at_us = self.now_us + int(delay_us) if delay_us > 0 else self.now_us
-        heapq.heappush(self._heap, (at_us, self._sequence, label, event))
+        heappush(self._heap, (self.now_us + delay_us, self._sequence, label, event, gate))
 
     def run(self, until_us: int) -> None:
         """Let events happen until a time."""
-        heap, pop, say = self._heap, heapq.heappop, self.say
+        heap = self._heap
         while heap and heap[0][0] <= until_us:
-            self.now_us, _, label, event = pop(heap)
+            self.now_us, _, label, event, gate = heappop(heap)
             self.event_count += 1
-            say(label)
-            event()
+            self.say(label)
+            if gate is None:
+                event()
+            else:
+                gate(label, event)
         assert len(heap) <= EVENTS_WAITING_MAX
         self.now_us = max(self.now_us, until_us)
 
@@ -89,7 +97,7 @@ class World:
 
     def between(self, low_us: float, high_us: float) -> int:
         """Draw a duration."""
-        return int(low_us + (high_us - low_us) * self.chance.random())
+        return floor(low_us + (high_us - low_us) * self.chance.random())
 
     def digest(self) -> str:
         """Return what two runs of one seed have in common."""
