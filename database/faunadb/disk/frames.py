@@ -120,6 +120,10 @@ class Restart(msgspec.Struct, frozen=True):
 Operation = Append | Truncate | Restart
 
 
+_KINDS = {int(kind): kind for kind in FrameKind}
+_FLAGS = tuple(FrameFlag(bits) for bits in range(1 << len(FrameFlag)))
+
+
 class _OperationKind(IntEnum):
     APPEND = 1
     TRUNCATE = 2
@@ -234,7 +238,7 @@ def decode_frame(segment: bytes | memoryview, offset: int, seed: int) -> Frame:
     if offset < 0 or offset % SECTOR_BYTES or start > size:
         raise Malformed("no frame can start here")
     length, kind, flags, reserved = _FRAME_HEAD.unpack_from(segment, offset)
-    if reserved or kind not in FrameKind._value2member_map_ or flags > FrameFlag(3):
+    if reserved or kind not in _KINDS or flags >= len(_FLAGS):
         raise Malformed("not a frame header")
     if length > size - start:
         raise Malformed("frame is longer than its segment")
@@ -244,9 +248,7 @@ def decode_frame(segment: bytes | memoryview, offset: int, seed: int) -> Frame:
     head = _FRAME_HEAD.pack(length, kind, flags, 0) + _FRAME_NUMBER.pack(number)
     if crc != crc32c(payload, crc32c(head, seed)):
         raise Malformed("frame does not match its checksum")
-    return Frame(
-        FrameKind(kind), FrameFlag(flags), number, crc, payload, offset, padded(start + length)
-    )
+    return Frame(_KINDS[kind], _FLAGS[flags], number, crc, payload, offset, padded(start + length))
 
 
 def find_frames(
@@ -260,7 +262,7 @@ def find_frames(
     number_at = _FRAME_HEAD.size + _FRAME_CRC.size
     last = number_min + len(segment) // SECTOR_BYTES
     for at in range(padded(offset), len(segment) - FRAME_HEADER_BYTES + 1, SECTOR_BYTES):
-        if segment[at + 4] not in FrameKind._value2member_map_:
+        if segment[at + 4] not in _KINDS:
             continue
         (number,) = _FRAME_NUMBER.unpack_from(segment, at + number_at)
         if not number_min <= number <= last:
@@ -321,7 +323,7 @@ def _decode_operation(kind: int, body: memoryview) -> Operation:
         entries = split_entries(body)
         if not entries:
             raise Malformed("an append appends nothing")
-        _bounded(*(entry.index for entry in entries), *(entry.term for entry in entries))
+        _bounded(entries[-1].index, *[entry.term for entry in entries])  # indexes are consecutive
         return Append(entries)
     if kind == _OperationKind.TRUNCATE and len(body) == _TRUNCATE.size:
         (start,) = _TRUNCATE.unpack(body)

@@ -68,7 +68,7 @@ from faunadb.raft.messages import (
     VoteResponse,
 )
 from faunadb.raft.progress import ProgressView
-from faunadb.raft.state import NOBODY, CoreConfig, Restored, State
+from faunadb.raft.state import CAMPAIGNING, NOBODY, CoreConfig, Restored, State
 
 Handler = Callable[[State, Any], None]
 
@@ -115,10 +115,10 @@ class Core:
         """Take in what happened and return what is to be done about it."""
         s = self._s
         match event:
-            case Received():
-                _received(s, event.message, event.nonce)
             case Tick():
                 _tick(s, event.draw)
+            case Received():
+                _received(s, event.message, event.nonce)
             case Persisted():
                 s.persisted(event.token)
                 _synced(s)
@@ -258,7 +258,7 @@ class Core:
             assert s.leader != s.me
             assert not s.peers
             assert s.change_token is None
-        if s.role in {Role.PRE_CANDIDATE, Role.CANDIDATE}:
+        if s.role in CAMPAIGNING:
             assert s.leader == NOBODY
             assert s.installing is None
 
@@ -266,11 +266,13 @@ class Core:
 def _check_leader(s: State) -> None:
     assert s.leader == s.me == s.vote
     assert s.durable, "nobody leads in a term that it could forget"
-    assert set(s.peers) == {peer.id for peer in s.membership.current.everyone()} - {s.me}
-    unsettled = s.log.between(s.log.commit, s.log.last.index)
-    assert s.uncommitted_bytes == sum(len(entry.raw) for entry in unsettled)
-    own = [e for e in unsettled if e.kind is EntryKind.CONFIGURATION and e.term == s.term]
-    assert len(own) <= 1, "two changes of membership at once"
+    assert s.peers.keys() == s.membership.everyone - {s.me}
+    unsettled_bytes = changes_count = 0
+    for entry in s.log.between(s.log.commit, s.log.last.index):
+        unsettled_bytes += len(entry.raw)
+        changes_count += entry.kind is EntryKind.CONFIGURATION and entry.term == s.term
+    assert s.uncommitted_bytes == unsettled_bytes
+    assert changes_count <= 1, "two changes of membership at once"
     for peer in s.peers.values():
         assert peer.match < peer.next
         assert peer.match <= s.log.last.index

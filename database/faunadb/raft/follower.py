@@ -22,7 +22,7 @@ from faunadb.raft.messages import (
     TimeoutNow,
 )
 from faunadb.raft.reads import Waiting
-from faunadb.raft.state import NOBODY, State
+from faunadb.raft.state import CAMPAIGNING, NOBODY, RESTING, State
 
 
 def tick(s: State, draw: float) -> None:
@@ -64,7 +64,7 @@ def peer_lost(s: State, member: MemberId, draw: float) -> None:
 
 def _follow(s: State, leader: MemberId) -> None:
     """Note that the leader of our term was heard."""
-    if s.leader != leader or s.role not in {Role.FOLLOWER, Role.LEARNER}:
+    if s.leader != leader or s.role not in RESTING:
         assert s.role is not Role.LEADER, f"{leader} and {s.me} both lead term {s.term}"
         s.become_follower(s.term, leader)
     s.contact_at = s.elapsed_at = s.now
@@ -140,7 +140,7 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
     if s.log.has(wanted):
         s.commit_to(wanted.index)
     if wanted.index > s.log.commit:
-        if s.role in {Role.PRE_CANDIDATE, Role.CANDIDATE}:
+        if s.role in CAMPAIGNING:
             s.become_follower(s.term, NOBODY)
         s.installing = s.install_snapshot = m.meta
     elif s.leader != NOBODY:

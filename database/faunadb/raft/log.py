@@ -173,6 +173,8 @@ class RaftLog:
 
     def take_ready(self) -> Sequence[Entry]:
         """Return the next entries that the machine may have, each once and not too many."""
+        if self.emitted == self.commit:  # as after most steps
+            return ()
         through = min(self.commit, self.synced)
         if through <= self.emitted:
             return ()
@@ -196,7 +198,8 @@ class RaftLog:
 
     def check(self) -> None:
         """Assert what always holds."""
-        assert max(self.base.index, self.emitted) <= self.commit <= self.last.index
+        assert self.base.index <= self.commit <= self.last.index
+        assert self.emitted <= self.commit
         assert self.synced <= self.last.index
-        assert self.emitted <= max(self.synced, self.base.index)
+        assert self.emitted <= self.synced or self.emitted <= self.base.index
         assert self.last.index == self.base.index + len(self._entries)

@@ -42,6 +42,7 @@ class Membership:
         self.voters = frozenset(peer.id for peer in self.current.voters)
         self.outgoing = frozenset(peer.id for peer in self.current.voters_outgoing)
         self.nonces = {peer.id: peer.nonce for peer in self.current.everyone()}
+        self.everyone = frozenset(self.nonces)
 
     @property
     def committed(self) -> tuple[EntryId, Configuration]:
@@ -82,6 +83,8 @@ class Membership:
 
     def commit(self, index: Index) -> bool:
         """Forget what the newest committed configuration replaced; say whether one committed."""
+        if not self.pending:
+            return False
         newest = max(
             (at for at, item in enumerate(self._history) if item[0].index <= index), default=0
         )

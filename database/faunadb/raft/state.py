@@ -48,6 +48,8 @@ from faunadb.raft.progress import Progress
 from faunadb.raft.reads import ReadQueue, Waiting
 
 NOBODY = MemberId(0)
+RESTING = frozenset({Role.FOLLOWER, Role.LEARNER})
+CAMPAIGNING = frozenset({Role.PRE_CANDIDATE, Role.CANDIDATE})
 
 
 class CoreConfig(msgspec.Struct, frozen=True):
@@ -79,6 +81,17 @@ class Restored(msgspec.Struct, frozen=True):
 
 class State:
     """Everything that `step` reads and changes."""
+
+    # Without slots CPython 3.11 finds the fields and methods of so large an object the slow way.
+    __slots__ = (  # noqa: RUF023 - in the order of `__init__`, which explains them
+        "config", "me", "nonce", "term", "vote", "leader", "log", "applied", "membership", "joined",
+        "role", "now", "contact_at", "elapsed_at", "timeout", "votes", "stall_ticks", "installing",
+        "reads", "peers", "own_start", "heartbeat_at", "uncommitted_bytes", "transfer_to",
+        "transfer_until", "change_token", "blocks", "_sequence", "_written", "_tokens",
+        "_hard_sequence", "_persisted_sequence", "messages", "messages_synced", "reads_ready",
+        "send_snapshot", "read_log", "changes", "install_snapshot", "refused", "_new_entries",
+        "_truncate_from", "_role_told", "_configuration_changed",
+    )  # fmt: skip
 
     def __init__(self, config: CoreConfig, member: MemberId, nonce: bytes, found: Restored) -> None:
         self.config = config
@@ -238,7 +251,7 @@ class State:
     def membership_changed(self) -> None:
         """Take the role that the configuration in force gives us, and report it."""
         self._configuration_changed = True
-        if self.role in {Role.FOLLOWER, Role.LEARNER}:
+        if self.role in RESTING:
             self.role = self.resting_role()
 
     def _stop_leading(self) -> None:
