@@ -12,13 +12,13 @@ succeeds and says nothing.
 
 import errno
 import os
+from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from types import TracebackType
 from typing import Self
 
 import msgspec
-from sortedcontainers import SortedDict
 
 from faunadb.disk.boot import Boot
 from faunadb.disk.ports import DATA_NAME, Describe, Description
@@ -70,11 +70,14 @@ class _Inode:
         self.size_dirty = True
 
     def sync(self) -> None:
-        self.synced[len(self.seen) :] = b""
-        self.synced.extend(bytes(len(self.seen) - len(self.synced)))
-        for sector in self.dirty:
-            at = sector * SECTOR_BYTES
-            self.synced[at : at + SECTOR_BYTES] = self.seen[at : at + SECTOR_BYTES]
+        if len(self.synced) != len(self.seen):
+            self.synced = self.synced[: len(self.seen)].ljust(len(self.seen), b"\0")
+        if self.dirty:
+            first, last = min(self.dirty), max(self.dirty)
+            in_one_piece = len(self.dirty) == last - first + 1
+            for low, high in [(first, last)] if in_one_piece else [(n, n) for n in self.dirty]:
+                piece = slice(low * SECTOR_BYTES, (high + 1) * SECTOR_BYTES)
+                self.synced[piece] = self.seen[piece]
         self.forget()
 
     def forget(self) -> None:
@@ -365,12 +368,31 @@ def _parent(path: str) -> str:
 # ---------------------------------------------------------------- states
 
 
+class _Pairs(msgspec.Struct):
+    """A sorted map. Simulated states are small: one list is faster than a tree."""
+
+    values: dict[bytes, bytes] = {}
+    keys: list[bytes] = []
+
+    def put(self, key: bytes, value: bytes) -> None:
+        if key not in self.values:
+            insort(self.keys, key)
+        self.values[key] = value
+
+    def delete(self, key: bytes) -> None:
+        if self.values.pop(key, None) is not None:
+            del self.keys[bisect_left(self.keys, key)]
+
+    def copy(self) -> "_Pairs":
+        return _Pairs(self.values.copy(), self.keys.copy())
+
+
 class SimState:
     """What outlives an engine: the committed pairs, and those of the last forced sync."""
 
-    def __init__(self, pairs: "SortedDict[bytes, bytes]") -> None:
+    def __init__(self, pairs: _Pairs) -> None:
         self.pairs = pairs
-        self.synced: SortedDict[bytes, bytes] | None = None
+        self.synced: _Pairs | None = None
         self.is_garbage = False
 
     def lose_power(self, chance: Random) -> None:
@@ -400,8 +422,7 @@ class SimReader:
         self._engine.end_read(self._pairs)
 
     def get(self, key: bytes) -> bytes | None:
-        found: bytes | None = self._pairs.get(key)
-        return found
+        return self._pairs.values.get(key)
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         return next(self.scan(start, end), None)
@@ -409,9 +430,10 @@ class SimReader:
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        pairs = self._pairs
-        for key in pairs.irange(start, end, (True, False), reverse):
-            yield key, pairs[key]
+        keys, values = self._pairs.keys, self._pairs.values
+        found = keys[bisect_left(keys, start) : None if end is None else bisect_left(keys, end)]
+        for key in reversed(found) if reverse else found:
+            yield key, values[key]
 
 
 class SimWriter(SimReader):
@@ -432,22 +454,21 @@ class SimWriter(SimReader):
         if kind is not None:
             for key, value in self._undo.items():
                 if value is None:
-                    self._pairs.pop(key, None)
+                    self._pairs.delete(key)
                 else:
-                    self._pairs[key] = value
+                    self._pairs.put(key, value)
         self._engine.end_write(self._byte_count)
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in pairs:
-            self._undo.setdefault(key, self._pairs.get(key))
-            self._pairs[key] = bytes(value)
+            self._undo.setdefault(key, self._pairs.values.get(key))
+            self._pairs.put(key, bytes(value))
             self._byte_count += len(key) + len(value)
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         for key in keys:
-            if key in self._pairs:
-                self._undo.setdefault(key, self._pairs[key])
-                del self._pairs[key]
+            self._undo.setdefault(key, self._pairs.values.get(key))
+            self._pairs.delete(key)
 
 
 class SimEngine:
@@ -470,7 +491,8 @@ class SimEngine:
         self._state.synced = self._state.pairs.copy()
 
     def data_bytes(self) -> int:
-        return sum(len(key) + len(value) for key, value in self._state.pairs.items())
+        pairs = self._state.pairs
+        return sum(map(len, pairs.keys)) + sum(map(len, pairs.values.values()))
 
     def written_bytes(self) -> int:
         return self._written
@@ -482,7 +504,7 @@ class SimEngine:
     def copy_to(self, path: str, go_on: Callable[[], None]) -> None:
         assert not self._writing
         go_on()
-        block = msgspec.msgpack.encode(list(self._state.pairs.items()))
+        block = msgspec.msgpack.encode(sorted(self._state.pairs.values.items()))
         file = self._disk.open(path, create=True)
         file.truncate(0)
         file.pwrite(block, 0)
@@ -490,18 +512,18 @@ class SimEngine:
     def close(self) -> None:
         assert not self._readers, "a reader outlives its state"
 
-    def begin_read(self) -> "SortedDict[bytes, bytes]":
+    def begin_read(self) -> _Pairs:
         pairs = self._state.pairs
         assert not self._writing, "one thread writes and reads: commit first"
         self._readers[id(pairs)] = self._readers.get(id(pairs), 0) + 1
         return pairs
 
-    def end_read(self, pairs: "SortedDict[bytes, bytes]") -> None:
+    def end_read(self, pairs: _Pairs) -> None:
         self._readers[id(pairs)] -= 1
         if not self._readers[id(pairs)]:
             del self._readers[id(pairs)]
 
-    def begin_write(self) -> "SortedDict[bytes, bytes]":
+    def begin_write(self) -> _Pairs:
         assert not self._writing, "one writer at a time"
         self._writing = True
         if id(self._state.pairs) in self._readers:
@@ -532,17 +554,18 @@ class SimEngines:
 
     def check(self, path: str, go_on: Callable[[], None]) -> int:
         go_on()
-        return len(self._load(path))
+        return len(self._load(path).keys)
 
-    def _load(self, path: str) -> "SortedDict[bytes, bytes]":
+    def _load(self, path: str) -> _Pairs:
         try:
             file = self._disk.open(f"{path}/{DATA_NAME}")
         except FileNotFoundError:
-            return SortedDict()
+            return _Pairs()
         try:
             pairs = msgspec.msgpack.decode(
                 file.pread(file.size(), 0), type=list[tuple[bytes, bytes]]
             )
         except msgspec.MsgspecError as problem:
             raise Corrupt("snapshot", f"{path}: {problem}") from problem
-        return SortedDict(pairs)
+        values = dict(pairs)
+        return _Pairs(values, sorted(values))

@@ -90,6 +90,8 @@ class WatchedState(AppliedState):
         super().apply(entries)
 
     def settle(self) -> None:
+        if not self._waiting:
+            return
         before = self._machine.record
         AppliedState.settle(self)
         if self._machine.record is not before:
@@ -447,7 +449,8 @@ class Host:
 
     def came(self, nonce: bytes, message: Message) -> None:
         def receive() -> None:
-            self.member.received(nonce, message)
+            assert self.process is not None
+            self.process.member.received(nonce, message)
             self._open_turn()
 
         self._gate(self._late_label, receive)

@@ -9,6 +9,8 @@ Trap: a cut loses what is under way, too.
 from collections.abc import Callable
 from typing import Protocol
 
+import msgspec
+
 from faunadb.node.ports import Configuration
 from faunadb.raft.entries import MemberId
 from faunadb.raft.messages import Message, decode_message, encode_message
@@ -33,6 +35,15 @@ class Inbox(Protocol):
     def node_came(self, sender: MemberId, kind: int, body: bytes) -> None: ...
 
 
+class _Link(msgspec.Struct):
+    """One direction between two members."""
+
+    ends: tuple[MemberId, MemberId]
+    name: str
+    under_way: int = 0
+    in_order_until_us: int = 0  # when the newest message of the node arrives
+
+
 class Network:
     """All directed links."""
 
@@ -41,32 +52,27 @@ class Network:
         self.members: dict[MemberId, Inbox] = {}
         self.cut: set[tuple[MemberId, MemberId]] = set()
         self.is_calm = True
-        self._under_way: dict[tuple[MemberId, MemberId], int] = {}
-        self._in_order_until: dict[tuple[MemberId, MemberId], int] = {}
+        usual_us = options.latency_ms * US_PER_MS
+        self._fastest_us, self._slowest_us = usual_us / 2, usual_us * 1.5
+        self._links: dict[tuple[MemberId, MemberId], _Link] = {}
         self._called: dict[MemberId, frozenset[MemberId]] = {}  # by whom: see `net.peers`
 
     def send(self, sender: MemberId, nonce: bytes, to: MemberId, message: Message) -> None:
         """Send a message of consensus, as bytes."""
-        if to not in self.members or self._lost(sender, to):
+        world, link = self._world, self._link(sender, to)
+        if to not in self.members or self._lost(link):
             return
         data = encode_message(message)
-        name = f"{sender}>{to} {type(message).__name__}"
-        storm = not self.is_calm
-        copies = 2 if storm and self._world.chosen(self._options.copy) else 1
-        if copies == 2:
-            self._world.fault("copy", name)
-        for _ in range(copies):
-            delay_us = self._latency_us()
-            if storm and self._world.chosen(self._options.disorder):
-                self._world.fault("disorder", name)
-                delay_us += self._world.between(0, 60 * US_PER_MS)
-            self._deliver(
-                sender,
-                to,
-                delay_us,
-                name,
-                lambda inbox: inbox.came(nonce, decode_message(data)),
-            )
+        name = f"{link.name} {type(message).__name__}"
+
+        def arrive() -> None:
+            if inbox := self._take_off(link):
+                inbox.came(nonce, decode_message(data))
+
+        if not self.is_calm and world.chosen(self._options.copy):
+            world.fault("copy", name)
+            self._put_on(link, self._unordered_us(name), name, arrive)
+        self._put_on(link, self._unordered_us(name), name, arrive)
 
     def send_node(self, sender: MemberId, to: MemberId, kind: int, body: bytes) -> bool:
         """Send a message of the node, behind all earlier ones; False when not connected."""
@@ -74,13 +80,17 @@ class Network:
         broken = (sender, to) in self.cut or (to, sender) in self.cut
         if there is None or not there.is_up or (broken and self._world.chosen(CUT_NOTICED)):
             return False
-        if self._lost(sender, to):
+        world, link = self._world, self._link(sender, to)
+        if self._lost(link):
             return True
-        earliest = self._in_order_until.get((sender, to), 0)
-        delay_us = max(self._latency_us(), earliest - self._world.now_us)
-        self._in_order_until[sender, to] = self._world.now_us + delay_us
-        name = f"{sender}>{to} node"
-        self._deliver(sender, to, delay_us, name, lambda i: i.node_came(sender, kind, body))
+
+        def arrive() -> None:
+            if inbox := self._take_off(link):
+                inbox.node_came(sender, kind, body)
+
+        at_us = world.now_us + world.between(self._fastest_us, self._slowest_us)
+        link.in_order_until_us = max(link.in_order_until_us, at_us)
+        self._put_on(link, link.in_order_until_us - world.now_us, f"{link.name} node", arrive)
         return True
 
     def calls(self, member: MemberId, called: frozenset[MemberId]) -> None:
@@ -95,37 +105,38 @@ class Network:
         there = self.members.get(to)
         return there is not None and there.is_up and (sender, to) not in self.cut
 
-    def _lost(self, sender: MemberId, to: MemberId) -> bool:
-        if (sender, to) in self.cut:
+    def _link(self, sender: MemberId, to: MemberId) -> _Link:
+        link = self._links.get((sender, to))
+        if link is None:
+            link = self._links[sender, to] = _Link((sender, to), f"{sender}>{to}")
+        return link
+
+    def _lost(self, link: _Link) -> bool:
+        if link.ends in self.cut:
             return True
         if not self.is_calm and self._world.chosen(self._options.loss):
-            self._world.fault("loss", f"{sender}>{to}")
+            self._world.fault("loss", link.name)
             return True
         return False
 
-    def _latency_us(self) -> int:
-        base_us = self._options.latency_ms * US_PER_MS
-        return self._world.between(base_us / 2, base_us * 1.5)
+    def _unordered_us(self, name: str) -> int:
+        """Draw how long a message takes that others may overtake."""
+        delay_us = self._world.between(self._fastest_us, self._slowest_us)
+        if not self.is_calm and self._world.chosen(self._options.disorder):
+            self._world.fault("disorder", name)
+            delay_us += self._world.between(0, 60 * US_PER_MS)
+        return delay_us
 
-    def _deliver(
-        self,
-        sender: MemberId,
-        to: MemberId,
-        delay_us: int,
-        name: str,
-        act: Callable[[Inbox], None],
-    ) -> None:
-        link = (sender, to)
-        if self._under_way.get(link, 0) >= UNDER_WAY_MAX:
-            return
-        self._under_way[link] = self._under_way.get(link, 0) + 1
+    def _put_on(self, link: _Link, delay_us: int, name: str, arrive: Callable[[], None]) -> None:
+        if link.under_way < UNDER_WAY_MAX:
+            link.under_way += 1
+            self._world.after(delay_us, name, arrive)
 
-        def arrive() -> None:
-            self._under_way[link] -= 1
-            if self.reaches(sender, to):
-                act(self.members[to])
-
-        self._world.after(delay_us, name, arrive)
+    def _take_off(self, link: _Link) -> Inbox | None:
+        """Return who gets the message that has come to the end of a link, if anybody."""
+        link.under_way -= 1
+        sender, to = link.ends
+        return self.members[to] if self.reaches(sender, to) else None
 
 
 class SimPeers:

@@ -13,7 +13,6 @@ Trap: these are statements about the world, not about one member's opinion: a me
 paused is allowed to be wrong, but not to be believed.
 """
 
-import hashlib
 import heapq
 from collections.abc import Iterable, Sequence
 
@@ -37,8 +36,8 @@ class Watch:
     def __init__(self) -> None:
         self.books: dict[MemberId, Books] = {}
         self._gone: dict[MemberId, Terms] = {}  # what was on volumes that were lost
-        self._entries: dict[tuple[int, int], tuple[bytes, int]] = {}  # digest, term before it
-        self._chosen: dict[int, tuple[int, bytes]] = {}  # index -> term, digest
+        self._entries: dict[tuple[int, int], tuple[bytes, int]] = {}  # bytes, term before it
+        self._chosen: dict[int, tuple[int, bytes]] = {}  # index -> term, bytes
         self._leaders: dict[int, MemberId] = {}
         self._votes: dict[tuple[int, MemberId], MemberId] = {}
         self._hashes: dict[int, bytes] = {}
@@ -86,7 +85,7 @@ class Watch:
         """Judge entries that a member appends: log matching."""
         before = term_before
         for entry in write.entries:
-            seen = (hashlib.blake2b(entry.raw, digest_size=16).digest(), before)
+            seen = (entry.raw, before)
             known = self._entries.setdefault((entry.term, entry.index), seen)
             if known[0] != seen[0] or (before and known[1] and known[1] != before):
                 raise Violation(f"two logs differ at or before {entry.term}/{entry.index}")
@@ -169,8 +168,10 @@ class Watch:
 
     def _on_quorum(self, configuration: Configuration, index: int, term: int) -> None:
         for group in (configuration.voters, configuration.voters_outgoing):
+            if not group:
+                continue
             holding = [peer.id for peer in group if self._held(peer.id, index, term)]
-            if group and 2 * len(holding) <= len(group):
+            if 2 * len(holding) <= len(group):
                 raise Violation(f"{term}/{index} counts as committed, but only {holding} have it")
 
     def _held(self, member: MemberId, index: int, term: int) -> bool:
@@ -198,15 +199,14 @@ class Watch:
             raise Violation(f"member {member} has another state after entry {index}")
 
     def _choose(self, entry: Entry) -> None:
-        digest = hashlib.blake2b(entry.raw, digest_size=16).digest()
         known = self._chosen.get(entry.index)
         if known is None:
-            self._chosen[entry.index] = (entry.term, digest)
+            self._chosen[entry.index] = (entry.term, entry.raw)
             if entry.kind is EntryKind.DATA:
                 payload = decode_payload(entry.payload)
                 if isinstance(payload, Transaction):
                     self._index_of_ts[payload.ts] = entry.index
-        elif known != (entry.term, digest):
+        elif known != (entry.term, entry.raw):
             raise Violation(f"two entries {known[0]}/{entry.index} and {entry.id} are committed")
 
     # ------------------------------------------------------------ answers

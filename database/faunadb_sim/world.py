@@ -60,11 +60,16 @@ class World:
 
     def run(self, until_us: int) -> None:
         """Let events happen until a time."""
-        heap = self._heap
+        heap, said = self._heap, self._said
         while heap and heap[0][0] <= until_us:
             self.now_us, _, label, event, gate = heappop(heap)
             self.event_count += 1
-            self.say(label)
+            said.append(self.now_us)
+            said.append(label)
+            if len(said) >= SAID_MAX:
+                self._take_said()
+            if self._trace is not None:
+                self._trace(f"{self.now_us / US_PER_S:10.6f} {label}")
             if gate is None:
                 event()
             else:
