@@ -53,8 +53,9 @@ e2e: dev tools ## end to end on a real Kubernetes
 e2e-new: dev tools ## end-to-end tests that are on probation
 	@$(PYTHON) tests/stages.py e2e-new
 
-sim: dev ## the simulator: SEEDS=n, or SEED=x TRACE=1 for one
-	@PYTHONPATH=database $(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(TRACE),--trace)
+sim: dev ## the simulator: SEEDS=n or EVENTS=n, JOBS=j; SEED=x TRACE=1 tells one (2: every event)
+	@PYTHONPATH=database $(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \
+		$(if $(JOBS),--jobs $(JOBS)) $(if $(TRACE),--trace $(TRACE))
 
 planted: dev ## plant each bug of tests/planted in a copy; its test must notice
 	@$(PYTHON) tests/stages.py planted

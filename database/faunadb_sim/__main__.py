@@ -1,130 +1,139 @@
-"""`python -m faunadb_sim --seeds N | --seed X [--trace]`: break the database, and say how.
+"""`python -m faunadb_sim --seeds N | --events N | --seed X [--trace]`: break the database.
 
 Exit code 1 when a promise was broken; each failing seed is named with the command that replays
-it. Every 20th seed runs a second time under another hash seed of Python, and must be the same run.
+it. Every 20th seed runs a second time under another hash seed of Python, and must be the same run;
+its events count once.
 """
 
 import argparse
 import gc
+import itertools
 import os
-import resource
 import subprocess
 import sys
 import time
 import traceback
-from collections import Counter
+from collections import deque
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor
 
 import msgspec
 
 from faunadb_sim.options import draw_options
-from faunadb_sim.run import Result, Simulation
+from faunadb_sim.run import Simulation
+from faunadb_sim.story import Story
+from faunadb_sim.totals import Ran, Totals
 
-_OURS = resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN
 TWICE_EVERY = 20
-FIRED_ENOUGH = 100  # a fault that fired less often counts for nothing (RAFT.md 5)
+PROGRESS_EVERY_S = 10
+AHEAD_PER_JOB = 8  # seeds that wait for a process: one that is slow must not idle the others
 
 
 def main() -> int:
     """Run the seeds that the command line asks for."""
     parser = argparse.ArgumentParser(prog="faunadb_sim", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=40, help="how many, from --first on")
+    how_long = parser.add_mutually_exclusive_group()
+    how_long.add_argument("--seeds", type=int, default=40, help="how many, from --first on")
+    how_long.add_argument("--events", type=float, help="as many seeds as it takes; 1e8 is fine")
+    how_long.add_argument("--seed", type=int, help="only this one")
     parser.add_argument("--first", type=int, default=1)
-    parser.add_argument("--seed", type=int, help="only this one")
-    parser.add_argument("--trace", action="store_true", help="say every event of --seed")
+    parser.add_argument(
+        "--trace", nargs="?", const="1", choices="12", help="of --seed: 1 its story, 2 every event"
+    )
     parser.add_argument("--fail-fast", action="store_true", help="end with the first that fails")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     asked = parser.parse_args()
     if asked.seed is not None:
-        return _one(asked.seed, trace=asked.trace)
-    seeds = range(asked.first, asked.first + asked.seeds)
-    return _until_one_fails(seeds) if asked.fail_fast else _many(seeds, asked.jobs)
+        story = Story(_say, every_event=asked.trace == "2") if asked.trace else None
+        return _one(asked.seed, story)
+    seeds = itertools.islice(itertools.count(asked.first), None if asked.events else asked.seeds)
+    jobs = 1 if asked.fail_fast else asked.jobs
+    totals = _many(seeds, jobs, asked.events, fail_fast=asked.fail_fast)
+    return _report(totals)  # what ended processes have used is known now
 
 
-def _one(seed: int, *, trace: bool) -> int:
-    began_s = time.monotonic()
+def _one(seed: int, story: Story | None) -> int:
+    totals = Totals()
     _say(f"seed {seed}: {draw_options(seed)}")
     try:
-        result = Simulation(seed, _say if trace else None).run()
+        ran = _timed(seed, story)
     except Exception:  # noqa: BLE001 - shown whole: this is what the run was for
         traceback.print_exc()
         _say(f"seed {seed} FAILED")
         return 1
-    _say(f"digest {result.digest}")
-    return _report(_shown(iter([result])), began_s)
+    _say(f"digest {ran.result.digest}")
+    _take(ran, totals)
+    return _report(totals)
 
 
-def _many(seeds: Iterable[int], jobs: int) -> int:
-    began_s = time.monotonic()
-    with ProcessPoolExecutor(jobs) as pool:
-        results = list(_shown(pool.map(_run, seeds)))
-    return _report(results, began_s)  # what ended processes have used is known now
-
-
-def _until_one_fails(seeds: Iterable[int]) -> int:
-    began_s = time.monotonic()
-    results: list[Result] = []
-    for result in _shown(map(_run, seeds)):
-        results.append(result)
-        if result.violation:
+def _many(seeds: Iterable[int], jobs: int, events: float | None, *, fail_fast: bool) -> Totals:
+    """Take seeds in their order, so that the totals do not depend on `jobs`."""
+    totals, shown_s = Totals(), 0.0
+    for ran in map(_run, seeds) if jobs == 1 else _run_side_by_side(seeds, jobs):
+        _take(ran, totals)
+        if (events and totals.events >= events) or (fail_fast and totals.failed):
             break
-    return _report(results, began_s)
+        if totals.wall_s >= shown_s + PROGRESS_EVERY_S:
+            shown_s = totals.wall_s
+            sys.stderr.write(f"{totals.progress(events)}\n")
+    return totals
 
 
-def _run(seed: int) -> Result:
-    """Run a seed; what its events leave in cycles is small and goes at the end, at once."""
-    gc.disable()
-    result = Simulation(seed).run()
+def _run_side_by_side(seeds: Iterable[int], jobs: int) -> Iterator[Ran]:
+    pool, waiting = ProcessPoolExecutor(jobs), deque[Future[Ran]]()
+    try:
+        for seed in seeds:
+            waiting.append(pool.submit(_run, seed))
+            if len(waiting) >= jobs * AHEAD_PER_JOB:
+                yield waiting.popleft().result()
+        yield from (future.result() for future in waiting)
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def _run(seed: int) -> Ran:
+    ran = _timed(seed, None)
+    if seed % TWICE_EVERY or ran.result.violation:
+        return ran
+    return msgspec.structs.replace(ran, same_again=ran.result.digest in _run_apart(seed))
+
+
+def _timed(seed: int, story: Story | None) -> Ran:
+    """Run a seed; what it leaves in cycles is small and goes at the end, at once."""
+    if gc.isenabled():
+        gc.disable()
+        gc.freeze()  # the modules need not be looked through after every seed
+    began_s = time.process_time()
+    result = Simulation(seed, story).run()
     gc.collect()
-    if seed % TWICE_EVERY or result.violation or result.digest in _run_apart(seed):
-        return result
-    return msgspec.structs.replace(result, violation="another hash seed gives another run")
+    return Ran(result, time.process_time() - began_s)
 
 
 def _run_apart(seed: int) -> str:
     """Run a seed in a process with another hash seed; return what it says."""
     words = [sys.executable, "-m", "faunadb_sim", "--seed", str(seed)]
-    environment = {**os.environ, "PYTHONHASHSEED": "1"}
+    other = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
+    environment = {**os.environ, "PYTHONHASHSEED": other}
     done = subprocess.run(  # noqa: S603 - ourselves
         words, env=environment, capture_output=True, text=True, check=False
     )
     return done.stdout
 
 
-def _shown(results: Iterator[Result]) -> Iterator[Result]:
-    for result in results:
-        if result.violation:
-            _say(f"seed {result.seed} FAILED: {result.violation}")
-            _say(f"  options: {draw_options(result.seed)}")
-            _say(f"  again:   make sim SEED={result.seed} TRACE=1")
-        yield result
+def _take(ran: Ran, totals: Totals) -> None:
+    totals.add(ran)
+    if ran.failure:
+        seed = ran.result.seed
+        _say(f"seed {seed} FAILED: {ran.failure}")
+        _say(f"  options: {draw_options(seed)}")
+        _say(f"  again:   make sim SEED={seed} TRACE=1")
 
 
-def _report(results: Iterable[Result], began_s: float) -> int:
-    seeds = events = operations = unknown = entries = failed = 0
-    virtual_s = slowest_s = 0.0
-    faults: Counter[str] = Counter()
-    for result in results:
-        seeds += 1
-        events += result.events
-        operations += result.operations_ok
-        unknown += result.operations_unknown
-        entries += result.entries
-        virtual_s += result.virtual_s
-        slowest_s = max(slowest_s, result.healed_s)
-        failed += bool(result.violation)
-        faults.update(result.faults)
-    took_s = max(time.monotonic() - began_s, 0.001)
-    _say(f"seeds {seeds}, failed {failed}, {took_s:.1f} s for {virtual_s:.0f} virtual seconds")
-    used_s = sum(sum(resource.getrusage(who)[:2]) for who in _OURS)
-    _say(f"events {events}, {events / took_s:.0f}/s, {events / used_s:.0f} for a second of a core")
-    per_s = f"{operations / took_s:.0f}/s"
-    _say(f"operations of clients: {operations} answered, {per_s}, {unknown} unknown")
-    _say(f"entries committed {entries}, slowest recovery {slowest_s:.1f} virtual seconds")
-    for kind, count in sorted(faults.items()):
-        _say(f"  {kind:24} {count:7}{'' if count >= FIRED_ENOUGH else '  (too few to count)'}")
-    return 1 if failed else 0
+def _report(totals: Totals) -> int:
+    _say(f"command: python -m faunadb_sim {' '.join(sys.argv[1:])}")
+    for line in totals.report():
+        _say(line)
+    return 1 if totals.failed else 0
 
 
 def _say(line: str) -> None:

@@ -123,7 +123,7 @@ class Call:
         if attempt != self._attempt or self._is_over:
             return
         if isinstance(outcome, FaunaError):
-            self._world.say(f"attempt {attempt}: {type(outcome).__name__}: {outcome}")
+            self._world.mention("", f"attempt {attempt}: {type(outcome).__name__}: {outcome}")
         if isinstance(outcome, InvalidRequest):
             raise Violation(f"a query that is as it should be was refused: {outcome}")
         if isinstance(outcome, Answer):
@@ -259,8 +259,9 @@ class Client:
         if answer is not None:
             result, ts = _result_of(asked, answer), answer.txn_ts
             self._newest_ts = max(self._newest_ts, ts)
-        self._world.say(
-            f"{self._name} {asked.kind} {asked.key} {asked.argument} {outcome} {result}"
+        self._world.mention(
+            f"operations {outcome}",
+            f"{self._name} {asked.kind} {asked.key} {asked.argument} {outcome} {result}",
         )
         self._operations.append(
             Operation(

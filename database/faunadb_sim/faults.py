@@ -83,7 +83,8 @@ class Faults:
         """Let the one wrong clock go wrong, or right again."""
         clock = self._wrong.clock
         clock.skew_us = 0 if clock.skew_us else int(self._options.skew_s * US_PER_S)
-        self._world.fault("clock jumps", f"m{self._wrong.id} {clock.skew_us} us")
+        how = f"off by {self._options.skew_s:+.0f} s" if clock.skew_us else "right again"
+        self._world.fault(f"clock {how}", f"m{self._wrong.id}")
 
     def stop(self) -> None:
         """End the storm: every link, disk and process works from here on; clocks stay wrong."""

@@ -11,6 +11,7 @@ may hear it. Or its files rot: it has everything, or refuses to start for ever. 
 Trap: an assertion of the member is no fault of the machine; it ends the run.
 """
 
+import errno
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -38,7 +39,7 @@ from faunadb.raft.entries import (
     Term,
     encode_configuration,
 )
-from faunadb.raft.events import EMPTY, Event, Tick, Token, Update, Write
+from faunadb.raft.events import EMPTY, Event, Role, Tick, Token, Update, Write
 from faunadb.raft.messages import Message
 from faunadb.raft.state import CoreConfig
 from faunadb.store.ports import KeyValue
@@ -71,11 +72,14 @@ class WatchedCore(Core):
     """The core; tells whether it may have changed since it was looked at."""
 
     has_moved = True
+    turned: Callable[[Update], None]  # hears of another role or configuration
 
     def step(self, event: Event) -> Update:
         update = Core.step(self, event)
         if update is not EMPTY or type(event) is not Tick:  # else only a timer went on
             self.has_moved = True
+            if update.role is not None or update.configuration is not None:
+                self.turned(update)
         return update
 
 
@@ -146,6 +150,7 @@ class Life:
         )
         nonce = directory.identity.nonce
         self.core = WatchedCore(CoreConfig(), member_id, nonce, restored)
+        self.core.turned = self._turned
         self.member = Member(
             identity=directory.identity,
             core=self.core,
@@ -183,7 +188,19 @@ class Life:
         host.watch.state_at(host.id, state.applied, state.state_hash)
         return state
 
+    def _turned(self, update: Update) -> None:
+        world, core = self._host.world, self.core
+        if update.role is not None:
+            of = f" of m{core.leader}" if core.leader not in {0, core.member} else ""
+            log = f"log {core.last.term}/{core.last.index}, commit {core.commit}"
+            world.say(f"m{core.member} is {core.role}{of} in term {core.term} ({log})")
+            world.reached["leader elected"] += core.role is Role.LEADER
+        if update.configuration is not None and core.role is Role.LEADER:
+            world.say(f"m{core.member} appends {_in_words(update.configuration[1])}")
+            world.reached["configuration appended"] += 1
+
     def _swapped(self, kv: KeyValue) -> None:
+        self._host.world.reached["snapshot installed"] += 1
         self.state.reopen(kv)
         self._host.watch.state_at(self._host.id, self.state.applied, self.state.state_hash)
 
@@ -229,6 +246,7 @@ class Host:
         self.is_lost = False  # another member must take its place
         self.is_destroyed = False
         self._floor_us = 0
+        self._version: int | None = None  # of the program that was started last
         self.has_rotted = False  # so it may be corrupt, now or later
         self._turn_is_open = False
         self._tick_label, self._turn_label = f"m{member_id} tick", f"m{member_id} turn"
@@ -352,7 +370,11 @@ class Host:
         for note in directory.notes:
             self.world.say(f"m{self.id} {note}")
         self.process = Life(self, directory)
-        self.world.say(f"m{self.id} starts life {self.life}")
+        version = self.process.state.understands
+        if self._version not in {None, version}:
+            self.world.fault("version change", f"m{self.id} from {self._version} to {version}")
+        self._version = version
+        self.world.say(f"m{self.id} starts")
         self.later(self.world.between(0, TICK_US), self._tick_label, self._tick)
         self.later(self.world.between(0, SYNC_EVERY_US), "state sync", self._sync_state)
 
@@ -486,6 +508,7 @@ class Host:
             event()
         except OSError as problem:
             self.world.say(f"m{self.id} ends: {problem}")
+            self.world.reached["ended by ENOSPC"] += problem.errno == errno.ENOSPC
             self.kill()
         except PowerLoss:
             self.world.say(f"m{self.id} loses power within an operation")
@@ -526,6 +549,15 @@ class Host:
     def _is_on_platter(self) -> bool:
         assert self.process is not None
         return self.disk.is_durable(segment_path(self.process.log.segment))
+
+
+def _in_words(configuration: Configuration) -> str:
+    groups = {
+        "voters": configuration.voters,
+        "outgoing": configuration.voters_outgoing,
+        "learners": configuration.learners,
+    }
+    return ", ".join(f"{name} {[p.id for p in peers]}" for name, peers in groups.items() if peers)
 
 
 def check_same_states(hosts: Sequence[Host]) -> None:

@@ -70,7 +70,7 @@ class Network:
                 inbox.came(nonce, decode_message(data))
 
         if not self.is_calm and world.chosen(self._options.copy):
-            world.fault("copy", name)
+            world.small_fault("copy", name)
             self._put_on(link, self._unordered_us(name), name, arrive)
         self._put_on(link, self._unordered_us(name), name, arrive)
 
@@ -115,7 +115,7 @@ class Network:
         if link.ends in self.cut:
             return True
         if not self.is_calm and self._world.chosen(self._options.loss):
-            self._world.fault("loss", link.name)
+            self._world.small_fault("loss", link.name)
             return True
         return False
 
@@ -123,7 +123,7 @@ class Network:
         """Draw how long a message takes that others may overtake."""
         delay_us = self._world.between(self._fastest_us, self._slowest_us)
         if not self.is_calm and self._world.chosen(self._options.disorder):
-            self._world.fault("disorder", name)
+            self._world.small_fault("disorder", name)
             delay_us += self._world.between(0, 60 * US_PER_MS)
         return delay_us
 

@@ -33,6 +33,7 @@ from faunadb_sim.host import Host, Incarnation, check_same_states
 from faunadb_sim.linearizable import check
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options, draw_options
+from faunadb_sim.story import Story
 from faunadb_sim.watch import Watch, check_times
 from faunadb_sim.world import US_PER_MS, US_PER_S, Violation, World
 
@@ -60,6 +61,7 @@ class Result(msgspec.Struct, frozen=True):
     operations_unknown: int
     entries: int
     faults: dict[str, int]
+    reached: dict[str, int]
 
 
 class Simulation:
@@ -68,11 +70,11 @@ class Simulation:
     def __init__(
         self,
         seed: int,
-        trace: Callable[[str], None] | None = None,
+        story: Story | None = None,
         options: Options | None = None,
     ) -> None:
         self.options = options or draw_options(seed)
-        self.world = World(seed, trace)
+        self.world = World(seed, story)
         self.watch = Watch()
         self.network = Network(self.world, self.options)
         self.hosts: dict[MemberId, Host] = {}
@@ -100,7 +102,7 @@ class Simulation:
                 self._storm()
                 self._after()
             self._judge()
-        except (Violation, AssertionError) as problem:
+        except Exception as problem:  # a crash of the product, too, must name its seed
             at = traceback.extract_tb(problem.__traceback__)[-1]
             where = f"{Path(at.filename).name}:{at.lineno} in {at.name}"
             violation = f"{type(problem).__name__} ({where}): {str(problem) or at.line}"
@@ -112,6 +114,7 @@ class Simulation:
     # ------------------------------------------------------------ phases
 
     def _calm(self) -> None:
+        self.world.say("=== calm: the cluster is founded")
         voters = [self.add() for _ in range(self.options.voters)]
         learners = [self.add()] if self.options.learner else []
         configuration = Configuration(
@@ -130,6 +133,7 @@ class Simulation:
         self._caretaker.begin()
 
     def _storm(self) -> None:
+        self.world.say("=== storm: whatever is answered must be true")
         for _ in range(self.options.clients):
             self._clients.append(
                 Client(
@@ -146,6 +150,7 @@ class Simulation:
         self.world.run(self.world.now_us + int(self.options.storm_s * US_PER_S))
 
     def _after(self) -> None:
+        self.world.say("=== after the storm: life must go on")
         self._faults.stop()
         began_us = self.world.now_us
         self.world.run(began_us + US_PER_S)
@@ -244,6 +249,7 @@ class Simulation:
             found = check(operations)
             if found is not None:
                 raise Violation(f"not linearizable: {found}")
+        self.world.say(f"=== the end: states are equal, {len(answered)} answers are linearizable")
 
     # ------------------------------------------------------------ helpers, in order of use
 
@@ -363,4 +369,5 @@ class Simulation:
             operations_unknown=outcomes.count(history.Outcome.UNKNOWN),
             entries=self.watch.entries_committed,
             faults=dict(sorted(self.world.faults.items())),
+            reached=dict(sorted(self.world.reached.items())),
         )

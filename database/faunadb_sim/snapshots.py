@@ -170,6 +170,7 @@ class SimSnapshots:
             snapshots.discard_partial()
             return
         self._copied_bytes = written
+        self._world.reached["snapshot taken"] += taken is not None
         self._world.say(f"m{self._own} took {taken.path if taken else 'nothing'}")
         for broken in snapshots.verify_all():
             self._world.say(f"m{self._own} {broken}")

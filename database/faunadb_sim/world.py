@@ -17,10 +17,11 @@ from random import Random
 
 import msgspec
 
+from faunadb_sim.story import Story
+
 US_PER_MS = 1_000
 US_PER_S = 1_000_000
 EVENTS_WAITING_MAX = 200_000  # far more than the network and the clocks of five members hold
-SAID_MAX = 2_000  # numbers and texts that wait for the digest
 EPOCH_US = 1_700_000_000 * US_PER_S  # what a true wall clock shows at the beginning
 
 Gate = Callable[[str, Callable[[], None]], None]  # gets a label and its event when they are due
@@ -31,24 +32,25 @@ class Violation(Exception):
 
 
 class World:
-    """One run's time and chance. `trace` gets a line for each event, if there is one."""
+    """One run's time and chance. `story` is told what happens, if there is one."""
 
-    def __init__(self, seed: int, trace: Callable[[str], None] | None = None) -> None:
+    def __init__(self, seed: int, story: Story | None = None) -> None:
         self.seed = seed
         self.chance = Random(seed)  # noqa: S311 - a run must be repeatable
         self.now_us = 0
         self.event_count = 0
         self.faults: Counter[str] = Counter()
+        self.reached: Counter[str] = Counter()  # what the faults are there to bring about
         self._heap: list[tuple[int, int, str, Callable[[], None], Gate | None]] = []
         self._sequence = 0
         self._digest = hashlib.blake2b(digest_size=16)
         self._said: list[int | str] = []  # not in the digest yet
-        self._trace = trace
+        self._story = story
 
     @property
     def is_traced(self) -> bool:
         """Say whether a person reads along, and wants to see where it broke."""
-        return self._trace is not None
+        return self._story is not None
 
     def after(
         self, delay_us: int, label: str, event: Callable[[], None], gate: Gate | None = None
@@ -66,26 +68,27 @@ class World:
             self.event_count += 1
             said.append(self.now_us)
             said.append(label)
-            if len(said) >= SAID_MAX:
-                self._take_said()
-            if self._trace is not None:
-                self._trace(f"{self.now_us / US_PER_S:10.6f} {label}")
+            if self._story is not None:
+                self._story.detail(self.now_us, "", label)
             if gate is None:
                 event()
             else:
                 gate(label, event)
+        self._take_said()
         assert len(heap) <= EVENTS_WAITING_MAX
         self.now_us = max(self.now_us, until_us)
 
     def say(self, what: str) -> None:
-        """Make `what` part of the run's digest and of its trace."""
-        said = self._said
-        said.append(self.now_us)
-        said.append(what)
-        if len(said) >= SAID_MAX:
-            self._take_said()
-        if self._trace is not None:
-            self._trace(f"{self.now_us / US_PER_S:10.6f} {what}")
+        """Make `what` part of the run's digest and of its story."""
+        self._said += self.now_us, what
+        if self._story is not None:
+            self._story.tell(self.now_us, what)
+
+    def mention(self, kind: str, what: str) -> None:
+        """Say one of many of a kind, which the story sums up."""
+        self._said += self.now_us, what
+        if self._story is not None:
+            self._story.detail(self.now_us, kind, what)
 
     def _take_said(self) -> None:
         self._digest.update(msgspec.msgpack.encode(self._said))
@@ -95,6 +98,11 @@ class World:
         """Count a fault that was fired."""
         self.faults[kind] += 1
         self.say(f"FAULT {kind} {what}")
+
+    def small_fault(self, kind: str, what: str) -> None:
+        """Count a fault that hit one message."""
+        self.faults[kind] += 1
+        self.mention(kind, f"FAULT {kind} {what}")
 
     def chosen(self, probability: float) -> bool:
         """Draw whether something of this probability happens."""

@@ -5,6 +5,7 @@ import pytest
 
 from faunadb_sim.options import Options, draw_options
 from faunadb_sim.run import Simulation
+from faunadb_sim.story import Story
 
 
 def test_a_seed_is_a_run() -> None:
@@ -13,6 +14,20 @@ def test_a_seed_is_a_run() -> None:
 
     assert first == again
     assert first.digest != other.digest
+
+
+def test_a_story_tells_a_run_and_leaves_it_as_it_is() -> None:
+    """Phases, faults and leaders are in it; ticks only when every event is asked for."""
+    short: list[str] = []
+    long: list[str] = []
+    result = Simulation(7).run()
+
+    assert result == Simulation(7, Story(short.append)).run()
+    assert result == Simulation(7, Story(long.append, every_event=True)).run()
+    for words in ("=== storm", "FAULT", "is leader in term", "operations ok", "=== the end"):
+        assert any(words in line for line in short), words
+    assert not any(line.endswith(" tick") for line in short)
+    assert len(long) > result.events
 
 
 def calm(disaster: str = "") -> Options:
