@@ -55,6 +55,7 @@ class Faults:
         self._network.is_calm = False
         for rate, fault in (
             (options.cuts, self._cut),
+            (options.clogs, self._clog),
             (options.stalls, self._stall),
             (options.slow_disks, self._slow),
             (options.disk_errors, self._disk_error),
@@ -132,7 +133,20 @@ class Faults:
         self._world.fault("cut both ways" if both_ways else "cut one way", f"{sorted(pairs)}")
         self._network.cut |= pairs
         heal_us = self._world.between(50 * US_PER_MS, 3 * US_PER_S)
-        self._world.after(heal_us, "heal", lambda: self._network.cut.difference_update(pairs))
+
+        def heal() -> None:
+            if pairs & self._network.cut:
+                self._world.say(f"links heal {sorted(pairs)}")
+            self._network.cut -= pairs
+
+        self._world.after(heal_us, "heal", heal)
+
+    def _clog(self) -> None:
+        sender, to = self._some().id, self._some().id
+        if sender != to:
+            for_us = self._world.between(50 * US_PER_MS, 2 * US_PER_S)
+            self._world.fault("clog", f"{sender}>{to} {for_us} us")
+            self._network.clog(sender, to, for_us)
 
     # ------------------------------------------------------------ disks
 

@@ -49,7 +49,7 @@ from faunadb_sim.log import SimLog, SimStoredLog
 from faunadb_sim.network import Network, SimPeers
 from faunadb_sim.options import Options
 from faunadb_sim.snapshots import SimSnapshots, Target
-from faunadb_sim.watch import Watch
+from faunadb_sim.watch import Watch, check_quorums_overlap
 from faunadb_sim.workers import SimWorkers
 from faunadb_sim.world import US_PER_MS, US_PER_S, Gate, SimChance, SimClock, Violation, World
 
@@ -196,6 +196,7 @@ class Life:
             world.say(f"m{core.member} is {core.role}{of} in term {core.term} ({log})")
             world.reached["leader elected"] += core.role is Role.LEADER
         if update.configuration is not None and core.role is Role.LEADER:
+            check_quorums_overlap(core.committed_configuration[1], update.configuration[1])
             world.say(f"m{core.member} appends {_in_words(update.configuration[1])}")
             world.reached["configuration appended"] += 1
 
@@ -316,9 +317,14 @@ class Host:
             self._guarded(self._start)
 
     def destroy(self) -> None:
-        """End the machine for good."""
+        """End the machine: nothing starts it but `mend`."""
         self.kill()
         self.is_destroyed = True
+
+    def mend(self) -> None:
+        """Bring a destroyed machine back, with its disk."""
+        self.is_destroyed = False
+        self.start()
 
     def go_on_alone(self, number: int, floor_us: int) -> None:
         """Begin incarnation `number` with what is here, as `--recover-single` does.

@@ -1,4 +1,4 @@
-"""Links that lose, copy, delay, reorder, and are cut, one way or both.
+"""Links that lose, copy, delay, reorder, clog, overflow, and are cut, one way or both.
 
 Messages of consensus may suffer all of that. Messages of the node run over a connection in the
 product: they come in order and once, or not at all.
@@ -14,10 +14,9 @@ import msgspec
 from faunadb.node.ports import Configuration
 from faunadb.raft.entries import MemberId
 from faunadb.raft.messages import Message, decode_message, encode_message
-from faunadb_sim.options import Options
+from faunadb_sim.options import LINK_MESSAGES_MAX, Options
 from faunadb_sim.world import US_PER_MS, World
 
-UNDER_WAY_MAX = 5_000  # messages of one link; a queue that is full drops
 CUT_NOTICED = 0.5  # how often a sender on a cut link knows that it is not connected
 
 
@@ -41,6 +40,7 @@ class _Link(msgspec.Struct):
     ends: tuple[MemberId, MemberId]
     name: str
     under_way: int = 0
+    clogged_until_us: int = 0
     in_order_until_us: int = 0  # when the newest message of the node arrives
 
 
@@ -93,6 +93,11 @@ class Network:
         self._put_on(link, link.in_order_until_us - world.now_us, f"{link.name} node", arrive)
         return True
 
+    def clog(self, sender: MemberId, to: MemberId, for_us: int) -> None:
+        """Let nothing that is sent from now on arrive within `for_us`."""
+        link = self._link(sender, to)
+        link.clogged_until_us = max(link.clogged_until_us, self._world.now_us + for_us)
+
     def calls(self, member: MemberId, called: frozenset[MemberId]) -> None:
         """Let a member be connected to these, and to who calls it: nobody else hears it."""
         self._called[member] = called
@@ -128,14 +133,22 @@ class Network:
         return delay_us
 
     def _put_on(self, link: _Link, delay_us: int, name: str, arrive: Callable[[], None]) -> None:
-        if link.under_way < UNDER_WAY_MAX:
-            link.under_way += 1
-            self._world.after(delay_us, name, arrive)
+        world = self._world
+        room = LINK_MESSAGES_MAX if self.is_calm else self._options.link_messages_max
+        if link.under_way >= room:
+            world.small_fault("full link", name)
+            return
+        link.under_way += 1
+        if link.clogged_until_us > world.now_us:
+            delay_us = max(delay_us, link.clogged_until_us - world.now_us)
+        world.after(delay_us, name, arrive)
 
     def _take_off(self, link: _Link) -> Inbox | None:
         """Return who gets the message that has come to the end of a link, if anybody."""
         link.under_way -= 1
         sender, to = link.ends
+        if sender not in self.members:  # of an earlier incarnation: its hello would be refused
+            return None
         return self.members[to] if self.reaches(sender, to) else None
 
 

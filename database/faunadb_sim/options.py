@@ -8,6 +8,8 @@ from random import Random
 
 import msgspec
 
+LINK_MESSAGES_MAX = 5_000  # of a link that is well
+
 
 class Options(msgspec.Struct, frozen=True):
     """Drawn from the seed. Rates are per second of virtual time; others are probabilities."""
@@ -21,6 +23,8 @@ class Options(msgspec.Struct, frozen=True):
     disorder: float
     latency_ms: float
     cuts: float  # rate; half of them go one way only
+    clogs: float  # rate; a link holds its messages back, then all come at once
+    link_messages_max: int  # under way on one link in the storm; more are dropped
 
     disk_ms: float  # a usual write and sync
     stalls: float
@@ -53,6 +57,7 @@ class Options(msgspec.Struct, frozen=True):
 
     release_s: float  # of virtual time between two versions of the program; 0: there is one
 
+    quorum_first: bool  # after the storm a minority stays down until the others have written
     disaster: str  # "", or what comes between two storms: see `run.py`
 
     def understands(self, now_us: int) -> int:
@@ -104,4 +109,7 @@ def draw_options(seed: int) -> Options:
         schema_changes=some(0.5, 0.5, 4.0),
         disaster=chance.choice(["", "", "", "recover", "restore", "lose"]),
         release_s=some(0.5, 1.0, 4.0),
+        clogs=some(0.4, 0.3, 2.0),
+        link_messages_max=chance.choice([4, 16, LINK_MESSAGES_MAX, LINK_MESSAGES_MAX]),
+        quorum_first=chance.random() < 0.5,
     )

@@ -2,7 +2,8 @@
 
     calm     the cluster is founded, opened for clients, and gets its collections
     storm    faults of all kinds that the seed has; whatever is answered must be true
-    after    faults stop; within `HEAL_S` everything is answered, equal, and takes a write
+    after    faults stop; within `HEAL_S` everything is answered, equal, and takes a write;
+             in some seeds a bare quorum must take one first, while the other voters stay down
     disaster in some seeds: a majority is gone for good, the cluster grows again from what is left,
              and there is another storm
                  recover  when all was well: from one survivor, which has everything
@@ -15,6 +16,7 @@ that of before and that of after, each by its own.
 
 import traceback
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -153,14 +155,36 @@ class Simulation:
         self.world.say("=== after the storm: life must go on")
         self._faults.stop()
         began_us = self.world.now_us
+        minority = self._minority() if self.options.quorum_first else []
+        for host in minority:
+            self.world.fault("stays down", f"m{host.id}")
+            host.destroy()
         self.world.run(began_us + US_PER_S)
         for client in self._clients:
             client.is_stopping = True
+        if minority:
+            self._ask_until_answered(LAST_WRITE)
+            self.world.reached["write by a bare quorum"] += 1
+        for host in minority:
+            host.mend()
         self._until(self._is_whole, HEAL_S, "the cluster does not come to life again")
         self._ask_until_answered(LAST_WRITE)
         self._until(self._is_whole, HEAL_S, "the members do not become equal")
         self._until(self._is_led_in_time, HEAL_S, "a member whose clock is off leads on")
         self._healed_us = self.world.now_us - began_us
+
+    def _minority(self) -> list[Host]:
+        """Draw as many voters as may be missing; none while it is not settled who votes."""
+        known = [host.member.core.configuration for host in self.hosts.values() if host.is_up]
+        if self.options.changes or not known:
+            return []
+        newest = max(known, key=lambda configuration: configuration[0])
+        voters = [self.hosts[peer.id] for peer in newest[1].voters]
+        is_settled = not newest[1].voters_outgoing and all(
+            host.is_up and self._could_go_on(host) and host.member.core.configuration == newest
+            for host in voters
+        )
+        return self.world.chance.sample(voters, (len(voters) - 1) // 2) if is_settled else []
 
     def _disaster(self) -> None:
         """Lose all machines but one, or all; go on with what is left, as one member at first."""
@@ -338,20 +362,26 @@ class Simulation:
 
     def _ask_until_answered(self, text: str) -> Answer:
         """Let an administrator write something, as often as it takes."""
-        answers: list[Outcome] = []
+        answer = None
         end_us = self.world.now_us + int(HEAL_S * US_PER_S)
         while self.world.now_us < end_us:
-            answers.clear()
-            host = self._leader() or next(iter(self.hosts.values()))
-            host.do(lambda: host.member.submit(query_of(text, {}), answers.append))  # noqa: B023
-            self._until(lambda: bool(answers), HEAL_S, f"no answer to {text}")
-            answer = answers[0]
+            answer = self._ask_leader(text)
             if isinstance(answer, Answer):
                 if answer.http_status != 200:
                     raise Violation(f"{text} was answered with {answer.data!r}")
                 return answer
             self.world.run(self.world.now_us + POLL_US)
-        raise Violation(f"{text} is never answered: {answers}")
+        raise Violation(f"{text} is never answered: {answer!r}")
+
+    def _ask_leader(self, text: str) -> Outcome | None:
+        """Return what the leader answers; None when there is none, or its process ends first."""
+        host = self._leader()
+        if host is None:
+            return None
+        answers, life = list[Outcome](), host.life
+        host.do(partial(host.member.submit, query_of(text, {}), answers.append))
+        self._until(lambda: bool(answers) or host.life != life, HEAL_S, f"no answer to {text}")
+        return answers[0] if answers else None
 
     def _answered(self, ts: int, is_write: bool) -> None:  # noqa: FBT001 - a callback
         self.watch.answered(ts, is_write=is_write)

@@ -4,6 +4,7 @@
     two logs with the same entry have the same history before it
     a new leader has all that was committed in earlier terms
     what is committed is on the platters of a quorum, and its leader is of its term
+    a quorum of a configuration overlaps every quorum of the one before it
     all apply the same entries, and have the same state after the same entry
     nobody says more than its own disk holds, and nobody takes back what is committed
     an answer of a write is on the platters of a quorum
@@ -14,6 +15,7 @@ paused is allowed to be wrong, but not to be believed.
 """
 
 import heapq
+import itertools
 from collections.abc import Iterable, Sequence
 
 from faunadb.codec import Transaction, decode_payload
@@ -226,6 +228,20 @@ class Watch:
             chosen = self._chosen.get(index)  # None: it was applied before a majority was lost
             if self._configuration is not None and chosen is not None:
                 self._on_quorum(self._configuration, index, chosen[0])
+
+
+def check_quorums_overlap(before: Configuration, after: Configuration) -> None:
+    """Raise `Violation` if the members can be split into a quorum of each (dissertation 4.1)."""
+    members = {peer.id for c in (before, after) for peer in c.voters + c.voters_outgoing}
+    for count in range(len(members) + 1):
+        for some in map(set, itertools.combinations(sorted(members), count)):
+            if _is_quorum(some, before) and _is_quorum(members - some, after):
+                raise Violation(f"{sorted(some)} and {sorted(members - some)} are both quorums")
+
+
+def _is_quorum(members: set[MemberId], of: Configuration) -> bool:
+    groups = [group for group in (of.voters, of.voters_outgoing) if group]
+    return all(2 * sum(peer.id in members for peer in group) > len(group) for group in groups)
 
 
 def check_times(answers: Iterable[tuple[int, int, int]]) -> None:

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from faunadb_sim.options import Options, draw_options
+from faunadb_sim.options import LINK_MESSAGES_MAX, Options, draw_options
 from faunadb_sim.run import Simulation
 from faunadb_sim.story import Story
 
@@ -45,6 +45,8 @@ def calm(disaster: str = "") -> Options:
         storm_s=2.0,
         latency_ms=1,
         disk_ms=0.5,
+        link_messages_max=LINK_MESSAGES_MAX,
+        quorum_first=False,
         disaster=disaster,
     )
 
@@ -57,6 +59,16 @@ def test_a_calm_cluster_answers_everything() -> None:
     assert {} == result.faults
     assert 0 == result.operations_unknown
     assert result.operations_ok > 50
+
+
+def test_clogged_links_overflow_and_a_bare_quorum_writes() -> None:
+    """What is held back fills a link; afterwards two of three members are enough."""
+    options = msgspec.structs.replace(calm(), clogs=5.0, link_messages_max=8, quorum_first=True)
+    result = Simulation(1, options=options).run()
+
+    assert "" == result.violation
+    assert {"clog", "full link", "stays down"} == set(result.faults)
+    assert 1 == result.reached["write by a bare quorum"]
 
 
 @pytest.mark.parametrize("disaster", ["recover", "restore", "lose"])

@@ -6,11 +6,21 @@ import pytest
 
 from faunadb.codec import OpenForClients, encode_payload
 from faunadb.node.ports import LogRestart, Recovered
-from faunadb.raft.entries import Entry, EntryId, EntryKind, HardState, Index, MemberId, Term
+from faunadb.raft.entries import (
+    Configuration,
+    Entry,
+    EntryId,
+    EntryKind,
+    HardState,
+    Index,
+    MemberId,
+    Peer,
+    Term,
+)
 from faunadb.raft.events import Token, Write
 from faunadb.raft.messages import AppendResponse, VoteResponse
 from faunadb_sim.books import Books
-from faunadb_sim.watch import Watch, check_times
+from faunadb_sim.watch import Watch, check_quorums_overlap, check_times
 from faunadb_sim.world import Violation, World
 
 ONE = MemberId(1)
@@ -45,6 +55,18 @@ def keep(kept: Books, *writes: Write | LogRestart) -> None:
         kept.submitted(each)
         kept.framed([each])
         kept.synced([each])
+
+
+def test_a_swap_needs_a_joint_configuration() -> None:
+    """One voter more is safe; one for another, in one step, allows two quorums."""
+    peers = tuple(Peer(MemberId(number), "", b"") for number in (1, 2, 3, 4))
+    old, new = Configuration(peers[:3]), Configuration(peers[1:])
+    joint = Configuration(new.voters, old.voters)
+
+    for before, after in ((old, Configuration(peers)), (old, joint), (joint, new)):
+        check_quorums_overlap(before, after)
+    with pytest.raises(Violation, match="both quorums"):
+        check_quorums_overlap(old, new)
 
 
 def test_a_sync_that_did_nothing_is_seen() -> None:
