@@ -187,6 +187,8 @@ class SnapshotKeeper:
             for each in asked:
                 if not each.done():
                     each.set_result(taken)
+            if not self._asked:
+                self._due.clear()  # ticks meanwhile judged by what was before; the next one knows
 
     async def _send_when_asked(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:

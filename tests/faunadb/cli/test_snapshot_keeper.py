@@ -6,6 +6,8 @@ import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from random import Random
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -185,6 +187,37 @@ def test_a_snapshot_is_taken_when_much_was_written() -> None:
             kept.keeper.tick(Index(20_000))
             assert kept.indexes[0] == kept.log.cuts[-1]
             assert kept.indexes[1] == kept.keeper.newest().id.index  # type: ignore[union-attr]
+
+    asyncio.run(run())
+
+
+def test_what_was_due_while_a_snapshot_was_taken_is_not_due_again() -> None:
+    """Every tick beside a long copy sees the log that made it due; a second copy followed."""
+
+    async def run() -> None:
+        kept, loop = Kept(left_bytes=2 * SNAPSHOT_LOG_BYTES_MIN), asyncio.get_running_loop()
+        copies: list[str] = []
+
+        async def tick() -> None:
+            kept.keeper.tick(Index(1))
+
+        def copy_to(path: str, go_on: Callable[[], None]) -> None:
+            copies.append(path)
+            asyncio.run_coroutine_threadsafe(tick(), loop).result()
+            engine.copy_to(path, go_on)
+
+        engine = kept.directory.engine
+        slow: Any = SimpleNamespace(
+            copy_to=copy_to,
+            read=engine.read,
+            data_bytes=engine.data_bytes,
+            written_bytes=engine.written_bytes,
+        )
+        kept.directory.engine = slow
+        async with running(kept):
+            assert await kept.take()
+            assert await kept.take()
+        assert 2 == len(copies)
 
     asyncio.run(run())
 
