@@ -31,7 +31,7 @@ _TTL_END = 1 + _TTL.size
 _PLACEHOLDER = b"\xc7\x00\x05"  # extension 5 without content
 
 
-class Version(msgspec.Struct, frozen=True, gc=False):
+class Version(msgspec.Struct, frozen=True, order=True, gc=False):
     """One version as it lies in the map; `ts` in microseconds, `None` before the commit."""
 
     prefix: bytes
