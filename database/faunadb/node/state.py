@@ -145,6 +145,7 @@ class AppliedState:
             overlay=overlay,
             language=self._language,
             workers=self._workers,
+            clock=self._clock,
             settle=self.settle,
             draw_id=self._draw_id,
         )

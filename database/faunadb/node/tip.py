@@ -19,6 +19,7 @@ from faunadb.fql.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.node.broken import BUGS
 from faunadb.node.language import Language, fill
 from faunadb.node.leader import Evaluated, Known
+from faunadb.node.ports import Clock
 from faunadb.node.query import Query
 from faunadb.raft.entries import Index, Term
 from faunadb.store.bookkeeping import read_bookkeeping
@@ -29,6 +30,7 @@ from faunadb.store.ports import KeyValue, Reader
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
+SWEEP_S_MAX = 0.005  # of the event loop, to read a slice of history: each page may be on the disk
 NO_ANSWER = Answer(200, b"null", "", 0, 0)
 Came = Callable[[Evaluated | FaunaError], None]
 
@@ -62,11 +64,13 @@ class LeaderTip:
         overlay: Overlay,
         language: Language,
         workers: Workers,
+        clock: Clock,
         settle: Callable[[], None],
         draw_id: Callable[[int], int],
     ) -> None:
         self._term, self._kv, self._overlay = term, kv, overlay
         self._language, self._workers, self._draw_id = language, workers, draw_id
+        self._clock = clock
         self._settle = settle  # a worker sees the store only
         self._schemas = SchemaCache()
         self._newest: dict[int, Schema] = {}  # by database; the tip changes by `append` alone
@@ -87,7 +91,9 @@ class LeaderTip:
                 return Evaluated(NO_ANSWER, view.effects(self._overlay.last, self._term))
         except BUGS as error:  # a computed field runs here: it may not end one leader after another
             self._language.broke(error)
-        return self._removals.next(self._view().tip, ts)
+        now_s = self._clock.monotonic_s
+        until_s = now_s() + SWEEP_S_MAX
+        return self._removals.next(self._view().tip, ts, lambda: now_s() >= until_s)
 
     def evaluate_in_worker(self, query: Query, ts: int, deadline_s: float, done: Came) -> None:
         self._settle()

@@ -62,15 +62,15 @@ def _judge(reader: Reader, command: RemoveVersions) -> _Judgement:
     return _Judgement(go, visited, last_key)
 
 
-def _keys_max(reader: Reader, start: bytes, end: bytes) -> int:
-    """Return how many keys to look at: fewer where documents are large.
+def _keys_max(reader: Reader, start: bytes, end: bytes, is_late: Callable[[], bool]) -> int:
+    """Return how many keys to look at: fewer where documents are large or the disk is slow.
 
     At least two, so that the walk goes on behind the first.
     """
     size = 0
     for count, (_, raw) in enumerate(islice(reader.scan(start, end), VISITED_AT_ONCE_MAX), 1):
         size += len(raw)
-        if size >= VISITED_BYTES_MAX and count > 1:
+        if count > 1 and (size >= VISITED_BYTES_MAX or is_late()):
             return count
     return VISITED_AT_ONCE_MAX
 
@@ -96,8 +96,13 @@ class RemovalPlanner:
         self._place = keys.DOCUMENTS
         self._rests_until_us = 0
 
-    def next(self, reader: Reader, now_us: int) -> RemoveVersions | None:
-        """Return a command for the next slice, `None` when nothing in it may go."""
+    def next(
+        self, reader: Reader, now_us: int, is_late: Callable[[], bool] = lambda: False
+    ) -> RemoveVersions | None:
+        """Return a command for the next slice, `None` when nothing in it may go.
+
+        The slice ends where `is_late` says so; the command names that end, for all replicas.
+        """
         if now_us < self._rests_until_us:
             return None
         in_schemas = self._place >= keys.SCHEMA
@@ -116,7 +121,7 @@ class RemovalPlanner:
             start,
             stretch.end,
             stretch.horizon_us,
-            _keys_max(reader, start, stretch.end),
+            _keys_max(reader, start, stretch.end, is_late),
             everything=stretch.everything,
         )
         judged = _judge(reader, command)

@@ -114,6 +114,28 @@ def test_history_goes_after_its_time_and_not_before() -> None:
     assert {"n": 3} == getattr(world.view().get(1025, 1), "data", None)
 
 
+def test_a_slow_disk_makes_slices_short_and_history_goes_all_the_same() -> None:
+    """A thousand keys that all come from the disk held the leader's loop until it was deposed."""
+    world = World()
+    coll = world.define(1024, {"name": "Thing"})
+    for number in range(12):
+        world.run(putting(coll, 1 + number % 3, {"n": number}))
+    world.run(deleting(coll, 2))
+    world.now_us += KEPT_US
+    planner, before = planner_of(world), picture(world, world.now_us)
+    for _ in range(200):
+        world.now_us += REST_US
+        with world.kv.read() as reader:
+            command = planner.next(reader, world.now_us, is_late=lambda: True)
+        if command is not None:
+            assert 2 == command.keys_max
+            world.append(command)
+            world.apply()
+
+    assert before == picture(world, world.now_us)
+    assert 2 == versions(world, 1024)
+
+
 def test_what_belongs_to_a_dropped_collection_goes_altogether() -> None:
     """Documents and entries go after 15 minutes, then the numbers are free again."""
     world = World()
