@@ -29,7 +29,7 @@ sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
 
 from bench import load, yardstick  # noqa: E402 - the paths come first
 from bench.__main__ import TEXT, writes  # noqa: E402
-from bench.large_member import anonymous_mib  # noqa: E402
+from bench.large_member import HANG_S, anonymous_mib  # noqa: E402
 
 from process.cluster import Cluster, cluster  # noqa: E402
 
@@ -38,8 +38,11 @@ PLOT = ROOT / "docs" / "growth.svg"
 CLIENTS = 64
 BATCH = 1000  # documents of one transaction
 SENDERS = 4
+TOLD_EVERY = 100_000
 MADE = """
-Set.sequence(from, to).forEach(n => Bench.create({ id: n, n: n, text: text }))
+if (!Bench.byId(from).exists()) {  // a batch whose outcome was unknown comes again
+  Set.sequence(from, to).forEach(n => Bench.create({ id: n, n: n, text: text }))
+}
 """
 
 
@@ -88,15 +91,25 @@ def grown(count: int, documents: Sequence[int], seconds: float) -> Iterator[dict
 
 def fill(members: Cluster, there: int, wanted: int) -> None:
     """Create the documents with the numbers from `there` + 1 to `wanted`."""
+    leader, began_s = members.leader(), time.monotonic()
 
-    def create(first: int) -> None:
-        arguments = {"from": first, "to": min(first + BATCH, wanted + 1), "text": TEXT}
+    def create(first: int) -> int:
+        nonlocal leader
+        last = min(first + BATCH - 1, wanted)
+        arguments = {"from": first, "to": last + 1, "text": TEXT}
         sent = json.dumps({"query": MADE, "arguments": arguments}).encode()
-        while (answer := members.leader().post(sent, timeout_s=60)).status != 200:
-            print(f"again: {answer.status}", file=sys.stderr)
+        while (answer := leader.post(sent, timeout_s=HANG_S)).status != 200:
+            assert answer.status in {409, 429, 440, 503}, answer.body
+            print(f"again: {answer.status} {answer.body}", file=sys.stderr)
+            time.sleep(1)
+            leader = members.leader()
+        return last
 
     with ThreadPoolExecutor(SENDERS) as senders:
-        list(senders.map(create, range(there + 1, wanted + 1, BATCH)))
+        for last in senders.map(create, range(there + 1, wanted + 1, BATCH)):
+            if last % TOLD_EVERY == 0:
+                leader = members.leader()
+                print(f"{last:,} documents, {time.monotonic() - began_s:.0f} s", file=sys.stderr)
 
 
 def measured(members: Cluster, documents: int, seconds: float) -> dict[str, Any]:
@@ -108,6 +121,7 @@ def measured(members: Cluster, documents: int, seconds: float) -> dict[str, Any]
         "writes": dataclasses.asdict(load.run(place, CLIENTS, writes, seconds)),
         "reads": dataclasses.asdict(load.run(place, CLIENTS, partial(reads, documents), seconds)),
         "anonymous_mib": anonymous_mib(leader),
+        "term": leader.status()["term"],  # it grows where a leader was lost on the way
         "disk_mib": round(disk / 2**20),
     }
 
