@@ -29,7 +29,8 @@ sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
 
 from bench import load, yardstick  # noqa: E402 - the paths come first
 from bench.__main__ import TEXT, writes  # noqa: E402
-from bench.large_member import HANG_S, anonymous_mib  # noqa: E402
+from bench.large_member import HANG_S, anonymous_mib, state_bytes  # noqa: E402
+from bench.preload import preload  # noqa: E402
 
 from process.cluster import Cluster, cluster  # noqa: E402
 
@@ -38,6 +39,7 @@ PLOT = ROOT / "docs" / "growth.svg"
 CLIENTS = 64
 BATCH = 1000  # documents of one transaction
 SENDERS = 4
+WRITTEN_MAX = 1_000_000  # with --preload
 TOLD_EVERY = 100_000
 MADE = """
 if (!Bench.byId(from).exists()) {  // a batch whose outcome was unknown comes again
@@ -51,6 +53,9 @@ def main() -> None:
     parser.add_argument("--documents", type=int, nargs="+", default=[10_000, 1_000_000, 10_000_000])
     parser.add_argument("--members", type=int, nargs="+", default=[3, 5, 7])
     parser.add_argument("--seconds", type=float, default=6.0, help="of each measurement")
+    parser.add_argument(
+        "--preload", action="store_true", help="beyond a million: not by queries, see bench.preload"
+    )
     options = parser.parse_args()
     temporary = Path(tempfile.gettempdir())
     result: dict[str, Any] = {
@@ -61,7 +66,7 @@ def main() -> None:
     least, *more = sorted(options.documents)
     first, *others = sorted(options.members)
     for members, counts in [(first, [least, *more]), *((each, [least]) for each in others)]:
-        for point in grown(members, counts, options.seconds):
+        for point in grown(members, counts, options):
             result["points"].append(point)
             print(json.dumps(point), flush=True)
     result["yardstick_after"] = yardstick.measure(temporary)
@@ -71,21 +76,29 @@ def main() -> None:
     print(f"written to {path.relative_to(ROOT)} and {PLOT.relative_to(ROOT)}")
 
 
-def grown(count: int, documents: Sequence[int], seconds: float) -> Iterator[dict[str, Any]]:
+def grown(
+    count: int, documents: Sequence[int], options: argparse.Namespace
+) -> Iterator[dict[str, Any]]:
     """Measure a cluster of `count` members with each count of documents."""
     with cluster(count) as members:
         definition = '{name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}}'
         assert members.leader().query(f"Collection.create({definition})").status == 200
         for there, wanted in itertools.pairwise((0, *documents)):
             began_s = time.monotonic()
-            fill(members, there, wanted)
+            is_preloaded = options.preload and there > 0 and wanted > WRITTEN_MAX
+            if is_preloaded:
+                preload(members, range(there + 1, wanted + 1), TEXT)
+            else:
+                fill(members, there, wanted)
             took_s = time.monotonic() - began_s
             members.wait_until_all_agree()
+            print(f"measuring {count} members with {wanted:,} documents", file=sys.stderr)
             yield {
                 "members": count,
                 "documents": wanted,
+                "preloaded": is_preloaded,
                 "filled_per_s": round((wanted - there) / took_s),
-                **measured(members, wanted, seconds),
+                **measured(members, wanted, options.seconds),
             }
 
 
@@ -122,6 +135,7 @@ def measured(members: Cluster, documents: int, seconds: float) -> dict[str, Any]
         "reads": dataclasses.asdict(load.run(place, CLIENTS, partial(reads, documents), seconds)),
         "anonymous_mib": anonymous_mib(leader),
         "term": leader.status()["term"],  # it grows where a leader was lost on the way
+        "state_mib": round(state_bytes(leader) / 2**20),
         "disk_mib": round(disk / 2**20),
     }
 
@@ -142,7 +156,7 @@ def draw(points: Sequence[dict[str, Any]]) -> None:
     shown: dict[str, dict[str, tuple[str, ...]]] = {
         "a second": {name: (name, "per_second") for name in ("writes", "reads")},
         "p99, ms": {name: (name, "p99_ms") for name in ("writes", "reads")},
-        "MiB": {"memory": ("anonymous_mib",), "disk": ("disk_mib",)},
+        "MiB": {"memory": ("anonymous_mib",), "state": ("state_mib",), "disk": ("disk_mib",)},
     }
     axes = {"documents": ("members", fewest), "members": ("documents", least)}
     figure, places = plt.subplots(len(axes), len(shown), figsize=(11, 6), layout="constrained")
