@@ -104,7 +104,7 @@ def test_a_volume_that_somebody_else_fills_to_the_last_block(volume: Path) -> No
                 with pytest.raises(OSError, match="No space left"):
                     _leave(volume, -MIB)
                 assert IO_ERROR == hurt.exit_code()
-            assert "No space left" in hurt.last_line()["detail"]
+            assert "No space left on the volume: enlarge it" in hurt.last_line()["detail"]
             workload.run_until(writes=500)
             (volume / "ballast").unlink()
             hurt.start()

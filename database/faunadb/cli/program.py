@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import gc
 import hashlib
+import math
 import os
 import sys
 import traceback
@@ -49,6 +50,8 @@ TRANSFER_S = 1.0
 # next to no cycles, and what it finds costs a fifth of a write when it looks every 700.
 COLLECT_AFTER = (50_000, 20, 50)
 POLL_S = 0.005
+FULL_BYTES = 1024 * 1024  # free at most; LMDB calls a write that only half fits an I/O error
+VOLUME_FULL = "No space left on the volume: enlarge it, or remove what else lies there."
 
 
 class RunningMember:
@@ -63,6 +66,7 @@ class RunningMember:
         transfer: Transfer | None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
+        self._files = opening.files
         self.directory, restored = opened
         identity = self.directory.identity
         clock, chance = SystemClock(), SystemChance()
@@ -155,10 +159,18 @@ class RunningMember:
             code, reason, detail = IDENTITY_OR_CORRUPTION, problem.reason, problem.detail
             if problem.reason == "state":
                 self.directory.disown_state()
+        elif isinstance(problem, OSError) and self._free_bytes() < FULL_BYTES:
+            detail += f". {VOLUME_FULL}"
         with contextlib.suppress(SystemExit):
             fail(code, reason, detail)
         sys.stderr.flush()
         os._exit(code)
+
+    def _free_bytes(self) -> float:
+        try:
+            return self._files.free_bytes()
+        except OSError:
+            return math.inf  # a disk that does not even tell its size is broken, not full
 
     def _act(self, event: Callable[[], None]) -> None:
         self.node.act(event)
