@@ -11,6 +11,7 @@ Trap: a name is resolved at every attempt. A pod comes back under its name with 
 """
 
 import asyncio
+import contextlib
 import socket
 import ssl
 from collections.abc import Coroutine
@@ -132,14 +133,14 @@ class PeerNetwork:
             self._group = group
             for caller in self._callers.values():
                 caller.task = group.create_task(caller.keep())
-            while not self._stopped.is_set():
-                self._look_after()
-                try:
-                    async with asyncio.timeout(self.settings.keepalive_s):
-                        await self._stopped.wait()
-                except TimeoutError:
-                    continue
-            self._end()
+            try:
+                while not self._stopped.is_set():
+                    self._look_after()
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(self.settings.keepalive_s):
+                            await self._stopped.wait()
+            finally:
+                self._end()
         give_up_s = self._loop.time() + _GOODBYE_S
         while self._arrivals and self._loop.time() < give_up_s:  # noqa: ASYNC110 - only once
             await asyncio.sleep(0.01)
@@ -264,11 +265,6 @@ class PeerNetwork:
 
     def departed(self, arrival: "_Arrival") -> None:
         self._arrivals.discard(arrival)
-        member, configuration = arrival.member, self.configuration
-        if member is None or configuration is None or configuration.peer(member) is not None:
-            return
-        if not self._is_calling(member) and member in self._callers:
-            self._callers.pop(member).drop()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         """Run a transfer as a task of ours; False when we are not running."""
@@ -287,6 +283,19 @@ class PeerNetwork:
             arrival.look_after(now_s)
             if arrival.member is not None and self.inbox.is_removed(arrival.member):
                 arrival.drop()  # it calls again, and is told
+        self._forget_strangers()
+
+    def _forget_strangers(self) -> None:
+        """Stop calling back who calls no more, once we have tried.
+
+        Who hangs up on our nonce says why only to our own call (SAFETY 22).
+        """
+        if self.configuration is None:
+            return
+        for member, caller in list(self._callers.items()):
+            is_stranger = self.configuration.peer(member) is None
+            if is_stranger and caller.has_tried and not self._is_calling(member):
+                self._callers.pop(member).drop()
 
     def _end(self) -> None:
         if self._server is not None:
@@ -307,6 +316,7 @@ class _Caller:
         self.frames = transfer.Frames()  # of a snapshot's connection
         self.task: asyncio.Task[None] | None = None
         self.welcomed = False
+        self.has_tried = False  # the first dial is over, however it went
         self._answer: asyncio.Future[bool] | None = None
         self._gone = asyncio.Event()
         self._dropped = False
@@ -324,6 +334,7 @@ class _Caller:
                 was_reset = False
             except (OSError, TimeoutError, Malformed):
                 connected = False
+            self.has_tried = True
             if connected:
                 await self._gone.wait()
                 was_reset, tries = True, 0

@@ -180,6 +180,19 @@ async def test_a_wrong_identity_is_refused_with_its_reason(
         assert reason == b.network.refused[a.id].reason
 
 
+async def test_an_empty_directory_hears_why_from_who_hung_up(folder: Path) -> None:
+    """It knows nobody and only calls back; by then the caller has seen its nonce and is gone."""
+    a, wiped = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, nonce=b"x" * 16)
+    async with started(a) as group:
+        await wiped.start(group)
+        wiped.network.set_peers(Configuration(voters=()))
+        old = Peer(wiped.id, wiped.peer.name, b"\2" * 16)
+        a.network.set_peers(Configuration(voters=(a.peer, old)))
+        await until(lambda: bool(wiped.ears.refused))
+        assert Reason.WRONG_NONCE == wiped.ears.refused[0].reason
+        await wiped.stop()
+
+
 async def test_a_refusal_is_forgotten_when_it_is_over(folder: Path) -> None:
     """`GET /cluster` shows what is, not what was."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
