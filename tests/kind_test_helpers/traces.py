@@ -32,7 +32,8 @@ def assert_same(before: dict[str, list[str]]) -> None:
     deadline = time.monotonic() + GONE_SECONDS_MAX
     while differing() and time.monotonic() < deadline:
         time.sleep(0.2)
-    assert {} == differing()
+    left = differing()
+    assert not left, f"the machine is not as it was: {left}"
 
 
 def traces() -> dict[str, list[str]]:

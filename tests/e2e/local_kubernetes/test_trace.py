@@ -16,7 +16,7 @@ from kind_test_helpers.local import cluster as local
 from kind_test_helpers.local.cluster import LocalCluster
 from kind_test_helpers.local.ledger import Ledger
 from kind_test_helpers.places import PACKAGE
-from kind_test_helpers.traces import assert_same, traces
+from kind_test_helpers.traces import assert_same, commands, traces
 
 pytestmark = [pytest.mark.e2e, of_our_own]
 
@@ -60,6 +60,27 @@ def test_down_works_after_a_killed_up(folder: Path, seconds: float) -> None:
     starting.wait()
     local.down(folder)
 
+    assert_same(before)
+
+
+def test_down_ends_the_command_that_a_killed_up_waited_for(folder: Path) -> None:
+    """An orphan would write into the folder that is being removed, or wait for ever."""
+    before = traces()
+    stuck, said = folder / "openssl", folder / "pid"
+    stuck.write_text(f"#!/bin/sh\necho $$ > {said}.tmp; mv {said}.tmp {said}; exec sleep 300\n")
+    stuck.chmod(0o755)
+    paths = {"PYTHONPATH": str(PACKAGE.parent), "PATH": f"{folder}:{os.environ['PATH']}"}
+    with subprocess.Popen(
+        [sys.executable, "-c", STARTER.format(str(folder))], env={**os.environ, **paths}
+    ) as starting:
+        await_that("the first certificate", said.exists, seconds_max=HANG_SECONDS)
+        starting.kill()
+    orphan = f"{said.read_text().strip()} sleep 300 "
+    await_that("the orphan", lambda: orphan in commands(), seconds_max=HANG_SECONDS)
+
+    local.down(folder)
+
+    assert orphan not in commands()
     assert_same(before)
 
 

@@ -44,6 +44,14 @@ class Hierarchies:
                 return cls(path, (*dict.fromkeys([*first, *second]),), 1)
         return cls(second[0] if second else ROOT, tuple(second) or (ROOT,), 2)
 
+    def home(self, groups: str) -> Path:
+        """Where in the main tree a process is, by the text of its /proc/PID/cgroup."""
+        wanted = "freezer" if self.version == 1 else ""
+        lines = (line.split(":", 2) for line in groups.splitlines())
+        path = next(path for _, controllers, path in lines if wanted in controllers.split(","))
+        home = self.main / path.lstrip("/")
+        return home if home.is_dir() else self.main  # a container has its own group mounted
+
 
 def hierarchies() -> Hierarchies:
     """The trees of this machine."""
@@ -78,6 +86,19 @@ def switch_off(controllers: list[str]) -> None:
 def entrance(name: str) -> Path:
     """The file into which a process writes its pid to be counted to the cluster."""
     return hierarchies().main / name / DAEMONS / "cgroup.procs"
+
+
+@contextlib.contextmanager
+def visiting(name: str) -> Iterator[None]:
+    """Be in a cgroup for a while: every command that is started meanwhile is born in it."""
+    trees = hierarchies()
+    home = trees.home(Path("/proc/self/cgroup").read_text())
+    make(f"{name}/{DAEMONS}")
+    entrance(name).write_text(str(os.getpid()))
+    try:
+        yield
+    finally:
+        (home / "cgroup.procs").write_text(str(os.getpid()))
 
 
 def processes(name: str) -> list[int]:

@@ -111,7 +111,8 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
         with held("network"):  # or two clusters choose the same addresses
             ledger = begin(folder, nodes)
         cluster = LocalCluster(ledger.layout)
-        start(cluster, [PAUSE.folder / "image.tar", *archives])
+        with cgroups.visiting(ledger.layout.starter_cgroup):
+            start(cluster, [PAUSE.folder / "image.tar", *archives])
     return cluster
 
 
@@ -129,9 +130,10 @@ def begin(folder: Path, nodes: int) -> Ledger:
         Path(path).mkdir(exist_ok=True)
     ledger.controllers_made = cgroups.make(ledger.layout.cgroup)
     ledger.save(folder)
-    network.build_bridge(ledger.layout)
-    if ledger.firewall:
-        network.open_firewall(ledger.layout)
+    with cgroups.visiting(ledger.layout.starter_cgroup):
+        network.build_bridge(ledger.layout)
+        if ledger.firewall:
+            network.open_firewall(ledger.layout)
     return ledger
 
 
@@ -192,6 +194,7 @@ def down(folder: Path) -> None:
         return
     layout = ledger.layout
     with stage(f"taking down the cluster {layout.id}"):
+        cgroups.kill_all(layout.starter_cgroup)  # first: from here they move into the machines
         cgroups.kill_all(layout.cgroup)
         cgroups.remove(layout.cgroup)
         cgroups.switch_off(ledger.controllers_made)

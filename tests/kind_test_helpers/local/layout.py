@@ -35,6 +35,11 @@ class Layout:
         return BASE / self.id
 
     @property
+    def starter_cgroup(self) -> str:
+        """Of the program that starts the cluster, whose commands outlive it when it is killed."""
+        return f"{self.cgroup}/starter"
+
+    @property
     def cgroup(self) -> str:
         """The name of the cluster's cgroup, in every hierarchy."""
         return f"fauna-local-{self.id}"
