@@ -79,6 +79,15 @@ BUGS = (
         says=("voted twice", "is not on its disk", "s.leader == s.me == s.vote"),
     ),
     Bug(
+        name="who ask at the same time all campaign",
+        file="raft/election.py",
+        old="(m.last > s.log.last or m.sender < s.me)",
+        new="m.last > s.log.last",
+        test=(
+            f"{TESTS}/test_elections.py::test_who_miss_their_leader_at_once_do_not_split_the_vote"
+        ),
+    ),
+    Bug(
         name="a vote does not look at the log",
         file="raft/election.py",
         old=GRANTED,

@@ -260,6 +260,41 @@ def test_who_has_much_to_apply_does_not_campaign() -> None:
     assert last.index - applied <= READY_ENTRIES_MAX
 
 
+@pytest.mark.parametrize("survivors", [(2, 3), (3, 2), (2, 3, 4, 5), (5, 4, 3, 2), (4, 2, 5, 3)])
+def test_who_miss_their_leader_at_once_do_not_split_the_vote(survivors: tuple[int, ...]) -> None:
+    """All ask before any has heard another; one leads in the next term, with no further tick."""
+    cluster = led(len(survivors) + 1)
+    term = core(cluster, 1).term
+    cluster.isolate(1)
+    for member in survivors:
+        cluster.step(member, PeerLost(ONE, 0.0))
+        cluster.tick(member)
+
+    cluster.settle()
+
+    assert (Role.LEADER, term + 1) == (core(cluster, 2).role, core(cluster, 2).term)
+
+
+def test_giving_way_to_who_cannot_win_costs_one_timeout() -> None:
+    """Member 2 asks and is never heard of again; member 3 tries anew."""
+    cluster = led(5)
+    cluster.isolate(1)
+    cluster.isolate(2)
+    for member in (3, 4, 5):
+        cluster.step(member, PeerLost(ONE, 0.0))
+    cluster.tick(3)
+    asking = PreVoteRequest(TWO, core(cluster, 2).term, core(cluster, 2).last)
+    cluster.step(3, Received(asking, nonce_of(2)))
+    cluster.settle()
+    gave_way = core(cluster, 3).role
+
+    for _ in range(2 * CONFIG.election_ticks):
+        cluster.tick(3)
+        cluster.settle()
+
+    assert (Role.FOLLOWER, Role.LEADER) == (gave_way, core(cluster, 3).role)
+
+
 def test_losing_another_peer_than_the_leader_means_nothing() -> None:
     """Only the leader's host ends the lease (SAFETY 5), and a leader has no lease to end."""
     cluster = led()
