@@ -41,6 +41,7 @@ BATCH = 1000  # documents of one transaction
 SENDERS = 4
 WRITTEN_MAX = 1_000_000  # with --preload
 TOLD_EVERY = 100_000
+CREATED = 'Collection.create({name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}})'
 MADE = """
 if (!Bench.byId(from).exists()) {  // a batch whose outcome was unknown comes again
   Set.sequence(from, to).forEach(n => Bench.create({ id: n, n: n, text: text }))
@@ -81,8 +82,7 @@ def grown(
 ) -> Iterator[dict[str, Any]]:
     """Measure a cluster of `count` members with each count of documents."""
     with cluster(count) as members:
-        definition = '{name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}}'
-        assert members.leader().query(f"Collection.create({definition})").status == 200
+        assert members.leader().query(CREATED).status == 200
         for there, wanted in itertools.pairwise((0, *documents)):
             began_s = time.monotonic()
             is_preloaded = options.preload and there > 0 and wanted > WRITTEN_MAX
