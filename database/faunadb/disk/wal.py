@@ -47,6 +47,7 @@ START_BYTES = 1024 * 1024  # of a segment that is needed at once: it must not de
 FRAME_BYTES_MAX = 8 * 1024 * 1024  # where a batch ends; a single larger write is a frame alone
 SPARE_STEP_BYTES = 4 * 1024 * 1024  # a spare is filled and synced in pieces
 FORGET_BYTES = 1024 * 1024  # what was synced is read again only for who is far behind
+PAGE_BYTES = 4096
 SALT_BYTES = 8
 SEQ_FIRST = 1
 
@@ -171,8 +172,19 @@ class Wal:
             self._roll(first_index, length)
         self._unsynced = True
         self._index_max = max(self._index_max, *_indexes(operations))
-        self._file.pwrite(self._encode(payload, twin=twin), self._offset)
+        self._file.pwrite(self._encode(payload, twin=twin) + self._padding(length), self._offset)
         self._offset += length
+
+    def _padding(self, length: int) -> bytes:
+        """Return zeros to the end of a page that the next frame is the first to enter.
+
+        The kernel reads a page before a part of it is written, and no page of a recycled segment
+        is cached: the commit would wait for the disk twice. Later frames go over the zeros.
+        """
+        end = self._offset + length
+        if end % PAGE_BYTES > length:
+            return b""
+        return bytes(min(-end % PAGE_BYTES, self._size - end))
 
     def sync(self) -> None:
         """Make the frame durable. Raises OSError: the caller must crash, never try again."""

@@ -18,7 +18,7 @@ from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.flusher import Flusher
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.ports import CopyAborted, Engine
-from faunadb.disk.wal import SPARE, WalLimits
+from faunadb.disk.wal import PAGE_BYTES, SPARE, WalLimits, segment_path
 from faunadb.disk.wal_thread import WalThread
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.raft.events import Token, Write
@@ -83,6 +83,30 @@ def run_now(callback: Callable[[], None]) -> None:
 def append(index: int) -> Write:
     state = HardState(Term(1), MemberId(1), Index(0)) if index == 1 else None
     return Write(Token(Term(1), index), state, None, (entry(index, 1, bytes(2000)),))
+
+
+def test_a_page_of_the_log_is_written_whole_at_first(tmp_path: Path) -> None:
+    """Else the kernel reads the rest of it from the disk, while the commit waits."""
+    files = DirectoryFiles(tmp_path)
+    directory = open_directory(files)
+    wal, left = directory.wal, b"\xee"
+    segment = tmp_path / segment_path(wal.position().seq)
+    with segment.open("r+b") as file:
+        file.seek(PAGE_BYTES)
+        file.write(left * (LIMITS.start_bytes - PAGE_BYTES))
+
+    ends, written = [], []
+    for index in range(1, 6):
+        wal.write([append(index)])
+        wal.sync()
+        ends.append(wal.position().end)
+        written.append(len(segment.read_bytes().rstrip(left)))
+    wal.close()
+    directory.engine.close()
+    files.close()
+
+    assert ends != written
+    assert [end + -end % PAGE_BYTES for end in ends] == written
 
 
 @pytest.mark.parametrize("clean", [True, False])
