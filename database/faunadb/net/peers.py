@@ -296,8 +296,11 @@ class PeerNetwork:
             is_stranger = self.configuration.peer(member) is None
             if is_stranger and caller.has_tried and not self._is_calling(member):
                 self._callers.pop(member).drop()
+                self.refused.pop(member, None)
 
     def _end(self) -> None:
+        self._stopped.set()
+        self._group = None
         if self._server is not None:
             self._server.close()
         for caller in self._callers.values():

@@ -190,6 +190,8 @@ async def test_an_empty_directory_hears_why_from_who_hung_up(folder: Path) -> No
         a.network.set_peers(Configuration(voters=(a.peer, old)))
         await until(lambda: bool(wiped.ears.refused))
         assert Reason.WRONG_NONCE == wiped.ears.refused[0].reason
+        await a.stop()
+        await until(lambda: not wiped.network.refused)
         await wiped.stop()
 
 

@@ -50,7 +50,7 @@ class Hierarchies:
         lines = (line.split(":", 2) for line in groups.splitlines())
         path = next(path for _, controllers, path in lines if wanted in controllers.split(","))
         home = self.main / path.lstrip("/")
-        return home if home.is_dir() else self.main  # a container has its own group mounted
+        return home if home.is_dir() else self.main  # in a container, or removed when it was empty
 
 
 def hierarchies() -> Hierarchies:
@@ -91,14 +91,13 @@ def entrance(name: str) -> Path:
 @contextlib.contextmanager
 def visiting(name: str) -> Iterator[None]:
     """Be in a cgroup for a while: every command that is started meanwhile is born in it."""
-    trees = hierarchies()
-    home = trees.home(Path("/proc/self/cgroup").read_text())
+    groups = Path("/proc/self/cgroup").read_text()
     make(f"{name}/{DAEMONS}")
     entrance(name).write_text(str(os.getpid()))
     try:
         yield
     finally:
-        (home / "cgroup.procs").write_text(str(os.getpid()))
+        (hierarchies().home(groups) / "cgroup.procs").write_text(str(os.getpid()))
 
 
 def processes(name: str) -> list[int]:
