@@ -81,8 +81,8 @@ BUGS = (
     Bug(
         name="who ask at the same time all campaign",
         file="raft/election.py",
-        old="(m.last > s.log.last or m.sender < s.me)",
-        new="m.last > s.log.last",
+        old="m.sender < s.me and",
+        new="False and",
         test=(
             f"{TESTS}/test_elections.py::test_who_miss_their_leader_at_once_do_not_split_the_vote"
         ),

@@ -68,9 +68,10 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
     """Answer what we would do; a refusal tells our term, so that a late member catches up.
 
     Who asks has stopped protecting the leader. If it may have refused us before, and we have
-    the newer log, we ask it again at once: nobody else could win now. Of two who ask at
-    the same time the one with the older log, or else the higher id, gives way: each would vote
-    for itself, and nobody would lead for a whole timeout.
+    the newer log, we ask it again at once: nobody else could win now.
+
+    Of two with equal logs who ask at once the higher id gives way, or each would vote for itself.
+    It does so once in a term: the other one may reach no majority, and ask for ever.
     """
     granted = s.joined and m.term >= s.term and m.last >= s.log.last and not s.lease_holds()
     s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted))
@@ -78,7 +79,8 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
         return
     if m.last < s.log.last:
         s.send(m.sender, PreVoteRequest(s.me, s.term, s.log.last))
-    elif granted and (m.last > s.log.last or m.sender < s.me):
+    elif granted and m.last == s.log.last and m.sender < s.me and s.gave_way_in != s.term:
+        s.gave_way_in = s.term
         s.become_follower(s.term, NOBODY)
 
 

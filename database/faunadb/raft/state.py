@@ -85,7 +85,8 @@ class State:
     # Without slots CPython 3.11 finds the fields and methods of so large an object the slow way.
     __slots__ = (  # noqa: RUF023 - in the order of `__init__`, which explains them
         "config", "me", "nonce", "term", "vote", "leader", "log", "applied", "membership", "joined",
-        "role", "now", "contact_at", "elapsed_at", "timeout", "votes", "stall_ticks", "installing",
+        "role", "now", "contact_at", "elapsed_at", "timeout", "votes", "gave_way_in",
+        "stall_ticks", "installing",
         "reads", "peers", "own_start", "heartbeat_at", "uncommitted_bytes", "transfer_to",
         "transfer_until", "change_token", "blocks", "_sequence", "_written", "_tokens",
         "_hard_sequence", "_persisted_sequence", "messages", "messages_synced", "reads_ready",
@@ -115,6 +116,7 @@ class State:
         self.elapsed_at = 0  # when the election timer was last set back
         self.timeout = 0  # ticks; 0: to be drawn at the next tick
         self.votes: dict[MemberId, bool] = {}
+        self.gave_way_in: Term | None = None  # to another pre-candidate
         self.stall_ticks = 0  # of our own disk
         self.installing: SnapshotMeta | None = None
         self.reads = ReadQueue()

@@ -276,7 +276,7 @@ def test_who_miss_their_leader_at_once_do_not_split_the_vote(survivors: tuple[in
 
 
 def test_giving_way_to_who_cannot_win_costs_one_timeout() -> None:
-    """Member 2 asks and is never heard of again; member 3 tries anew."""
+    """Member 2 hears nobody, and asks whenever member 3 does."""
     cluster = led(5)
     cluster.isolate(1)
     cluster.isolate(2)
@@ -290,9 +290,29 @@ def test_giving_way_to_who_cannot_win_costs_one_timeout() -> None:
 
     for _ in range(2 * CONFIG.election_ticks):
         cluster.tick(3)
+        cluster.step(3, Received(asking, nonce_of(2)))
         cluster.settle()
 
     assert (Role.FOLLOWER, Role.LEADER) == (gave_way, core(cluster, 3).role)
+
+
+def test_a_newer_log_without_a_majority_holds_nobody_up() -> None:
+    """Member 2 reaches only member 3, and answers each of its questions with one of its own."""
+    cluster = led(5)
+    for behind in ((4, 5), (3, 4, 5)):
+        cluster.cut |= {(1, member) for member in behind}
+        cluster.step(1, Proposed([b"x"]))
+        cluster.settle()
+    cluster.isolate(1)
+    cluster.cut |= {(2, 4), (4, 2), (2, 5), (5, 2)}
+    for member in (2, 3, 4, 5):
+        cluster.step(member, PeerLost(ONE, 0.0))
+
+    for member in (2, 3):
+        cluster.tick(member)
+        cluster.settle()
+
+    assert Role.LEADER is core(cluster, 3).role
 
 
 def test_losing_another_peer_than_the_leader_means_nothing() -> None:
