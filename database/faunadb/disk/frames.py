@@ -208,7 +208,7 @@ def frame_bytes(payload_bytes: int) -> int:
     return padded(FRAME_HEADER_BYTES + payload_bytes)
 
 
-def claimed_bytes(head: bytes) -> int:
+def claimed_bytes(head: bytes | memoryview) -> int:
     """Return how much space the frame takes that begins with `head`, if it is one."""
     return frame_bytes(_FRAME_HEAD.unpack_from(head)[0])
 

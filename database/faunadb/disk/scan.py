@@ -19,6 +19,7 @@ import re
 import msgspec
 
 from faunadb.disk.frames import (
+    FRAME_HEADER_BYTES,
     HEADER_BYTES,
     Append,
     Frame,
@@ -28,6 +29,7 @@ from faunadb.disk.frames import (
     Restart,
     SegmentHeader,
     Truncate,
+    claimed_bytes,
     decode_data,
     decode_frame,
     decode_header,
@@ -37,9 +39,10 @@ from faunadb.disk.frames import (
 )
 from faunadb.disk.wal import DIRECTORY, SEQ_FIRST, SPARE, Opening, Sealed, WalLimits, segment_path
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.ports import Files, Identity
+from faunadb.node.ports import File, Files, Identity
 from faunadb.raft.entries import Entry, EntryId, EntryKind, HardState, Index
 
+READ_AHEAD_BYTES = 64 * 1024  # fresh memory for a whole segment costs more than reading it
 _NAME = re.compile(r"([0-9a-f]{16})\.wal")
 
 
@@ -146,10 +149,10 @@ class _Replay:
         self._start = (HEADER_BYTES, 0)
         self._index_max = 0
 
-    def data(self, frame: Frame, crc_before: int) -> None:
+    def data(self, frame: Frame, offset: int, crc_before: int) -> None:
         hard_state, operations = decode_data(frame.payload)
         self._operations, self._first_index = operations, self.last_index + 1
-        self._start = (frame.offset, crc_before)
+        self._start = (offset, crc_before)
         self.hard_state = hard_state
         self.joined = self.joined or FrameFlag.JOINED in frame.flags
         for operation in operations:
@@ -234,28 +237,29 @@ def _read_segment(
     files: Files, replay: _Replay, header: SegmentHeader, successor: SegmentHeader | None
 ) -> None:
     """Replay a segment up to where its successor says that it ends, or to its torn tail."""
+    replay.begin(header)
     file = files.open(segment_path(header.seq))
     try:
-        block = file.pread(file.size(), 0)
+        walk = _Walk(replay, header, file)
+        if successor is None:
+            walk.to_tail()
+        else:
+            walk.to(successor)
     finally:
         file.close()
-    replay.begin(header)
-    walk = _Walk(replay, header, block)
-    if successor is None:
-        walk.to_tail()
-    else:
-        walk.to(successor)
-    replay.end(header, walk.at, walk.crc, len(block))
+    replay.end(header, walk.at, walk.crc, walk.size_bytes)
 
 
 class _Walk:
     """Goes through the frames of one segment."""
 
-    def __init__(self, replay: _Replay, header: SegmentHeader, block: bytes) -> None:
+    def __init__(self, replay: _Replay, header: SegmentHeader, file: File) -> None:
         self.at, self.crc = HEADER_BYTES, 0
+        self.size_bytes = file.size()
         self._number = 0
         self._twin_expected = False
-        self._replay, self._header, self._block = replay, header, block
+        self._replay, self._header, self._file = replay, header, file
+        self._ahead = memoryview(b"")  # what was read from `at` on
         self._seed = seed_of(header.salt)
 
     def to(self, successor: SegmentHeader) -> None:
@@ -270,7 +274,7 @@ class _Walk:
 
     def to_tail(self) -> None:
         """Read the newest segment up to the last frame that verifies."""
-        while self.at < len(self._block):
+        while self.at < self.size_bytes:
             try:
                 self._next()
             except Malformed as problem:
@@ -281,24 +285,36 @@ class _Walk:
 
     def _next(self) -> None:
         """Replay the frame here. Raises `Malformed` when none verifies, `Corrupt` when it lies."""
-        frame = decode_frame(self._block, self.at, self._seed)
+        self._read(FRAME_HEADER_BYTES)
+        if len(self._ahead) >= FRAME_HEADER_BYTES:
+            self._read(claimed_bytes(self._ahead))
+        frame = decode_frame(self._ahead, 0, self._seed)
         if frame.number > self._number:
             raise Malformed(f"frame {frame.number} stands in the place of {self._number}")
         if frame.number != self._number or (frame.kind is FrameKind.TWIN) != self._twin_expected:
             raise Corrupt("frame", f"{self._place()} is whole, but not the one that belongs here")
         try:
             if frame.kind is FrameKind.DATA:
-                self._replay.data(frame, self.crc)
+                self._replay.data(frame, self.at, self.crc)
             else:
                 self._replay.twin(frame, alone=False)
         except Malformed as problem:
             raise Corrupt("frame", f"{self._place()} is whole, but {problem}") from problem
         self._twin_expected = FrameFlag.TWIN_FOLLOWS in frame.flags
-        self.at, self.crc, self._number = frame.end, frame.crc, self._number + 1
+        self.at, self.crc, self._number = self.at + frame.end, frame.crc, self._number + 1
+        self._ahead = self._ahead[frame.end :]
+
+    def _read(self, wanted_bytes: int) -> None:
+        """Have so many bytes ahead, or all that the segment still has."""
+        left_bytes = self.size_bytes - self.at
+        if len(self._ahead) < min(wanted_bytes, left_bytes):
+            length = min(wanted_bytes + READ_AHEAD_BYTES, left_bytes)
+            self._ahead = memoryview(self._file.pread(length, self.at))
 
     def _torn(self, problem: Malformed) -> None:
         """Decide whether the frame here was never synced. Raises `Corrupt` when it was."""
-        later = list(find_frames(self._block, self.at, self._seed, self._number + 1))
+        self._read(self.size_bytes)
+        later = list(find_frames(self._ahead, 0, self._seed, self._number + 1))
         if not later:
             return
         twin = later[0]
