@@ -215,4 +215,19 @@ BUGS = (
         new="",
         test="tests/faunadb/cli/test_transfers.py::test_a_snapshot_that_rotted_is_given_up[a bit]",
     ),
+    Bug(
+        name="damage is looked past only as far as was read",
+        file="disk/scan.py",
+        old="        self._read(self.size_bytes)\n",
+        new="",
+        test=f"{TESTS}/test_scan.py::test_a_whole_frame_is_looked_for_beyond_what_was_read_ahead",
+        fails="Failed",
+    ),
+    Bug(
+        name="a removed file is cut under its reader",
+        file="disk/files.py",
+        old="        fcntl.fcntl(file.fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)\n",
+        new="",
+        test=f"{TESTS}/test_files.py::test_a_snapshot_that_is_being_sent_stays_whole",
+    ),
 )

@@ -7,16 +7,21 @@ Trap: a lock of `flock` ends with the process, also by kill -9; the file LOCK st
 nothing by itself.
 """
 
+import contextlib
 import ctypes
 import errno
 import fcntl
 import os
 import shutil
+import signal
+from collections.abc import Iterator
 from pathlib import Path
 
+from faunadb.disk.ports import PACE_BYTES
 from faunadb.errors import Unavailable
 
 ZEROS = bytes(1024 * 1024)
+FREED_AT_ONCE_BYTES_MAX = 64 * 1024 * 1024  # a GiB at once held the log's syncs for 0.3 s
 _WRITE_OUT = 1 | 2 | 4  # SYNC_FILE_RANGE: WAIT_BEFORE, WRITE, WAIT_AFTER
 _BEGIN_WRITE_OUT = 2  # WRITE alone: an error is kept for who waits
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -131,11 +136,18 @@ class DirectoryFiles:
         (self.root / old).rename(self.root / new)
 
     def remove(self, path: str) -> None:
+        """Remove a file or a directory; large files in a directory are freed piece by piece."""
         target = self.root / path
-        if target.is_dir() and not target.is_symlink():
-            shutil.rmtree(target)
-        else:
+        if not target.is_dir() or target.is_symlink():
             target.unlink()
+            return
+        with contextlib.ExitStack() as opened:
+            large = [opened.enter_context(contextlib.closing(file)) for file in _large(target)]
+            shutil.rmtree(target)
+            if large:
+                self.fsync_directory(path.rpartition("/")[0])  # no crash brings back half a file
+            for file in large:
+                _shrink(file)
 
     def make_directory(self, path: str) -> None:
         (self.root / path).mkdir(exist_ok=True)
@@ -162,3 +174,25 @@ class DirectoryFiles:
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
+
+
+def _large(directory: Path) -> Iterator[DirectoryFile]:
+    for path in directory.iterdir():
+        is_large = path.is_file() and path.lstat().st_size > FREED_AT_ONCE_BYTES_MAX
+        if is_large and os.access(path, os.W_OK):
+            yield DirectoryFile(os.open(path, os.O_RDWR | os.O_CLOEXEC))
+
+
+def _shrink(file: DirectoryFile) -> None:
+    """Free a removed file from its end, unless somebody may still read it.
+
+    The kernel grants a write lease only to the one who has a file open or mapped (fcntl(2)).
+    Whatever fails here, the last `close` frees the rest.
+    """
+    if os.fstat(file.fd).st_nlink or not hasattr(fcntl, "F_SETLEASE"):
+        return
+    with contextlib.suppress(OSError):
+        fcntl.fcntl(file.fd, fcntl.F_SETSIG, signal.SIGURG)  # a broken lease says SIGIO: fatal
+        fcntl.fcntl(file.fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        for size in reversed(range(0, file.size(), PACE_BYTES)):
+            file.truncate(size)

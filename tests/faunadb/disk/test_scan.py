@@ -19,7 +19,7 @@ from faunadb.disk.frames import (
     encode_twin,
     seed_of,
 )
-from faunadb.disk.scan import scan_log
+from faunadb.disk.scan import READ_AHEAD_BYTES, scan_log
 from faunadb.disk.wal import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.raft.entries import (
@@ -383,3 +383,33 @@ def test_truncation_is_counted(storage: Storage) -> None:
 
     scan = scan_log(storage.disk, storage.identity(), WalLimits(memory_bytes=held))
     assert not any(entry.is_hollow for entry in scan.entries)
+
+
+def with_large_segments() -> Storage:
+    limits = WalLimits(segment_bytes=8 * READ_AHEAD_BYTES, start_bytes=8 * READ_AHEAD_BYTES)
+    storage = Storage(SimDisk(Random(5)), Random(5), limits=limits)
+    storage.open()
+    return storage
+
+
+def test_frames_of_any_size_are_read_across_what_was_read_ahead() -> None:
+    storage, chance = with_large_segments(), Random(1)
+    for _ in range(200):
+        storage.append(1, large=chance.randint(1, chance.choice([1000, 2 * READ_AHEAD_BYTES])))
+
+    scan = scan_log(storage.disk, storage.identity(), WalLimits())
+
+    assert [*range(1, 201)] == [entry.index for entry in scan.entries]
+
+
+def test_a_whole_frame_is_looked_for_beyond_what_was_read_ahead() -> None:
+    """The length of a large frame is damaged, so that it seems to be a small, torn one."""
+    storage = with_large_segments()
+    storage.append(1)
+    at = storage.opened.wal.position().end
+    storage.append(1, large=3 * READ_AHEAD_BYTES)
+    storage.append(1)
+    storage.disk.open(newest(storage)).pwrite(bytes(4), at)
+
+    with pytest.raises(Corrupt, match="behind it is whole"):
+        scan_log(storage.disk, storage.identity(), WalLimits())
