@@ -20,6 +20,7 @@ from faunadb.disk.transfers import Receiver, Source
 from faunadb.disk.wal import SEGMENT_BYTES
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.ports import Files, LogRestart
+from faunadb.node.turns import Stage
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
@@ -29,7 +30,7 @@ from faunadb_sim.network import Network
 from faunadb_sim.options import Options
 from faunadb_sim.world import US_PER_MS, World
 
-DUE_BYTES = 20_000  # written since the last copy: some seconds of our clients
+DUE_BYTES = 10_000  # written since the last copy: some seconds of our clients
 SENDS_WAITING_MAX = 64
 
 
@@ -114,12 +115,19 @@ class SimSnapshots:
 
         self._later(self._world.between(0, 100 * US_PER_MS), "snapshot build", build)
 
-    def tick(self, applied: Index) -> Index:
+    @property
+    def stage(self) -> Stage:
+        if self._is_taking:
+            return Stage.TAKING
+        written = self._directory.engine.written_bytes() - self._copied_bytes
+        return Stage.DUE if self._options.snapshots and written >= DUE_BYTES else Stage.IDLE
+
+    def tick(self, applied: Index, *, has_turn: bool) -> Index:
         written = self._directory.engine.written_bytes() - self._copied_bytes
         self._admission = self._admit(written)
         if self._admission.drop_older_snapshot:
             self._later(0, "snapshot drop", self._drop_older)
-        if self._options.snapshots and written >= DUE_BYTES and not self._is_taking:
+        if self.stage is Stage.DUE and (has_turn or written >= 2 * DUE_BYTES):
             self._is_taking = True
             delay_us = self._world.between(0, 300 * US_PER_MS)
             self._later(delay_us, "snapshot take", self._take_due)

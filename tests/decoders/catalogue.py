@@ -85,6 +85,7 @@ NODE_MESSAGES: list[wire.NodeMessage] = [
     wire.ReadPointAsked(1, 2, 3),
     wire.ReadPoint(1, 2, 3),
     wire.WallClock(1, 2, 3),
+    wire.SnapshotTicket(1),
     wire.ClusterTime(1, 2),
     wire.HashReport(1, b"h" * 16),
 ]

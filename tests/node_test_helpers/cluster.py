@@ -21,6 +21,7 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.ports import Identity, LogRestart
 from faunadb.node.query import Outcome, Query
 from faunadb.node.state import AppliedState
+from faunadb.node.turns import Stage
 from faunadb.raft.core import Core, restore
 from faunadb.raft.entries import (
     Configuration,
@@ -154,6 +155,7 @@ class Snapshots:
     def __init__(self) -> None:
         self.takes_writes = self.takes_deletes = True
         self.ticks = 0
+        self.stage = Stage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.takes_deletes if only_deletes else self.takes_writes
@@ -164,7 +166,9 @@ class Snapshots:
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
         raise AssertionError("no log is ever cut")
 
-    def tick(self, applied: Index) -> Index:
+    def tick(self, applied: Index, *, has_turn: bool) -> Index:
+        if has_turn:
+            self.stage = Stage.TAKING
         self.ticks += 1
         return Index(0)
 

@@ -174,4 +174,11 @@ BUGS = (
         new="if stall_ticks or self._ticks % CLOCK_EVERY_TICKS == 0:",
         test=f"{TESTS}/test_member.py::test_a_disk_that_is_well_again_counts_at_once",
     ),
+    Bug(
+        name="all voters take their snapshots at once",
+        file="node/member.py",
+        old="return ticket == SERVED",
+        new="return ticket is not None",
+        test=f"{TESTS}/test_turns.py::test_voters_take_snapshots_one_at_a_time",
+    ),
 )

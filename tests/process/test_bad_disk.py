@@ -1,5 +1,7 @@
 """Members whose disk is slow, or fails: nobody waits for a slow one, and a broken one ends."""
 
+import re
+import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +17,7 @@ pytestmark = pytest.mark.process
 MEMBERS, WRITES = 3, 20
 ONCE = 'if (Thing.byId("1") == null) { Thing.create({ id: "1" }) }'
 SLOW_S = 30.0  # of one sync: far longer than all writes together
+STALL_S = 1.0
 
 
 @pytest.fixture
@@ -77,3 +80,22 @@ def test_a_member_ends_when_its_log_cannot_be_synced(
     wait_until(hurt.status, "it answers again")
     members.wait_until_all_agree()
     assert "1" == hurt.query('Thing.byId("1")!.id').data
+
+
+def test_a_member_says_what_stood_still(members: Cluster, disks: dict[int, BadDisk]) -> None:
+    """The disk of one, the process of another: who asks why there was an election reads it."""
+
+    def says(member: MemberProcess, what: str) -> bool:
+        found = re.findall(rf"stalled .*{what}=([\d.]+)", member.log.read_text())
+        return any(float(seconds) > STALL_S / 2 for seconds in found)
+
+    slowed, stopped = members.followers()
+    with disks[slowed.place.id].obeys(slow(STALL_S, "/wal/")):
+        wait_until(
+            lambda: written(members.leader(), "Thing.create({})") and says(slowed, "log_sync_s"),
+            "it tells of its disk",
+        )
+    stopped.signal(signal.SIGSTOP)
+    time.sleep(STALL_S)
+    stopped.signal(signal.SIGCONT)
+    wait_until(lambda: says(stopped, "event_loop_s"), "it tells of its event loop")

@@ -5,7 +5,6 @@ too long.
 """
 
 import asyncio
-from bisect import bisect_left
 from collections.abc import Callable
 
 from faunadb.api.bodies import Response, refusal
@@ -13,9 +12,9 @@ from faunadb.api.limits import Limits
 from faunadb.api.routes import Request, Respond, Routes
 from faunadb.api.streams import Streaming, Streams
 from faunadb.errors import RequestTooLarge, TooManyPending
+from faunadb.histogram import Histogram
 
 REFUSAL_S = 0.01  # how long a refused request waits for its answer: it may come in a loop
-DURATIONS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
 class Hub:
@@ -30,8 +29,7 @@ class Hub:
         self.unsent_bytes = 0  # of answers that clients have not read yet
         self.requests_total = 0
         self.faults_total = 0  # requests that the database failed on by a fault of its own
-        self.durations = [0] * (len(DURATIONS_S) + 1)  # requests by DURATIONS_S; the last: longer
-        self.durations_sum_s = 0.0
+        self.durations = Histogram()
         self.draining = False  # answer what was asked, then close
         self.too_large = refusal(RequestTooLarge("Request entity is too large"))
         self.too_many = refusal(TooManyPending("Too many pending requests", retry_after_s=1))
@@ -48,9 +46,7 @@ class Hub:
         def done(response: Response | Streaming) -> None:
             self.requests_in_flight -= 1
             self.faults_total += response.status == 500
-            seconds = self.now_s() - began_s
-            self.durations[bisect_left(DURATIONS_S, seconds)] += 1
-            self.durations_sum_s += seconds
+            self.durations.add(self.now_s() - began_s)
             if isinstance(response, Response) and response.waits:
                 asyncio.get_running_loop().call_later(REFUSAL_S, respond, response)
             else:

@@ -12,11 +12,15 @@ from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from faunadb.histogram import Histogram
+
 if TYPE_CHECKING:  # a worker, which has a log too, starts without members
     from faunadb.node.member import Member
 
 LOOK_EVERY_S = 0.2
 CALLS_TOLD = 12
+STALL_S = 0.1  # a heartbeat; five times as long costs a leader its role
+STALLS_EVERY_S = 5.0
 
 
 class Logger:
@@ -78,3 +82,13 @@ async def log_changes(member: "Member", logger: Logger) -> None:
                 learners=[peer.id for peer in configuration.learners],
             )
         await asyncio.sleep(LOOK_EVERY_S)
+
+
+async def log_stalls(syncs: Histogram, delays: Histogram, logger: Logger) -> None:
+    """Say when the disk or the process stood still: the usual reasons for an election."""
+    while True:
+        await asyncio.sleep(LOOK_EVERY_S)
+        sync_s, delay_s = syncs.take_longest_s(), delays.take_longest_s()
+        if max(sync_s, delay_s) >= STALL_S:
+            logger.line("stalled", log_sync_s=round(sync_s, 3), event_loop_s=round(delay_s, 3))
+            await asyncio.sleep(STALLS_EVERY_S)

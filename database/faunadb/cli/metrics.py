@@ -15,9 +15,11 @@ from prometheus_client.core import (
     Metric,
 )
 
-from faunadb.api.hub import DURATIONS_S, Hub
+from faunadb.api.hub import Hub
 from faunadb.cli.program import RunningMember
+from faunadb.histogram import BOUNDS_S, Histogram
 from faunadb.node.report import DiskReport
+from faunadb.node.turns import Stage
 from faunadb.raft.events import Role
 
 
@@ -32,7 +34,11 @@ class _Collector:
         yield _gauge("requests_in_flight", "Requests taken.", hub.requests_in_flight)
         yield CounterMetricFamily("faunadb_requests", "Requests.", value=float(hub.requests_total))
         yield CounterMetricFamily("faunadb_faults", "Answers 500.", value=float(hub.faults_total))
-        yield _durations(hub)
+        yield _seconds(
+            "request_duration",
+            "From the whole request to the beginning of its answer.",
+            hub.durations,
+        )
         yield _gauge("disk_free_bytes", "Free bytes of the file system.", disk.free_bytes)
         yield _gauge("state_bytes", "Size of the state.", disk.state_bytes)
         yield _gauge("log_bytes", "Size of the log's files.", disk.log_bytes)
@@ -54,16 +60,21 @@ def _member(running: RunningMember) -> Iterator[Metric]:
     yield _gauge("members_diverged", "Members whose state differs.", len(member.diverged))
     yield _gauge("clocks_off", "Voters whose clock is off.", len(member.clocks_off))
     yield _gauge("open_for_clients", "1 when clients may write.", member.state.is_open)
+    yield _gauge(
+        "taking_snapshot", "1 while it takes one.", running.snapshots.stage is Stage.TAKING
+    )
+    yield _seconds("log_sync_duration", "Writing and syncing a batch of the log.", running.syncs)
+    yield _seconds("event_loop_delay", "How late a tick of consensus came.", running.node.delays)
 
 
-def _durations(hub: Hub) -> Metric:
-    counts = accumulate(hub.durations)
-    bounds = (*map(str, DURATIONS_S), "+Inf")
+def _seconds(name: str, text: str, histogram: Histogram) -> Metric:
+    counts = accumulate(histogram.counts)
+    bounds = (*map(str, BOUNDS_S), "+Inf")
     return HistogramMetricFamily(
-        "faunadb_request_duration_seconds",
-        "From the whole request to the beginning of its answer.",
+        f"faunadb_{name}_seconds",
+        text,
         buckets=list(zip(bounds, map(float, counts), strict=True)),
-        sum_value=hub.durations_sum_s,
+        sum_value=histogram.sum_s,
     )
 
 

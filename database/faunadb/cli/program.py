@@ -91,6 +91,7 @@ class RunningMember:
         self._wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._persisted, self.fatal
         )
+        self.syncs = self._wal.syncs
         self._stored_log = StoredLogThread(
             opening.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )

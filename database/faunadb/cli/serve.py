@@ -23,7 +23,7 @@ from faunadb.api.limits import Limits
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.cli.exits import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, halt
 from faunadb.cli.log_stream import open_log
-from faunadb.cli.logs import Logger, log_changes
+from faunadb.cli.logs import Logger, log_changes, log_stalls
 from faunadb.cli.memory import encrypted_connections_max, give_back, reuse_buffers
 from faunadb.cli.metrics import render_metrics
 from faunadb.cli.opening import Opening, describe
@@ -167,11 +167,13 @@ class MemberServer(Reports):
         links = group.create_task(network.run())
         work = group.create_task(running.run())
         watch = group.create_task(log_changes(running.node.member, self._log))
+        stalls = group.create_task(log_stalls(running.syncs, running.node.delays, self._log))
         for note in directory.notes:
             self._log.line("recovery", note=note)
         await self._stopped.wait()
         self._log.line("stopping")
         watch.cancel()
+        stalls.cancel()
         await running.hand_over()
         await self._front.drain(DRAIN_S)
         network.close()

@@ -28,6 +28,7 @@ from faunadb.disk.space import Admission, Space, admit
 from faunadb.disk.wal import LOG_MEMORY_BYTES, SEGMENT_BYTES
 from faunadb.errors import Corrupt
 from faunadb.node.ports import Files, Log, LogRestart
+from faunadb.node.turns import Stage
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.store.ports import KeyValue
@@ -68,6 +69,7 @@ class SnapshotKeeper:
         self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
         self._recorded: asyncio.Queue[int] = asyncio.Queue()  # the core installs one at a time
         self._restarts = 0
+        self._is_taking = False
         self._snapshot_written_bytes = -self._written_before()
         self._marks = deque[tuple[Index, int]]([(Index(0), 0)])  # applied, and written by then
         self._admission: Admission | None = None  # the first tick says
@@ -100,7 +102,13 @@ class SnapshotKeeper:
         """The log recorded the restart that `install` asked for: the state can be built."""
         self._recorded.put_nowait(token.sequence)
 
-    def tick(self, applied: Index) -> Index:
+    @property
+    def stage(self) -> Stage:
+        if self._is_taking:
+            return Stage.TAKING
+        return Stage.DUE if self._admission and self._admission.snapshot_due else Stage.IDLE
+
+    def tick(self, applied: Index, *, has_turn: bool) -> Index:
         engine, snapshots = self._directory.engine, self._directory.snapshots
         space = Space(
             free=self._files.free_bytes(),
@@ -111,7 +119,8 @@ class SnapshotKeeper:
             spare_ready=not self._directory.wal.needs_spare(),
         )
         self._admission = admit(space)
-        if self._admission.snapshot_due or self._admission.drop_older_snapshot:
+        begins = has_turn or not self._admission.snapshot_may_wait
+        if (self._admission.snapshot_due and begins) or self._admission.drop_older_snapshot:
             self._due.set()
         cut = snapshots.cut_index()
         if self._sent is not None and self._admission.ordinary_writes:
@@ -237,6 +246,7 @@ class SnapshotKeeper:
             return False  # what is applied here is about to be replaced
         snapshots, engine = self._directory.snapshots, self._directory.engine
         written = engine.written_bytes()
+        self._is_taking = True
         try:
             snapshots.take(engine)
         except CopyAborted:
@@ -246,6 +256,8 @@ class SnapshotKeeper:
                 raise
             snapshots.discard_partial()
             return False
+        finally:
+            self._is_taking = False
         self._snapshot_written_bytes = written
         snapshots.verify_all()
         snapshots.prune()

@@ -34,6 +34,7 @@ class Admission(msgspec.Struct, frozen=True):
     reserved_writes: bool
     drop_older_snapshot: bool
     snapshot_due: bool
+    snapshot_may_wait: bool  # for its turn: the log is not overlong, and has room to grow
 
 
 def admit(space: Space) -> Admission:
@@ -49,6 +50,7 @@ def admit(space: Space) -> Admission:
     short = space.free < needed
     freed = space.free + space.older_snapshot
     log_bytes_max = max(SNAPSHOT_LOG_BYTES_MIN, space.state // 2)
+    overlong = 2 * log_bytes_max
     return Admission(
         needed=needed,
         ordinary_writes=freed >= needed,
@@ -56,4 +58,5 @@ def admit(space: Space) -> Admission:
         drop_older_snapshot=short and space.older_snapshot > 0,
         snapshot_due=space.log_since_snapshot > log_bytes_max
         and freed >= next_copy + LAST_RESERVE_BYTES,
+        snapshot_may_wait=space.log_since_snapshot <= overlong and space.free >= needed + overlong,
     )

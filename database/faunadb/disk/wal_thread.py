@@ -17,6 +17,7 @@ from functools import partial
 from queue import SimpleQueue
 
 from faunadb.disk.wal import FRAME_BYTES_MAX, Wal
+from faunadb.histogram import Histogram
 from faunadb.node.ports import LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import Token, Write
@@ -46,6 +47,7 @@ class WalThread:
         self._queue: SimpleQueue[Write | LogRestart | None] = SimpleQueue()
         self._stopping = False
         self._sync_started_s = 0.0
+        self.syncs = Histogram()  # each with the write before it
         self._cut_through = Index(0)
         self._chores = threading.Event()
         self._writer = threading.Thread(target=self._write_all, name="wal-writer", daemon=True)
@@ -81,6 +83,7 @@ class WalThread:
                 self._sync_started_s = time.monotonic()
                 self._wal.write(batch)
                 self._wal.sync()
+                self.syncs.add(self.oldest_sync_age_s())
                 self._sync_started_s = 0.0
                 tokens = tuple(write.token for write in batch)
                 self._call_soon_threadsafe(partial(self._persisted, tokens))

@@ -25,6 +25,7 @@ from faunadb.node.ports import Chance, Clock, Identity, Log, Peers, StoredLog
 from faunadb.node.query import NotReadOnly, Outcome, Query, Reply
 from faunadb.node.replies import Replies
 from faunadb.node.timestamps import ClockMedian, Counter
+from faunadb.node.turns import SERVED, Stage, Turns
 from faunadb.node.wire import (
     NODE_MESSAGE_KIND,
     ClusterTime,
@@ -34,6 +35,7 @@ from faunadb.node.wire import (
     NodeMessage,
     ReadPoint,
     ReadPointAsked,
+    SnapshotTicket,
     WallClock,
     decode_node_message,
     encode_node_message,
@@ -147,14 +149,17 @@ class State(Protocol):
 
 
 class SnapshotService(Protocol):
-    """Copies of the state and their transfers: `node/snapshots.py`."""
+    """Copies of the state and their transfers: `cli/snapshot_keeper.py`."""
 
     def send(self, wanted: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None: ...
 
-    def tick(self, applied: Index) -> Index:
-        """Take a copy when one is due; return up to where the log should leave memory."""
+    @property
+    def stage(self) -> Stage: ...
+
+    def tick(self, applied: Index, *, has_turn: bool) -> Index:
+        """Take a copy that is due, in turn; return up to where the log should leave memory."""
         ...
 
     def may_write(self, *, only_deletes: bool) -> bool:
@@ -203,6 +208,7 @@ class Member:
         self._ticks = 0
         self._stall_ticks = 0
         self._replies = Replies(self.send, clock.monotonic_s)
+        self._turns = Turns(self.own_id)
         self._cut = Index(0)
         self._uncut_bytes = 0
         self._voters_of: Configuration | None = None
@@ -251,6 +257,9 @@ class Member:
             message = decode_node_message(body)
         except Malformed:
             return  # who sent it hears nothing, as if it had been lost
+        self._node_message_came(sender, message)
+
+    def _node_message_came(self, sender: MemberId, message: NodeMessage) -> None:
         match message:
             case Forward() as forward:
                 self._forward_came(sender, forward)
@@ -266,6 +275,8 @@ class Member:
                 self._cluster_time_told(told)
             case HashReport() as report:
                 self._compare_hash(sender, report)
+            case SnapshotTicket(ticket):
+                self._turns.shown(sender, ticket, self._clock.monotonic_s())
 
     def peer_lost(self, member: MemberId) -> None:
         """The connection to `member` was reset and a new one refused."""
@@ -560,10 +571,19 @@ class Member:
 
     def _cut_log(self) -> None:
         self._uncut_bytes = 0
-        cut = self._snapshots.tick(self.state.applied)
+        cut = self._snapshots.tick(self.state.applied, has_turn=self._queue_for_snapshot())
         if cut > self._cut:
             self._cut = cut
             self._perform.step(LogCut(cut))
+
+    def _queue_for_snapshot(self) -> bool:
+        """Show our ticket, and say whether it is our turn. No commit waits for a learner's disk."""
+        ticket = self._turns.ticket(self._snapshots.stage, self._clock.monotonic_s())
+        if ticket is not None and self.own_id in self._voters():
+            for voter in self._voters():
+                if voter != self.own_id:
+                    self.send(voter, SnapshotTicket(ticket))
+        return ticket == SERVED
 
     def _forward_came(self, sender: MemberId, forward: Forward) -> None:
         deadline_s = self._clock.monotonic_s() + forward.query.timeout_ms / 1000

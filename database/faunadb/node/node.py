@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeVarTuple
 
 from faunadb.errors import TooManyPending
+from faunadb.histogram import Histogram
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.ports import Clock
 from faunadb.node.query import Query, Reply
@@ -37,6 +38,7 @@ class Node:
         self._turn_scheduled = False
         self._stopped = False
         self.heartbeat_s = clock.monotonic_s()  # when the loop last ticked: liveness
+        self.delays = Histogram()  # of ticks
 
     # ------------------------------------------------------------ events, each a callback
 
@@ -79,9 +81,10 @@ class Node:
 
     async def tick_for_ever(self) -> None:
         """Tick every `TICK_S`; a loop that was blocked catches up by a few ticks only."""
-        due_s = self._clock.monotonic_s()
+        due_s = self.heartbeat_s = self._clock.monotonic_s()
         while not self._stopped:
             now_s = self._clock.monotonic_s()
+            self.delays.add(max(0.0, now_s - self.heartbeat_s - TICK_S))
             ticks = min(int((now_s - due_s) / TICK_S), TICKS_AT_ONCE_MAX)
             for _ in range(ticks):
                 self.act(self.member.tick)

@@ -4,6 +4,8 @@ Bodies are MessagePack of the structs below, told apart by `kind` in the peer fr
 raise only `Malformed`. A link loses and reorders only when it breaks, and then both sides know.
 """
 
+from typing import Annotated
+
 import msgspec
 
 from faunadb.codec import Answer
@@ -69,8 +71,21 @@ class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
     now_us: int
 
 
+class SnapshotTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """The sender's place in the queue for taking snapshots: see `node/turns.py`."""
+
+    ticket: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
+
+
 NodeMessage = (
-    Forward | Forwarded | ReadPointAsked | ReadPoint | WallClock | HashReport | ClusterTime
+    Forward
+    | Forwarded
+    | ReadPointAsked
+    | ReadPoint
+    | WallClock
+    | HashReport
+    | ClusterTime
+    | SnapshotTicket
 )
 NODE_MESSAGE_KIND = 1
 _encoder = msgspec.msgpack.Encoder()

@@ -27,6 +27,7 @@ from faunadb.disk.transfers import Receiver, Source
 from faunadb.disk.wal import LOG_MEMORY_BYTES, SEGMENT_BYTES, Sealed
 from faunadb.errors import Corrupt
 from faunadb.node.ports import LogRestart
+from faunadb.node.turns import Stage
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
 from faunadb.store.ports import KeyValue
@@ -120,7 +121,7 @@ class Kept:
 
     async def take(self) -> bool:
         """Ask for a snapshot of what is applied now."""
-        self.keeper.tick(Index(1))
+        self.keeper.tick(Index(1), has_turn=True)
         return await self.keeper.take_now()
 
     def receive(self, count: int = 9) -> SnapshotMeta:
@@ -174,17 +175,17 @@ def test_a_snapshot_is_taken_when_much_was_written() -> None:
 
     async def run() -> None:
         async with running(Kept()) as kept:
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert [] == kept.indexes
             for number in (1, 2, 3):
                 kept.work()
                 kept.directory.engine.end_write(SNAPSHOT_LOG_BYTES_MIN + 1)  # type: ignore[attr-defined]
-                kept.keeper.tick(Index(1))
+                kept.keeper.tick(Index(1), has_turn=True)
                 await until(lambda n=number: len(kept.indexes) >= min(n, 2))  # type: ignore[misc]
                 newest = kept.storage.applied
                 await until(lambda i=newest: kept.indexes[-1] == i)  # type: ignore[misc]
             assert 2 == len(kept.indexes)
-            kept.keeper.tick(Index(20_000))
+            kept.keeper.tick(Index(20_000), has_turn=True)
             assert kept.indexes[0] == kept.log.cuts[-1]
             assert kept.indexes[1] == kept.keeper.newest().id.index  # type: ignore[union-attr]
 
@@ -199,7 +200,7 @@ def test_what_was_due_while_a_snapshot_was_taken_is_not_due_again() -> None:
         copies: list[str] = []
 
         async def tick() -> None:
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
 
         def copy_to(path: str, go_on: Callable[[], None]) -> None:
             copies.append(path)
@@ -222,12 +223,50 @@ def test_what_was_due_while_a_snapshot_was_taken_is_not_due_again() -> None:
     asyncio.run(run())
 
 
+def test_a_snapshot_waits_for_its_turn_and_says_when_it_is_taken() -> None:
+    async def run() -> None:
+        async with running(Kept(left_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as kept:
+            stages: set[Stage] = set()
+
+            def look(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("pwrite", f"{TAKING}/data.mdb"):
+                    stages.add(kept.keeper.stage)
+
+            kept.disk.plan = look
+            for _ in range(3):
+                kept.keeper.tick(Index(1), has_turn=False)
+                await asyncio.wrap_future(kept.keeper._threads.submit(int))
+            assert (Stage.DUE, []) == (kept.keeper.stage, kept.indexes)
+            kept.keeper.tick(Index(1), has_turn=True)
+            await until(lambda: kept.indexes and kept.keeper.stage is not Stage.TAKING)
+            assert {Stage.TAKING} == stages
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("log_bytes", "free_bytes"),
+    [
+        (2 * SNAPSHOT_LOG_BYTES_MIN + 1, PLENTY_BYTES // 2),
+        (SNAPSHOT_LOG_BYTES_MIN + 1, NEEDED_BYTES + SNAPSHOT_LOG_BYTES_MIN),
+    ],
+)
+def test_a_long_log_or_a_small_disk_waits_for_no_turn(log_bytes: int, free_bytes: int) -> None:
+    async def run() -> None:
+        async with running(Kept(left_bytes=log_bytes)) as kept:
+            kept.has_room(free_bytes)
+            kept.keeper.tick(Index(1), has_turn=False)
+            await until(lambda: kept.indexes)
+
+    asyncio.run(run())
+
+
 def test_the_log_of_earlier_lives_counts() -> None:
     """A member that is often restarted has a snapshot due all the same, and cuts its log."""
 
     async def run() -> None:
         async with running(Kept(left_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as kept:
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             await until(lambda: kept.indexes)
 
     asyncio.run(run())
@@ -239,12 +278,14 @@ def test_a_short_absence_costs_no_reading() -> None:
     async def run() -> None:
         async with running(Kept()) as kept:
             kept.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
-            assert 0 == kept.keeper.tick(Index(100)), "not so many entries yet"
+            assert 0 == kept.keeper.tick(Index(100), has_turn=True), "not so many entries yet"
             kept.directory.engine.end_write(LOG_MEMORY_BYTES - MIB)  # type: ignore[attr-defined]
-            assert 0 == kept.keeper.tick(Index(110)), "nor so large ones"
+            assert 0 == kept.keeper.tick(Index(110), has_turn=True), "nor so large ones"
             kept.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
-            assert 100 == kept.keeper.tick(Index(115))
-            assert 10_000 == kept.keeper.tick(Index(60_000)), "no snapshot is waited for"
+            assert 100 == kept.keeper.tick(Index(115), has_turn=True)
+            assert 10_000 == kept.keeper.tick(Index(60_000), has_turn=True), (
+                "no snapshot is waited for"
+            )
 
     asyncio.run(run())
 
@@ -264,11 +305,11 @@ def test_the_log_goes_on_from_a_snapshot_that_is_being_sent() -> None:
             for _ in range(3):
                 kept.work()
                 assert await kept.take()
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert sent.id.index == max(kept.log.cuts)
             arrived.set()
             await until(lambda: ends)
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert sent.id.index < max(kept.log.cuts)
 
     asyncio.run(run())
@@ -289,7 +330,7 @@ def test_a_slow_receiver_does_not_fill_the_disk() -> None:
                 kept.work()
                 assert await kept.take()
             kept.has_room(NEEDED_BYTES - 10_000)
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert sent.id.index < max(kept.log.cuts)
             never.set()
 
@@ -307,16 +348,16 @@ def test_when_space_is_short_the_older_snapshot_goes() -> None:
                 assert await kept.take()
             assert 2 == len(kept.indexes)
             kept.has_room(NEEDED_BYTES - 10_000)
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert not kept.keeper.may_write(only_deletes=False)
             assert kept.keeper.may_write(only_deletes=True)
             await until(lambda: 1 == len(kept.indexes))
             assert not await kept.take()
             kept.has_room(LAST_RESERVE_BYTES - 1)
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert not kept.keeper.may_write(only_deletes=True)
             kept.has_room(PLENTY_BYTES // 2)
-            kept.keeper.tick(Index(1))
+            kept.keeper.tick(Index(1), has_turn=True)
             assert kept.keeper.may_write(only_deletes=False)
 
     asyncio.run(run())
@@ -404,7 +445,7 @@ def test_the_loop_goes_on_while_a_state_is_built() -> None:
             await until(copying.is_set)
             for _ in range(20):  # the loop turns, and the old state answers
                 await asyncio.sleep(0)
-                kept.keeper.tick(Index(1))
+                kept.keeper.tick(Index(1), has_turn=True)
                 with old.read() as reader:
                     assert reader.get(b"k000001")
             assert [] == ends
