@@ -4,7 +4,8 @@ Each member says which feature level its program understands, to the leader of e
 of them understand more than is in use, the leader raises the level of the cluster through the log.
 It never falls: a program that understands less does not start on such data, and is not let in.
 
-Trap: "all" are those of the latest configuration in the log, also of one that is not committed.
+Trap: "all" are those of the latest configuration in the log, also of one that is not committed,
+and a leader that is not in it: it applies what it proposes until its removal commits.
 """
 
 from collections.abc import Iterable

@@ -560,7 +560,8 @@ class Member:
         """Once all members understand more than the cluster uses, it may use that."""
         if self.leadership is None:
             return
-        common = self._levels.common(peer.id for peer in self.core.configuration[1].everyone())
+        members = [peer.id for peer in self.core.configuration[1].everyone()]
+        common = self._levels.common([self.own_id, *members])
         if common > self.state.feature_level:
             self.leadership.propose(RaiseFeatureLevel(common))
 

@@ -9,6 +9,7 @@ from faunadb.errors import DeadlineExceeded, InvalidRequest, OutcomeUnknown, Too
 from faunadb.node.leader import BACKLOG_BYTES_MAX, NO_SPACE, NO_SPACE_LEFT, PROPOSALS_PENDING_MAX
 from faunadb.node.member import CUT_EVERY_BYTES
 from faunadb.node.query import NotReadOnly, Outcome
+from faunadb.raft.events import ChangeAsked, ChangeOp
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
 from faunadb.store.bookkeeping import read_bookkeeping
@@ -118,6 +119,30 @@ def test_a_member_that_is_silent_holds_the_feature_level(three: Cluster) -> None
     three.tick(3 * SECONDS)
 
     assert {2} == {host.state.feature_level for host in three.hosts}
+
+
+def test_a_leader_that_removes_itself_holds_the_feature_level(three: Cluster) -> None:
+    """It is the last of the old version: it would apply what it cannot read, and end as corrupt."""
+    old = three.leaders()[-1]
+    others = three.others(old)
+    for host in others:
+        host.upgrade()
+    three.tick(2 * SECONDS)
+    at, configuration = old.member.core.committed_configuration
+    peer = configuration.peer(old.id)
+    assert peer is not None
+    old.member.change(lambda token: ChangeAsked(token, ChangeOp.REMOVE, peer, at), lambda _: None)
+    others[0].log.hangs = True
+    three.pump()
+    at, configuration = old.member.core.configuration
+    assert configuration.peer(old.id) is None
+    three.tick(SECONDS)
+
+    assert old.member.leadership is not None
+    assert at == old.member.core.last
+    others[0].log.hangs = False
+    three.tick(5 * SECONDS)
+    assert {2} == {host.state.feature_level for host in others}
 
 
 def test_reads_that_are_late_are_let_go(three: Cluster) -> None:
