@@ -30,7 +30,9 @@ NODE_GONE_S_MAX = 60.0  # a kubelet that starts anew may register its node again
 EMPTY = "its volume is empty"
 # the reasons of exit 78 that say "this directory cannot be believed", by itself or by its peers,
 # who know another one under its name; "identity" is a person's work
-CORRUPT = frozenset({"chain", "frame", "header", "log", "snapshot", "state", "wrong-nonce"})
+CORRUPT = frozenset(
+    {"chain", "frame", "gap", "header", "log", "snapshot", "state", "tail", "wrong-nonce"}
+)
 
 
 class Outcome(msgspec.Struct, frozen=True):

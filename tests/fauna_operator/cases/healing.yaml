@@ -100,6 +100,12 @@
   voters: [1, 2, 3]
   silent: [2]
   actions: ["latch bootstrapped, next serial 5"]
+- name: so is one whose log is shorter than it was
+  claims: [1, 2, 3]
+  pods: [1, {serial: 2, ready: false, exit_code: 78, exit_reason: tail}, 3]
+  voters: [1, 2, 3]
+  silent: [2]
+  actions: ["latch bootstrapped, next serial 5"]
 - name: peers refuse a member because its directory is another one - its volume is lost
   claims: [1, 2, 3]
   pods: [1, {serial: 2, ready: false, exit_code: 78, exit_reason: wrong-nonce}, 3]
