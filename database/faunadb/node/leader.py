@@ -53,11 +53,11 @@ ANSWER_BYTES_MAX = 16 * 1024 * 1024  # it travels in one message, if another mem
 BACKLOG_BYTES_MAX = 32 * 1024 * 1024  # half of what the core takes: it refuses a whole turn
 
 NO_SPACE = (
-    "The disk of the leader is nearly full: only deletes are accepted. "
+    "A disk that the cluster needs is nearly full: only deletes are accepted. "
     "Delete documents, or give the members larger volumes."
 )
 NO_SPACE_LEFT = (
-    "The disk of the leader is full: nothing can be written, not even a delete. "
+    "A disk that the cluster needs is full: nothing can be written, not even a delete. "
     "Give the members larger volumes."
 )
 

@@ -24,6 +24,7 @@ from faunadb.node.perform import Performer
 from faunadb.node.ports import Chance, Clock, Identity, Log, Peers, StoredLog
 from faunadb.node.query import NotReadOnly, Outcome, Query, Reply
 from faunadb.node.replies import Replies
+from faunadb.node.rooms import FOR_ALL, FOR_DELETES, FOR_NOTHING, room_of_majority
 from faunadb.node.timestamps import ClockMedian, Counter
 from faunadb.node.turns import SERVED, Stage, Turns
 from faunadb.node.wire import (
@@ -208,6 +209,8 @@ class Member:
         self._ticks = 0
         self._stall_ticks = 0
         self._replies = Replies(self.send, clock.monotonic_s)
+        self._rooms_said: dict[MemberId, int] = {}
+        self._room_of_majority = FOR_ALL
         self._turns = Turns(self.own_id)
         self._cut = Index(0)
         self._uncut_bytes = 0
@@ -393,6 +396,8 @@ class Member:
         return self.core.uncommitted_bytes
 
     def may_write(self, *, only_deletes: bool) -> bool:
+        if self._room_of_majority < (FOR_DELETES if only_deletes else FOR_ALL):
+            return False
         return self._snapshots.may_write(only_deletes=only_deletes)
 
     # ------------------------------------------------------------ what the core decides
@@ -442,6 +447,7 @@ class Member:
         elif not leading:
             self._median.reset()
             self._levels.reset()
+            self._rooms_said.clear()
         self.gateway.leader_changed()
         self._tell_clock()
 
@@ -520,14 +526,25 @@ class Member:
         wall_us = self._clock.wall_us()
         if self.leadership is None:
             if self.core.leader:
-                understands = self.state.understands
-                self.send(self.core.leader, WallClock(self.core.term, wall_us, understands))
+                said = WallClock(self.core.term, wall_us, self.state.understands, self._own_room())
+                self.send(self.core.leader, said)
             return
+        self._count_room()
         self._median.heard(self.own_id, wall_us, self._monotonic_us())
         self._levels.heard(self.own_id, self.state.understands)
         off = self.clocks_off
         if self.own_id in off:
             self._hand_over_to_another_than(off)
+
+    def _own_room(self) -> int:
+        if self._snapshots.may_write(only_deletes=False):
+            return FOR_ALL
+        return FOR_DELETES if self._snapshots.may_write(only_deletes=True) else FOR_NOTHING
+
+    def _count_room(self) -> None:
+        views, (_, configuration) = self.core.progress(), self.core.configuration
+        silent = [view.member for view in views if view.heard_ago_ticks >= HEARD_TICKS_MAX]
+        self._room_of_majority = room_of_majority(configuration, self._rooms_said, silent)
 
     def _hand_over_to_another_than(self, off: frozenset[int]) -> None:
         """Leadership goes to a voter that is heard; the most caught-up one whose clock is right.
@@ -547,6 +564,8 @@ class Member:
         if self.leadership is None or said.term != self.core.term:
             return
         self._levels.heard(sender, said.feature_level)
+        self._rooms_said[sender] = said.room
+        self._count_room()
         known = self._now_us() is not None
         self._median.heard(sender, said.wall_us, self._monotonic_us())
         if self._now_us() is None:

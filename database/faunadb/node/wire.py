@@ -11,6 +11,7 @@ import msgspec
 from faunadb.codec import Answer
 from faunadb.errors import Malformed
 from faunadb.node.query import Query
+from faunadb.node.rooms import FOR_ALL
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -49,12 +50,13 @@ class ReadPoint(msgspec.Struct, frozen=True, array_like=True, tag=4):
 class WallClock(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A member's wall clock, said to the leader of `term` once a second (SAFETY 11).
 
-    With it goes what its program understands: see `node/levels.py`.
+    With it go what its program understands (`node/levels.py`) and its room (`node/rooms.py`).
     """
 
     term: int
     wall_us: int
     feature_level: int = 1
+    room: int = FOR_ALL
 
 
 class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):

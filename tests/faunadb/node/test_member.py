@@ -745,6 +745,41 @@ def test_a_disk_that_is_nearly_full_takes_deletes(one: Host) -> None:
     assert ["y"] == one.data("A.all().map(.name).toArray()")
 
 
+def test_writes_need_room_on_a_majority_of_disks(three: Cluster) -> None:
+    """One full follower stops nobody; two that filled up would end, and the quorum with them."""
+    leader = three.leaders()[-1]
+    first, second = three.others(leader)
+    first.snapshots.takes_writes = first.snapshots.takes_deletes = False
+    three.tick(2 * SECONDS)
+    leader.data('A.create({id: 101, name: "x"})')
+    leader.data('A.create({id: 102, name: "y"})')
+
+    second.snapshots.takes_writes = False
+    three.tick(2 * SECONDS)
+    assert NO_SPACE == refused(leader.ask("A.create({})"))
+    leader.data("A.byId(101)!.delete()")
+
+    second.snapshots.takes_deletes = False
+    three.tick(2 * SECONDS)
+    assert NO_SPACE_LEFT == refused(leader.ask("A.byId(102)!.delete()"))
+
+    first.snapshots.takes_writes = first.snapshots.takes_deletes = True
+    three.tick(2 * SECONDS)
+    leader.data("A.create({})")
+
+
+def test_the_room_of_a_member_that_is_gone_helps_nobody(three: Cluster) -> None:
+    leader = three.leaders()[-1]
+    gone, short = three.others(leader)
+    three.isolate(gone)
+    three.tick(2 * SECONDS)
+    leader.data('A.create({name: "x"})')
+    short.snapshots.takes_writes = False
+    three.tick(2 * SECONDS)
+
+    assert NO_SPACE == refused(leader.ask("A.create({})"))
+
+
 def test_a_full_disk_takes_what_the_cluster_needs(one: Host) -> None:
     """Ceilings, and removals of old versions, are no client's writes (SAFETY 21)."""
     one.data('A.create({id: 1, name: "x"})')
