@@ -36,6 +36,7 @@ HEADER_BYTES = SECTOR_BYTES
 MAGIC = b"FaunaWAL"
 FORMAT_VERSION = 1
 FRAME_PAYLOAD_BYTES_MAX = 1 << 30  # far above one batch (wal.FRAME_BYTES_MAX) and one entry
+FRAMES_AHEAD_MAX = 1 << 20  # far above what fits a segment
 
 _HEADER = struct.Struct("<8sHHI16sQI4x16sQQ8sQI")
 _HEADER_CRC = struct.Struct("<I")
@@ -256,11 +257,10 @@ def find_frames(
 ) -> Iterator[Frame]:
     """Yield every frame at a multiple of 512 from `offset` on whose number is at least that.
 
-    Numbers grow by one a frame and a frame takes 512 bytes, so most places are dismissed
-    without a checksum.
+    Most places are dismissed by their kind and number, without a checksum.
     """
     number_at = _FRAME_HEAD.size + _FRAME_CRC.size
-    last = number_min + len(segment) // SECTOR_BYTES
+    last = number_min + FRAMES_AHEAD_MAX
     for at in range(padded(offset), len(segment) - FRAME_HEADER_BYTES + 1, SECTOR_BYTES):
         if segment[at + 4] not in _KINDS:
             continue

@@ -413,3 +413,15 @@ def test_a_whole_frame_is_looked_for_beyond_what_was_read_ahead() -> None:
 
     with pytest.raises(Corrupt, match="behind it is whole"):
         scan_log(storage.disk, storage.identity(), WalLimits())
+
+
+def test_frames_that_were_cut_out_of_a_segment_are_no_torn_tail() -> None:
+    storage = with_large_segments()
+    for _ in range(20):
+        storage.append(1)
+    file, end = storage.disk.open(newest(storage)), storage.opened.wal.position().end
+    file.pwrite(file.pread(512, end - 512), sector(storage, 3))
+    file.truncate(sector(storage, 4))
+
+    with pytest.raises(Corrupt, match="behind it is whole"):
+        scan_log(storage.disk, storage.identity(), WalLimits())
