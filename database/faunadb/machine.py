@@ -204,7 +204,7 @@ def insist_on_level(level: int, understood: int) -> None:
 
 
 def state_hash_of(reader: Reader) -> bytes:
-    """Compute the state hash anew from all pairs; a scrub compares it with the record's."""
+    """Compute the state hash anew from all pairs: what the record's must be."""
     found = StateHash()
     found.add(reader.scan(b"", keys.META))
     found.add(reader.scan(keys.REQUESTS, None))

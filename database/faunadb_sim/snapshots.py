@@ -141,12 +141,11 @@ class SimSnapshots:
 
     def _admit(self, written: int) -> Admission:
         """Ask the product's arithmetic, as `cli/snapshot_keeper.py` does."""
-        kept = self._directory.snapshots.all()
         return admit(
             Space(
                 free=self._files.free_bytes(),
                 state=self._directory.engine.data_bytes(),
-                older_snapshot=sum(older.manifest.data_bytes for older in kept[:-1]),
+                older_snapshot=self._directory.snapshots.older_bytes(),
                 log_since_snapshot=written,
                 segment=SEGMENT_BYTES,
                 spare_ready=not self._directory.wal.needs_spare(),
@@ -171,6 +170,7 @@ class SimSnapshots:
         try:
             taken = snapshots.take(engine)
         except CopyAborted:
+            snapshots.discard_partial()
             return
         except OSError as problem:
             if problem.errno != errno.ENOSPC:

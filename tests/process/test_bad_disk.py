@@ -10,7 +10,7 @@ import pytest
 
 from faunadb.cli.exits import IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, compile_shim, failing, slow
-from process.cluster import NO_ANSWER, Cluster, MemberProcess, cluster, wait_until
+from process.cluster import HANG_S, NO_ANSWER, Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -90,10 +90,10 @@ def test_a_member_says_what_stood_still(members: Cluster, disks: dict[int, BadDi
         return any(float(seconds) > STALL_S / 2 for seconds in found)
 
     slowed, stopped = members.followers()
-    with disks[slowed.place.id].obeys(slow(STALL_S, "/wal/")):
+    with disks[slowed.place.id].obeys(slow(2 * HANG_S, "/wal/")):
         wait_until(
             lambda: written(members.leader(), "Thing.create({})") and says(slowed, "log_sync_s"),
-            "it tells of its disk",
+            "it tells of a sync that has not ended",
         )
     stopped.signal(signal.SIGSTOP)
     time.sleep(STALL_S)

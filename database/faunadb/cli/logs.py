@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from faunadb.histogram import Histogram
 
 if TYPE_CHECKING:  # a worker, which has a log too, starts without members
+    from faunadb.disk.wal_thread import WalThread
     from faunadb.node.member import Member
 
 LOOK_EVERY_S = 0.2
@@ -84,11 +85,12 @@ async def log_changes(member: "Member", logger: Logger) -> None:
         await asyncio.sleep(LOOK_EVERY_S)
 
 
-async def log_stalls(syncs: Histogram, delays: Histogram, logger: Logger) -> None:
+async def log_stalls(wal: "WalThread", delays: Histogram, logger: Logger) -> None:
     """Say when the disk or the process stood still: the usual reasons for an election."""
     while True:
         await asyncio.sleep(LOOK_EVERY_S)
-        sync_s, delay_s = syncs.take_longest_s(), delays.take_longest_s()
+        sync_s = max(wal.syncs.take_longest_s(), wal.oldest_sync_age_s())
+        delay_s = delays.take_longest_s()
         if max(sync_s, delay_s) >= STALL_S:
             logger.line("stalled", log_sync_s=round(sync_s, 3), event_loop_s=round(delay_s, 3))
             await asyncio.sleep(STALLS_EVERY_S)

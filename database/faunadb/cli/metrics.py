@@ -63,7 +63,9 @@ def _member(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "taking_snapshot", "1 while it takes one.", running.snapshots.stage is Stage.TAKING
     )
-    yield _seconds("log_sync_duration", "Writing and syncing a batch of the log.", running.syncs)
+    yield _seconds(
+        "log_sync_duration", "Writing and syncing a batch of the log.", running.wal.syncs
+    )
     yield _seconds("event_loop_delay", "How late a tick of consensus came.", running.node.delays)
 
 

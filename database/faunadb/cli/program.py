@@ -88,10 +88,9 @@ class RunningMember:
             clock,
             process,
         )
-        self._wal = WalThread(
+        self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._persisted, self.fatal
         )
-        self.syncs = self._wal.syncs
         self._stored_log = StoredLogThread(
             opening.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )
@@ -101,7 +100,7 @@ class RunningMember:
         self.snapshots = SnapshotKeeper(
             self.directory,
             opening.files,
-            self._wal,
+            self.wal,
             self._flusher,
             transfer=transfer,
             swapped=self._swapped,
@@ -112,7 +111,7 @@ class RunningMember:
             identity=identity,
             core=Core(CoreConfig(), identity.member_id, identity.nonce, restored),
             state=self.state,
-            log=self._wal,
+            log=self.wal,
             stored_log=self._stored_log,
             peers=peers,
             snapshots=self.snapshots,
@@ -145,7 +144,7 @@ class RunningMember:
         """End the log and the directory, and say that it was clean. Raises OSError."""
         self.node.stop()
         self._stored_log.close()
-        self._wal.close()
+        self.wal.close()
         self._flusher.stop()
         self.directory.close_cleanly()
 

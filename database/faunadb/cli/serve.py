@@ -46,7 +46,7 @@ from faunadb.raft.entries import MemberId, SnapshotMeta, Term
 from faunadb.raft.messages import InstallSnapshot, Message
 from faunadb.raft.state import Restored
 
-DRAIN_S = 5.0
+DRAIN_S = 3.0  # with the hand-over before it and the sync after it, a stop takes five
 POLL_S = 0.01
 RELOAD_S = 60.0
 
@@ -167,7 +167,7 @@ class MemberServer(Reports):
         links = group.create_task(network.run())
         work = group.create_task(running.run())
         watch = group.create_task(log_changes(running.node.member, self._log))
-        stalls = group.create_task(log_stalls(running.syncs, running.node.delays, self._log))
+        stalls = group.create_task(log_stalls(running.wal, running.node.delays, self._log))
         for note in directory.notes:
             self._log.line("recovery", note=note)
         await self._stopped.wait()

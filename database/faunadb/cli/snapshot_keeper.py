@@ -111,9 +111,9 @@ class SnapshotKeeper:
     def tick(self, applied: Index, *, has_turn: bool) -> Index:
         engine, snapshots = self._directory.engine, self._directory.snapshots
         space = Space(
+            older_snapshot=snapshots.older_bytes(),  # first: what goes meanwhile is free then
             free=self._files.free_bytes(),
             state=engine.data_bytes(),
-            older_snapshot=sum(older.manifest.data_bytes for older in snapshots.all()[:-1]),
             log_since_snapshot=engine.written_bytes() - self._snapshot_written_bytes,
             segment=SEGMENT_BYTES,
             spare_ready=not self._directory.wal.needs_spare(),
@@ -244,20 +244,26 @@ class SnapshotKeeper:
     def _take(self) -> bool:
         if self._installs:
             return False  # what is applied here is about to be replaced
+        self._is_taking = True
+        try:
+            return self._copy_and_verify()
+        finally:
+            self._is_taking = False
+
+    def _copy_and_verify(self) -> bool:
         snapshots, engine = self._directory.snapshots, self._directory.engine
         written = engine.written_bytes()
-        self._is_taking = True
         try:
             snapshots.take(engine)
         except CopyAborted:
+            if not snapshots.is_stopping:  # else the next start has the time for it
+                snapshots.discard_partial()
             return False  # too many writes meanwhile; it is still due
         except OSError as problem:
             if problem.errno != errno.ENOSPC:
                 raise
             snapshots.discard_partial()
             return False
-        finally:
-            self._is_taking = False
         self._snapshot_written_bytes = written
         snapshots.verify_all()
         snapshots.prune()

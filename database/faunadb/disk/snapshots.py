@@ -226,18 +226,19 @@ class Snapshots:
         self._describe, self._pause = describe, pause
         self._kept = tuple(kept)
         self._verified: set[str] = set()
+        self._leaving_bytes = 0  # given up, and not yet free
         self._lock = threading.Lock()
-        self._stopping = False
+        self.is_stopping = False
 
     def stop(self) -> None:
         """Let what is being taken or verified end soon, as `CopyAborted`; any thread may say so.
 
         A copy of gigabytes takes longer than the time that is given to a member to stop.
         """
-        self._stopping = True
+        self.is_stopping = True
 
     def _go_on(self) -> None:
-        if self._stopping:
+        if self.is_stopping:
             raise CopyAborted("the member stops")
 
     def all(self) -> tuple[Snapshot, ...]:
@@ -247,8 +248,10 @@ class Snapshots:
     def newest(self) -> Snapshot | None:
         return self._kept[-1] if self._kept else None
 
-    def bytes_kept(self) -> int:
-        return sum(snapshot.manifest.data_bytes for snapshot in self._kept)
+    def older_bytes(self) -> int:
+        """Return what is free once only the newest is left."""
+        with self._lock:
+            return self._leaving_bytes + sum(older.manifest.data_bytes for older in self._kept[:-1])
 
     def find(self, index_min: Index) -> Snapshot | None:
         """Return the newest snapshot if it reaches `index_min` and may be sent to a member.
@@ -390,7 +393,12 @@ class Snapshots:
                 return
             self._kept = tuple(kept for kept in self._kept if kept.path != snapshot.path)
             self._verified.discard(snapshot.path)
-        self._files.remove(snapshot.path)
+            self._leaving_bytes += snapshot.manifest.data_bytes
+        try:
+            self._files.remove(snapshot.path)
+        finally:
+            with self._lock:
+                self._leaving_bytes -= snapshot.manifest.data_bytes
         self._files.fsync_directory("")
 
     def discard_partial(self) -> None:

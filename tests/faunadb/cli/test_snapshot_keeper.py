@@ -363,6 +363,31 @@ def test_when_space_is_short_the_older_snapshot_goes() -> None:
     asyncio.run(run())
 
 
+def test_a_snapshot_that_is_being_removed_counts_as_room() -> None:
+    """Freeing gigabytes takes seconds, in which writes were refused."""
+
+    async def run() -> None:
+        async with running(Kept()) as kept:
+            for _ in range(2):
+                kept.work(20)
+                assert await kept.take()
+            older, _ = kept.directory.snapshots.all()
+            assert kept.keeper._admission is not None
+            kept.has_room(kept.keeper._admission.needed - 1)
+            may_write: list[bool] = []
+
+            def tick(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("remove", older.path):
+                    kept.keeper.tick(Index(1), has_turn=False)
+                    may_write.append(kept.keeper.may_write(only_deletes=False))
+
+            kept.disk.plan = tick
+            kept.directory.snapshots.drop_older()
+            assert [True] == may_write
+
+    asyncio.run(run())
+
+
 @pytest.mark.parametrize("problem", [CopyAborted("grew"), OSError(errno.ENOSPC, "full")])
 def test_a_copy_that_fails_harms_nobody(problem: Exception) -> None:
     """The state grew too fast, or the disk was full in the end; nothing is left of it."""
@@ -373,9 +398,7 @@ def test_a_copy_that_fails_harms_nobody(problem: Exception) -> None:
             kept.disk.plan = failing("pwrite", f"{TAKING}/data.mdb", problem)
             assert not await kept.take()
             kept.disk.plan = None
-            assert not any(name.endswith(".tmp") for name in kept.disk.list("")) or isinstance(
-                problem, CopyAborted
-            )
+            assert not any(name.endswith(".tmp") for name in kept.disk.list(""))
             assert await kept.take()
 
     asyncio.run(run())

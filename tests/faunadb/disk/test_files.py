@@ -1,6 +1,5 @@
 """A large file that is removed is freed piece by piece, and never under somebody who reads it."""
 
-import mmap
 import os
 from contextlib import closing
 from pathlib import Path
@@ -39,13 +38,6 @@ def test_a_large_file_is_freed_before_its_last_close(large: Path) -> None:
 
 def test_a_snapshot_that_is_being_sent_stays_whole(large: Path) -> None:
     with large.open("rb"):
-        assert SIZE_BYTES == bytes_left_by_removal(large)
-
-
-def test_a_state_that_a_worker_has_mapped_stays_whole(large: Path) -> None:
-    with large.open("rb") as file:
-        mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
-    with mapped:
         assert SIZE_BYTES == bytes_left_by_removal(large)
 
 

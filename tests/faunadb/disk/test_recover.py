@@ -349,13 +349,13 @@ def test_space_is_made_by_giving_up_the_older_snapshot(storage: Storage) -> None
     """The newest stays; with one alone there is nothing to give up."""
     cut_log(storage)
     snapshots = storage.opened.snapshots
-    kept = snapshots.bytes_kept()
+    older = snapshots.older_bytes()
     newest = snapshots.newest()
 
     assert snapshots.drop_older()
     assert not snapshots.drop_older()
     assert (newest,) == snapshots.all()
-    assert 0 < snapshots.bytes_kept() < kept
+    assert 0 == snapshots.older_bytes() < older
     assert 0 == snapshots.cut_index()
 
 
