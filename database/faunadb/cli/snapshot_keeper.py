@@ -117,6 +117,7 @@ class SnapshotKeeper:
             log_since_snapshot=engine.written_bytes() - self._snapshot_written_bytes,
             segment=SEGMENT_BYTES,
             spare_ready=not self._directory.wal.needs_spare(),
+            copied=snapshots.copied_bytes() if self._is_taking else 0,
         )
         self._admission = admit(space)
         begins = has_turn or not self._admission.snapshot_may_wait

@@ -15,7 +15,7 @@ import hashlib
 import re
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import msgspec
 from crc32c import crc32c
@@ -252,6 +252,14 @@ class Snapshots:
         """Return what is free once only the newest is left."""
         with self._lock:
             return self._leaving_bytes + sum(older.manifest.data_bytes for older in self._kept[:-1])
+
+    def copied_bytes(self) -> int:
+        """Return how much space the copy takes that is under way."""
+        try:
+            with closing(self._files.open(f"{TAKING}/{DATA_NAME}")) as file:
+                return file.size()
+        except OSError:
+            return 0  # there is none, or who makes it hears of the error
 
     def find(self, index_min: Index) -> Snapshot | None:
         """Return the newest snapshot if it reaches `index_min` and may be sent to a member.

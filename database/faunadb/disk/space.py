@@ -24,6 +24,7 @@ class Space(msgspec.Struct, frozen=True):
     log_since_snapshot: int
     segment: int
     spare_ready: bool
+    copied: int = 0  # of the next copy, which is under way
 
 
 class Admission(msgspec.Struct, frozen=True):
@@ -44,7 +45,7 @@ def admit(space: Space) -> Admission:
     ...             segment=64 * MIB, spare_ready=True)).ordinary_writes
     True
     """
-    next_copy = space.state * COPY_GROWTH[0] // COPY_GROWTH[1]
+    next_copy = space.state * COPY_GROWTH[0] // COPY_GROWTH[1] - space.copied
     spares = space.segment if space.spare_ready else 2 * space.segment
     needed = next_copy + spares + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
     short = space.free < needed

@@ -54,7 +54,7 @@ BACKLOG_BYTES_MAX = 32 * 1024 * 1024  # half of what the core takes: it refuses 
 
 NO_SPACE = (
     "A disk that the cluster needs is nearly full: only deletes are accepted. "
-    "Delete documents, or give the members larger volumes."
+    "Give the members larger volumes: deleting documents does not shrink their files."
 )
 NO_SPACE_LEFT = (
     "A disk that the cluster needs is full: nothing can be written, not even a delete. "
@@ -121,7 +121,7 @@ class Tip(Protocol):
         """Leadership is lost: forget what only this view has seen."""
         ...
 
-    def chore(self, ts: int) -> Evaluated | RemoveVersions | None:
+    def chore(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
         """Return the next step of building an index or of removing history, if one is due."""
         ...
 
@@ -244,10 +244,10 @@ class Leader:
         if not self._has_lease:
             return
         ts = self._counter.issue(self._now_us())
-        chore = self._tip.chore(ts)
+        chore = self._tip.chore(ts, may_grow=self._room.may_write(only_deletes=False))
         if isinstance(chore, RemoveVersions):
             self.propose(chore)
-        elif chore is not None and self._room.may_write(only_deletes=False):
+        elif chore is not None:
             self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
             self.propose(Transaction(ts, self._ceiling_us, self._tip.seal(chore, ts)))
 

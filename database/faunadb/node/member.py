@@ -64,6 +64,7 @@ from faunadb.raft.events import (
     TransferAsked,
 )
 from faunadb.raft.messages import Message
+from faunadb.raft.progress import ProgressView
 
 TICK_S = 0.01
 NOBODY = MemberId(0)
@@ -522,29 +523,33 @@ class Member:
         self._serve_waiting_reads()
 
     def _tell_clock(self) -> None:
-        """Say our wall clock to the leader; a leader whose own is off hands over (SAFETY 11)."""
+        """Say clock and room to the leader, who hands over if its own are amiss (SAFETY 11, 21)."""
         wall_us = self._clock.wall_us()
         if self.leadership is None:
             if self.core.leader:
                 said = WallClock(self.core.term, wall_us, self.state.understands, self._own_room())
                 self.send(self.core.leader, said)
             return
-        self._count_room()
+        self._room_of_majority = self._count_room(FOR_ALL)
         self._median.heard(self.own_id, wall_us, self._monotonic_us())
         self._levels.heard(self.own_id, self.state.understands)
         off = self.clocks_off
         if self.own_id in off:
             self._hand_over_to_another_than(off)
+        elif (own := self._own_room()) < self._count_room(own):
+            short = {voter for voter in self._voters() if self._rooms_said.get(voter, own) <= own}
+            self._hand_over_to_another_than(off | short)
 
     def _own_room(self) -> int:
         if self._snapshots.may_write(only_deletes=False):
             return FOR_ALL
         return FOR_DELETES if self._snapshots.may_write(only_deletes=True) else FOR_NOTHING
 
-    def _count_room(self) -> None:
-        views, (_, configuration) = self.core.progress(), self.core.configuration
-        silent = [view.member for view in views if view.heard_ago_ticks >= HEARD_TICKS_MAX]
-        self._room_of_majority = room_of_majority(configuration, self._rooms_said, silent)
+    def _count_room(self, own: int) -> int:
+        """Return the room of a majority if ours is `own`."""
+        silent = [view.member for view in self.core.progress() if _is_silent(view)]
+        said = self._rooms_said | {self.own_id: own}
+        return room_of_majority(self.core.configuration[1], said, silent)
 
     def _hand_over_to_another_than(self, off: frozenset[int]) -> None:
         """Leadership goes to a voter that is heard; the most caught-up one whose clock is right.
@@ -553,9 +558,7 @@ class Member:
         """
         voters = {peer.id for peer in self.core.configuration[1].voters} - off
         able = [
-            view
-            for view in self.core.progress()
-            if view.member in voters and view.heard_ago_ticks < HEARD_TICKS_MAX
+            view for view in self.core.progress() if view.member in voters and not _is_silent(view)
         ]
         if able:
             self.transfer(max(able, key=lambda view: view.match).member)
@@ -565,7 +568,7 @@ class Member:
             return
         self._levels.heard(sender, said.feature_level)
         self._rooms_said[sender] = said.room
-        self._count_room()
+        self._room_of_majority = self._count_room(FOR_ALL)
         known = self._now_us() is not None
         self._median.heard(sender, said.wall_us, self._monotonic_us())
         if self._now_us() is None:
@@ -656,3 +659,8 @@ def _forwarded(call: int, outcome: Outcome | NotLeader) -> Forwarded:
     if isinstance(outcome, FaunaError):
         return Forwarded(call, error=encode_fault(outcome))
     return Forwarded(call, answer=outcome)
+
+
+def _is_silent(view: ProgressView) -> bool:
+    """Say whether a follower, or its disk, has not answered for an election timeout."""
+    return max(view.heard_ago_ticks, view.stall_ticks) >= HEARD_TICKS_MAX

@@ -84,9 +84,9 @@ class LeaderTip:
         base = self._overlay.last
         return Evaluated(*self._language.answer_and_effects(query, root, budget, base, self._term))
 
-    def chore(self, ts: int) -> Evaluated | RemoveVersions | None:
+    def chore(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
         try:
-            view = self._root(ts).fill_index()
+            view = self._root(ts).fill_index() if may_grow else None
             if view is not None:
                 return Evaluated(NO_ANSWER, view.effects(self._overlay.last, self._term))
         except BUGS as error:  # a computed field runs here: it may not end one leader after another

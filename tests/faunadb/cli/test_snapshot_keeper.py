@@ -388,6 +388,30 @@ def test_a_snapshot_that_is_being_removed_counts_as_room() -> None:
     asyncio.run(run())
 
 
+def test_a_copy_under_way_uses_the_room_that_was_kept_for_it() -> None:
+    async def run() -> None:
+        async with running(Kept()) as kept:
+            kept.work(20)
+            kept.keeper.tick(Index(1), has_turn=False)
+            assert kept.keeper._admission is not None
+            kept.has_room(kept.keeper._admission.needed)
+            loop, may_write = asyncio.get_running_loop(), list[bool]()
+
+            async def tick() -> None:
+                kept.keeper.tick(Index(1), has_turn=False)
+                may_write.append(kept.keeper.may_write(only_deletes=False))
+
+            def when_copied(_: int, operation: str, path: str) -> None:
+                if (operation, path) == ("fdatasync", f"{TAKING}/data.mdb"):
+                    asyncio.run_coroutine_threadsafe(tick(), loop).result()
+
+            kept.disk.plan = when_copied
+            assert await kept.take()
+            assert [True] == may_write
+
+    asyncio.run(run())
+
+
 @pytest.mark.parametrize("problem", [CopyAborted("grew"), OSError(errno.ENOSPC, "full")])
 def test_a_copy_that_fails_harms_nobody(problem: Exception) -> None:
     """The state grew too fast, or the disk was full in the end; nothing is left of it."""

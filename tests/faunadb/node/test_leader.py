@@ -78,8 +78,9 @@ class Tip:
     def close(self) -> None:
         self.closed = True
 
-    def chore(self, ts: int) -> Evaluated | RemoveVersions | None:
-        return self.chores.pop() if self.chores else None
+    def chore(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+        chore = self.chores.pop() if self.chores else None
+        return chore if may_grow or isinstance(chore, RemoveVersions) else None
 
     def find(self, query: Query) -> Known | None:
         assert query.request is not None

@@ -768,10 +768,31 @@ def test_writes_need_room_on_a_majority_of_disks(three: Cluster) -> None:
     leader.data("A.create({})")
 
 
-def test_the_room_of_a_member_that_is_gone_helps_nobody(three: Cluster) -> None:
+@pytest.mark.parametrize(("short_count", "hands_over"), [(1, True), (2, False), (3, False)])
+def test_a_leader_that_is_short_of_space_hands_over_if_that_helps(
+    three: Cluster, short_count: int, *, hands_over: bool
+) -> None:
+    leader = three.leaders()[-1]
+    term = leader.member.core.term
+    for host in [*three.others(leader), leader][-short_count:]:
+        host.snapshots.takes_writes = False
+        three.tick(SECONDS)  # until it has said so
+    three.tick(10 * SECONDS)
+
+    assert term + hands_over == leader.member.core.term
+    assert hands_over == isinstance(leader.ask('A.create({name: "x"})'), Answer)
+
+
+@pytest.mark.parametrize("is_heard", [False, True])
+def test_the_room_of_a_member_that_is_gone_or_hangs_helps_nobody(
+    three: Cluster, *, is_heard: bool
+) -> None:
     leader = three.leaders()[-1]
     gone, short = three.others(leader)
-    three.isolate(gone)
+    if is_heard:
+        gone.log.hangs, gone.log.sync_age_s = True, 10.0
+    else:
+        three.isolate(gone)
     three.tick(2 * SECONDS)
     leader.data('A.create({name: "x"})')
     short.snapshots.takes_writes = False
@@ -804,6 +825,26 @@ def test_an_index_waits_for_space(one: Host) -> None:
     one.cluster.tick(2 * SECONDS)
 
     assert ["building", "complete"] == [without, one.data(status)]
+
+
+def test_an_index_that_waits_for_space_holds_up_no_removal(one: Host) -> None:
+    def is_stored() -> bool:
+        one.state.settle()
+        with one.kv.read() as reader:
+            return any(b"soon gone" in value for _, value in reader.scan(b"", None))
+
+    for number in range(BUILT_AT_ONCE_MAX + 1):
+        one.data(f'A.create({{name: "{number}"}})')
+    one.data('A.create({id: 1, text: "soon gone"}).id')
+    one.data("A.byId(1)!.delete()")
+    one.data('Collection.byName("A")!.update({indexes: {byN: {terms: [{field: "n"}]}}})')
+    one.snapshots.takes_writes = False
+    assert is_stored()
+    for _ in range(3):
+        one.cluster.now_s += 3600
+        one.cluster.tick(5 * SECONDS)
+
+    assert not is_stored()
 
 
 def test_who_applies_much_does_not_wait_to_cut_its_log(one: Host) -> None:
