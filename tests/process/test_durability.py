@@ -26,7 +26,9 @@ pytestmark = pytest.mark.process
 LEADER, FOLLOWER, STOPPED = 1, 2, 3
 DELAY_MS = 100  # of every sync while we watch: far longer than all else between write and answer
 CLIENTS_COUNT, WRITES_EACH = 4, 5
-SYNC = "                self._wal.sync()\n"
+SYNC = (
+    "                self._wal.sync()\n                self.syncs.add(self.oldest_sync_age_s())\n"
+)
 DONE = "                self._sync_started_s = 0.0\n"  # else it takes its disk for a hanging one
 REPORT = "                self._call_soon_threadsafe(partial(self._persisted, tokens))\n"
 BREAKS = {  # how, in which module, what becomes what
