@@ -12,7 +12,7 @@ from pathlib import Path
 from kind_test_helpers.builders import BUILD_SECONDS_MAX, environment
 from kind_test_helpers.commands import run
 from kind_test_helpers.failures import CommandFailed, Unavailable
-from kind_test_helpers.progress import say, stage
+from kind_test_helpers.progress import stage
 from kind_test_helpers.recipes import LOCAL_PACKAGES, TEST_PACKAGES
 
 EVERYTHING = {**TEST_PACKAGES, **LOCAL_PACKAGES}
@@ -28,7 +28,6 @@ def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
     """Install what is missing; raise `Unavailable` with the command where that cannot be done."""
     missing = missing_packages(packages)
     if not missing:
-        say("Debian packages: all there")
         return
     command = " ".join(("apt-get", *INSTALL, *missing))
     if os.geteuid() != 0:
@@ -38,9 +37,9 @@ def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
             f"These programs are missing and there is no apt-get: install {', '.join(missing)}."
         )
     try:
-        with stage("apt-get update"):
+        with stage("updating the Debian package index"):
             _apt("update")
-        with stage(f"apt-get install {' '.join(missing)}"):
+        with stage(f"installing Debian packages: {' '.join(missing)}"):
             _apt(*INSTALL, "--yes", *missing)
     except CommandFailed as failed:
         raise Unavailable(f"`{command}` failed; run it by hand and see why.\n{failed}") from failed

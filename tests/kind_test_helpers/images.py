@@ -121,7 +121,7 @@ def _build(missing: Iterable[Image]) -> None:
     if _bytes_in(_storage()) > STORAGE_BYTES_MAX:
         shutil.rmtree(_storage(), ignore_errors=True)
     for base in bases:
-        with stage(f"buildah pull {base.parent.name}"):
+        with stage(f"importing image {base.parent.name}"):
             _buildah("pull", "--quiet", f"docker-archive:{base}")
     for image in missing:
         with stage(f"building {image.reference}"):

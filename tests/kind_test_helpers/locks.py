@@ -24,7 +24,7 @@ def held(name: str, *, shared: bool = False) -> Iterator[None]:
         try:
             fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
         except BlockingIOError:
-            with stage(f"{name} is in use by another process: waiting for it"):
+            with stage(f"waiting for another process to release {name}"):
                 fcntl.flock(descriptor, kind)
         yield
     finally:

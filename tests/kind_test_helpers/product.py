@@ -15,9 +15,10 @@ from functools import partial
 from kind_test_helpers.api import Json, Refused
 from kind_test_helpers.cluster import Cluster
 from kind_test_helpers.commands import await_that, run
+from kind_test_helpers.failures import HangLimit
 from kind_test_helpers.places import REPOSITORY
-from kind_test_helpers.progress import QUIET_SECONDS_MAX, say, stage
-from kind_test_helpers.recipes import HELM, KUBERNETES
+from kind_test_helpers.progress import stage
+from kind_test_helpers.recipes import HELM, KUBERNETES_VERSION
 from kind_test_helpers.tools import ensure
 
 OPERATOR = "fauna-operator"
@@ -43,12 +44,12 @@ def install_operator(
     rendered = run(
         ensure(HELM),
         *("template", OPERATOR, str(REPOSITORY / "charts" / OPERATOR), "--namespace", namespace),
-        *("--kube-version", KUBERNETES),
+        *("--kube-version", KUBERNETES_VERSION),
         *(word for each in settings for word in ("--set", each)),
     )
     cluster.kubectl(*SERVER_SIDE, stdin=rendered)
     cluster.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
-    with stage(f"the operator in {namespace}"):
+    with stage(f"starting the operator in namespace {namespace}"):
         where = ("-n", namespace, f"deployment/{OPERATOR}")
         cluster.kubectl("rollout", "status", *where, "--timeout=120s", seconds_max=130)
 
@@ -90,19 +91,26 @@ class Database:
         self.cluster.api.create(self.path.rpartition("/")[0], resource)
 
     def await_ready(self, seconds_max: float = READY_SECONDS_MAX) -> float:
-        """Wait until it is ready and open; return the seconds, saying every few what it says."""
-        began = said = time.monotonic()
+        """Wait for the Ready condition and return the seconds that it took.
 
-        def ready() -> bool:
-            nonlocal said
-            status = self.status()
-            if time.monotonic() - said > QUIET_SECONDS_MAX:
-                said = time.monotonic()
-                say(f"{self.name}: {told(status)}")
-            return condition(status, "Ready") == "True"
+        Raises `HangLimit` with the last conditions after `seconds_max`.
+        """
+        began = time.monotonic()
+        resource: Json = {}
+        with stage(self.name) as step:
 
-        what = f"{self.namespace}/{self.name} to be ready"
-        await_that(what, ready, seconds_max=seconds_max, every=ASK_EVERY_SECONDS)
+            def ready() -> bool:
+                nonlocal resource
+                resource = self.resource()
+                step.detail = summary(resource)
+                return condition(resource.get("status", {}), "Ready") == "True"
+
+            what = f"{self.namespace}/{self.name} to be ready"
+            try:
+                await_that(what, ready, seconds_max=seconds_max, every=ASK_EVERY_SECONDS)
+            except HangLimit as timeout:
+                details = describe(resource.get("status", {}))
+                raise HangLimit(f"{timeout}\n{details}") from None
         return time.monotonic() - began
 
     def secret(self) -> str:
@@ -195,6 +203,24 @@ def condition(status: Json, kind: str) -> str:
     """The status of a condition; "" when it is not there."""
     found = [each["status"] for each in status.get("conditions", ()) if each["type"] == kind]
     return found[0] if found else ""
+
+
+def summary(resource: Json) -> str:
+    """Return the phase and the number of ready members of a FaunaCluster, for a progress line."""
+    status = resource.get("status", {})
+    if "phase" not in status:
+        return "waiting for the operator"
+    ready, wanted = status.get("readyReplicas", 0), resource["spec"]["replicas"]
+    return f"{status['phase']}, {ready} of {wanted} members ready"
+
+
+def describe(status: Json) -> str:
+    """Return the phase and every condition in full, one on each line, for an error message."""
+    conditions = [
+        f"{each['type']}={each['status']} {each.get('reason', '')}: {each.get('message', '')}"
+        for each in status.get("conditions", ())
+    ]
+    return "\n".join([f"phase: {status.get('phase', 'not reported')}", *conditions])
 
 
 def told(status: Json) -> str:

@@ -1,10 +1,10 @@
 """What do `make run` and `make down` do?
 
-`python -m kind_test_helpers.run up|down|status`. `up` starts a cluster of three nodes, or finds the
-one that runs, and shows the product on it. `down` takes away every cluster of this checkout, also
-what an interrupted run or test left. House rules: standard library only on the way down, so that
-it works with whatever is installed; what `up` tells a person to type is run by a test from the
-printed text.
+`python -m kind_test_helpers.run check|up|down|status`. `check` verifies the machine's requirements
+and changes nothing. `up` starts a cluster of three nodes, or finds the one that runs, and shows the
+product on it. `down` takes away every cluster of this checkout, also what an interrupted run or
+test left. House rules: standard library only on the way down, so that it works with whatever is
+installed; what `up` tells a person to type is run by a test from the printed text.
 """
 
 import shlex
@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from kind_test_helpers import kind, product, providers
+from kind_test_helpers import kind, product, providers, requirements
 from kind_test_helpers.api import Json
 from kind_test_helpers.cluster import RESTRICTED, Cluster
 from kind_test_helpers.failures import CommandFailed, HangLimit, Unavailable
@@ -39,7 +39,8 @@ print(c.get_node_count(), c.query("Airport.byState(state).count()", state="TX"))
 
 def up() -> None:
     """Start the cluster, and show the product on it."""
-    with stage("a Kubernetes"):
+    requirements.check()
+    with stage("preparing Kubernetes"):
         cluster = providers.up(cluster_folder(), NODES)
     present(cluster)
     forget_go_work()
@@ -77,7 +78,7 @@ def _lay_kubectl(cluster: Cluster) -> None:
     kubectl, kubeconfig = (shlex.quote(str(p)) for p in (cluster.kubectl_program, link))
     program.write_text(PROGRAM.format(kubectl=kubectl, kubeconfig=kubeconfig))
     program.chmod(0o755)
-    say(f"a cluster of {len(cluster.node_names)} nodes is ready: {link}")
+    say(f"kubeconfig: {link}")
 
 
 def _lay_environment(endpoint: str, secret: str) -> None:
@@ -97,7 +98,7 @@ def down() -> None:
         (run_folder() / name).unlink(missing_ok=True)
     for folder in clusters():
         providers.down(folder)
-    say("nothing of ours runs any more")
+    say("all clusters of this checkout are removed")
 
 
 def status() -> None:
@@ -120,7 +121,12 @@ def clusters() -> list[Path]:
     return sorted({found.parent for mark in marks for found in run_folder().glob(f"*/{mark}")})
 
 
-COMMANDS: dict[str, Callable[[], None]] = {"up": up, "down": down, "status": status}
+COMMANDS: dict[str, Callable[[], None]] = {
+    "check": requirements.check,
+    "up": up,
+    "down": down,
+    "status": status,
+}
 
 
 def main(arguments: list[str]) -> int:
@@ -136,6 +142,9 @@ def main(arguments: list[str]) -> int:
     except (CommandFailed, HangLimit) as failed:
         print(f"{failed}\n`make down` takes away what was begun.", file=sys.stderr)
         return 70
+    except KeyboardInterrupt:
+        print("Interrupted. Run `make down` to remove a partly started cluster.", file=sys.stderr)
+        return 130
     return 0
 
 

@@ -16,7 +16,7 @@ from fauna import fql
 from fauna.client import Client
 from fauna.http.httpx_client import HTTPXClient
 
-from kind_test_helpers.progress import say, stage
+from kind_test_helpers.progress import stage
 
 BATCH = 100
 AIRPORTS = 3376
@@ -64,13 +64,13 @@ def show(endpoint: str, secret: str) -> None:
             http_client=HTTPXClient(http),
             query_timeout=timedelta(seconds=SECONDS_MAX),  # the machine may be busy
         )
-        with stage(f"loading {AIRPORTS} airports through the official driver"):
+        with stage("loading sample data with the official driver") as step:
             client.query(fql(COLLECTION))
             rows = iter(airports())
             loaded = 0
             while batch := list(itertools.islice(rows, BATCH)):
                 client.query(fql(LOAD, airports=batch))
                 loaded += len(batch)
-        say(f"{loaded} airports are there")
+                step.detail = f"{loaded} of {AIRPORTS} airports"
         for question in QUESTIONS:
             print(f"\n> {question}\n{client.query(fql(question)).data}")
