@@ -5,6 +5,7 @@ import contextlib
 import ssl
 import threading
 from collections.abc import Callable, Iterator
+from typing import cast
 
 import msgspec
 import uvloop
@@ -57,8 +58,12 @@ class FakeDatabase:
         form = Format(query.format)
         try:
             program = decode_request(query.body, form)
-        except (InvalidRequest, QueryError) as error:
+        except InvalidRequest as error:
             return error
+        except QueryError as error:
+            # A real node converts this error to an `Answer`. The HTTP layer also accepts the
+            # error itself (see `faunadb.api.bodies`), although `Outcome` does not include it.
+            return cast("Outcome", error)
         data = encode_result([program.text, *program.values], form)
         return Answer(200, data, "", 1_700_000_000_000_001, 1_600_000_000_000_000)
 

@@ -331,12 +331,12 @@ DECODERS = [
     Decoder(
         "worker: jobs",
         jobs.decode_job,
-        [jobs.encode_frame(jobs.Job(Query(b"{}"), 1, 2, "s", 3, 1))[4:]],
+        [bytes(jobs.encode_frame(jobs.Job(Query(b"{}"), 1, 2, "s", 3, 1))[4:])],
     ),
     Decoder(
         "worker: outcomes",
         jobs.decode_done,
-        [jobs.encode_frame(jobs.JobDone(codec.Answer(200, b"1", "", 7, 0)))[4:]],
+        [bytes(jobs.encode_frame(jobs.JobDone(codec.Answer(200, b"1", "", 7, 0)))[4:])],
     ),
     *(
         Decoder(

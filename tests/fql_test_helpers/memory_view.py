@@ -144,8 +144,11 @@ class MemoryView:
 
     def _of_today(self, found: Document) -> Document:
         coll = self._schema.collections.get(found.coll)
-        for reshaping in () if coll is None or found.ts is None else coll.reshapings:
-            if found.ts < reshaping.before_us:
+        written_us = found.ts
+        if coll is None or written_us is None:
+            return found
+        for reshaping in coll.reshapings:
+            if written_us < reshaping.before_us:
                 data = reshaped(found.data, reshaping.steps)
                 found = msgspec.structs.replace(found, data=data)
         return found

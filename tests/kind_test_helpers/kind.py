@@ -71,10 +71,8 @@ def up(folder: Path, nodes: int) -> Cluster:
     await_that("the API server", control.answers, seconds_max=ANSWERS_SECONDS_MAX)
     with stage("loading the images into the nodes"):
         references = [image.reference for image in images]
-        run(
-            *(kind, "load", "docker-image", "--name", name, *references),
-            seconds_max=CREATE_SECONDS_MAX,
-        )
+        load = ("load", "docker-image", "--name", name, *references)
+        run(kind, *load, seconds_max=CREATE_SECONDS_MAX)
     api = Api.from_file(kubeconfig)
     await_that(  # kind waits for the control plane only
         "all nodes to be ready",
