@@ -30,7 +30,7 @@ sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
 from bench import yardstick  # noqa: E402 - the paths come first
 from bench.cost import MADE  # noqa: E402
 
-from kind_test_helpers.recipes import GO, KUBE_LOCAL  # noqa: E402
+from kind_test_helpers.recipes import GO, KUBERNETES_FROM_SOURCE  # noqa: E402
 from kind_test_helpers.tools import ensure  # noqa: E402
 from process.cluster import (  # noqa: E402
     TIED,
@@ -50,7 +50,7 @@ SETTLE_S_MAX = 60.0
 @contextmanager
 def etcd() -> Iterator[list[str]]:
     """Run three members of etcd; give their client addresses, the leader's first."""
-    program = ensure(KUBE_LOCAL)
+    program = ensure(KUBERNETES_FROM_SOURCE).with_name("etcd")  # 3.6; conda-forge has only 3.4
     places = find_places(3)
     peers = ",".join(f"m{p.id}=http://{p.host}:{p.peer_port}" for p in places)
     with ExitStack() as stack:
@@ -70,7 +70,6 @@ def etcd() -> Iterator[list[str]]:
             command = [
                 *TIED,
                 str(program),
-                "etcd",
                 *(f"{key}={word}" for key, word in words.items()),
             ]
             log = stack.enter_context((folder / f"{p.id}.log").open("wb"))

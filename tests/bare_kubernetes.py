@@ -9,7 +9,7 @@ as garbage, and a namespace never ends.
 import http.client
 import json
 import os
-import socket
+import random
 import ssl
 import subprocess
 from collections import Counter
@@ -24,8 +24,9 @@ import yaml
 
 from kind_test_helpers.api import Json, Refused
 from kind_test_helpers.commands import await_that, run
-from kind_test_helpers.recipes import KUBE_LOCAL
+from kind_test_helpers.recipes import KUBERNETES
 from kind_test_helpers.tools import ensure
+from process.cluster import is_free
 
 KINDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 CALL_S_MAX = 30.0
@@ -111,7 +112,7 @@ class Bare:
 @contextmanager
 def bare_kubernetes(folder: Path) -> Iterator[Bare]:
     """Run etcd and an API server that has our kinds; their data go with the folder."""
-    program = ensure(KUBE_LOCAL)
+    programs = ensure(KUBERNETES).parent
     client, peer, port = free_ports(3)
     bare = Bare(folder, port)
     (folder / "tokens.csv").write_text(TOKENS)
@@ -124,7 +125,7 @@ def bare_kubernetes(folder: Path) -> Iterator[Bare]:
         stack.enter_context(
             process(
                 [
-                    *(program, "etcd", "--data-dir", folder / "etcd", "--log-level", "warn"),
+                    *(programs / "etcd", "--data-dir", folder / "etcd", "--log-level", "warn"),
                     *("--listen-client-urls", etcd, "--advertise-client-urls", etcd),
                     *("--listen-peer-urls", f"http://127.0.0.1:{peer}", "--unsafe-no-fsync"),
                 ],
@@ -134,7 +135,8 @@ def bare_kubernetes(folder: Path) -> Iterator[Bare]:
         stack.enter_context(
             process(
                 [
-                    *(program, "apiserver", f"--etcd-servers={etcd}", f"--secure-port={port}"),
+                    programs / "kube-apiserver",
+                    *(f"--etcd-servers={etcd}", f"--secure-port={port}"),
                     *("--bind-address=127.0.0.1", f"--cert-dir={folder}/certificates"),
                     *(f"--token-auth-file={folder}/tokens.csv", "--authorization-mode=RBAC"),
                     "--service-cluster-ip-range=10.96.0.0/16",
@@ -192,9 +194,11 @@ def _has_kinds(bare: Bare) -> bool:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports of 127.0.0.1 that nobody listens on."""
-    with ExitStack() as stack:
-        taken = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in taken:
-            each.bind(("127.0.0.1", 0))
-        return [each.getsockname()[1] for each in taken]
+    """Return unused ports of 127.0.0.1.
+
+    The ports are below the ephemeral range, so the kernel cannot assign one of them to another
+    socket before the caller binds it.
+    """
+    candidates = random.sample(range(12_000, 20_000), 1000)
+    unused = (port for port in candidates if is_free("127.0.0.1", port))
+    return [next(unused) for _ in range(count)]

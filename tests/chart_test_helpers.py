@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from kind_test_helpers.recipes import HELM, KUBERNETES
+from kind_test_helpers.recipes import HELM, KUBERNETES_VERSION
 from kind_test_helpers.tools import ensure
 
 ROOT = Path(__file__).parents[1]
@@ -23,7 +23,7 @@ def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def render(
-    *settings: str, apis: tuple[str, ...] = (), kubernetes: str = KUBERNETES
+    *settings: str, apis: tuple[str, ...] = (), kubernetes: str = KUBERNETES_VERSION
 ) -> list[Object]:
     """The objects of a release with `--set` for each setting; raises what helm says."""
     told = helm(

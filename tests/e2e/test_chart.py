@@ -19,7 +19,7 @@ from kind_test_helpers.commands import await_that, run
 from kind_test_helpers.failures import CommandFailed
 from kind_test_helpers.places import REPOSITORY
 from kind_test_helpers.product import Database, exists
-from kind_test_helpers.recipes import HELM, KUBECONFORM, KUBERNETES
+from kind_test_helpers.recipes import HELM, KUBECONFORM, KUBERNETES_VERSION
 from kind_test_helpers.tools import ensure
 
 pytestmark = pytest.mark.e2e
@@ -47,12 +47,12 @@ def columns(cluster: Cluster) -> list[str]:
 def rendered(*settings: str) -> str:
     return run(
         *(ensure(HELM), "template", NAME, str(CHART), "--namespace", "default"),
-        *("--kube-version", KUBERNETES),
+        *("--kube-version", KUBERNETES_VERSION),
         *(word for each in settings for word in ("--set", each)),
     )
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_crds_are_upgraded_and_stay(kubernetes: Cluster, namespace: str, tmp_path: Path) -> None:
     """An upgrade brings the new CRDs; an uninstall leaves them and every FaunaCluster alone."""
     older = tmp_path / "older"
@@ -156,7 +156,7 @@ def write_schema(cluster: Cluster, version: str, kind: str, folder: Path) -> Non
     (folder / f"{kind.lower()}.json").write_text(json.dumps(whole))
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_the_standby_watches_nothing_and_takes_over(release: Release) -> None:
     """Of two pods one watches; the other asks for the Lease alone, until the first one is gone."""
     chosen = ("-l", f"app.kubernetes.io/name={NAME}", "-n", release.namespace)
@@ -192,7 +192,7 @@ def calls_of(release: Release, pod: str) -> set[tuple[str, str]]:
     }
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_protected_clusters_are_not_deleted(release: Release) -> None:
     """A FaunaCluster with deletionProtection stays, with a sentence, until it is lifted."""
     database = Database(release.cluster, release.namespace)
@@ -225,7 +225,7 @@ def refused(release: Release, sentence: str, *command: str) -> None:
         release.cluster.kubectl(*command)
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_claims_of_members_are_not_deleted(release: Release) -> None:
     """A labelled claim stays unless it is quarantined; others are nobody's business."""
     space = ("-n", release.namespace)
@@ -256,7 +256,7 @@ def claim(namespace: str, name: str, labels: dict[str, str]) -> Json:
     }
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_a_namespace_goes_with_what_it_protects_only_on_request(release: Release) -> None:
     """By default a protected cluster holds its namespace; with the exemption it goes along."""
     cluster, path = release.cluster, f"/api/v1/namespaces/{release.namespace}"
@@ -281,7 +281,7 @@ def test_a_namespace_goes_with_what_it_protects_only_on_request(release: Release
     cluster.make_namespace(release.namespace)  # for the fixture that takes it away
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_every_alert_and_panel_has_its_figure(shared: Members) -> None:
     """Each metric that an alert or the dashboard asks for is in a scrape of a real process."""
     database = shared.database
@@ -297,7 +297,7 @@ def test_every_alert_and_panel_has_its_figure(shared: Members) -> None:
     assert set() == wanted - set(operator) - set(member)
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_the_columns_answer_the_first_question(shared: Members) -> None:
     """`kubectl get` answers whether it is available, and why not."""
     database = shared.database

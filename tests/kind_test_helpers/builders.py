@@ -1,8 +1,8 @@
 """How is each recipe made?
 
 House rules: a builder writes into the folder that it is given and nowhere else; it takes nothing
-from PATH but Debian's own programs; what it downloads comes through pip, apt or the Go module
-proxy, with the settings that the caller's environment has for them.
+from PATH but Debian's own programs and micromamba; what it downloads comes through pip, apt,
+micromamba or the Go module proxy, with the settings that the caller's environment has for them.
 """
 
 import os
@@ -20,14 +20,19 @@ from kind_test_helpers.locks import held
 from kind_test_helpers.places import cache
 from kind_test_helpers.recipes import (
     BASE,
-    COREDNS,
+    COREDNS_FROM_SOURCE,
+    COREDNS_PREBUILT,
     DEBIAN,
     GO,
-    HELM,
+    HELM_FROM_SOURCE,
+    HELM_PREBUILT,
     KIND,
-    KUBE_LOCAL,
     KUBECONFORM,
-    KUBECTL,
+    KUBECTL_FROM_SOURCE,
+    KUBECTL_PREBUILT,
+    KUBERNETES_FROM_SOURCE,
+    KUBERNETES_PREBUILT,
+    KUBERNETES_PROGRAMS,
     NODE,
     PAUSE,
     RUNTIME_PACKAGES,
@@ -93,7 +98,18 @@ def build_from_wheel(recipe: Recipe, folder: Path) -> None:
 def build_kube_local(recipe: Recipe, folder: Path) -> None:
     """Compile Kubernetes and etcd into one program."""
     build_go_sources(recipe, folder)
-    (folder / "kubectl").symlink_to(recipe.result)
+    for name in KUBERNETES_PROGRAMS:
+        (folder / name).symlink_to(recipe.result)
+
+
+def install_kubernetes(recipe: Recipe, folder: Path) -> None:
+    """Install Kubernetes and etcd from conda-forge."""
+    _install_from_conda_forge(recipe.ingredients, KUBERNETES_PROGRAMS, folder)
+
+
+def install_program(recipe: Recipe, folder: Path) -> None:
+    """Install one program from conda-forge."""
+    _install_from_conda_forge(recipe.ingredients, (recipe.result,), folder)
 
 
 def build_go_sources(recipe: Recipe, folder: Path) -> None:
@@ -143,10 +159,14 @@ BUILDERS: dict[Recipe, Builder] = {
     PAUSE: build_pause,
     BASE: build_base,
     WORKSHOP: build_workshop,
-    COREDNS: build_go_program,
-    KUBE_LOCAL: build_kube_local,
-    KUBECTL: build_go_sources,
-    HELM: build_go_program,
+    COREDNS_FROM_SOURCE: build_go_program,
+    COREDNS_PREBUILT: install_program,
+    KUBERNETES_FROM_SOURCE: build_kube_local,
+    KUBERNETES_PREBUILT: install_kubernetes,
+    KUBECTL_FROM_SOURCE: build_go_sources,
+    KUBECTL_PREBUILT: install_program,
+    HELM_FROM_SOURCE: build_go_program,
+    HELM_PREBUILT: install_program,
     KUBECONFORM: build_go_program,
     KIND: build_go_program,
     VERSITYGW: build_go_program,
@@ -159,6 +179,27 @@ def _pip() -> tuple[str, ...]:
         if succeeds(python, "-m", "pip", "--version"):
             return (python, "-m", "pip", "--disable-pip-version-check")
     raise Unavailable("There is no pip: run `apt-get install python3-pip` and try again.")
+
+
+def _install_from_conda_forge(
+    packages: tuple[str, ...], programs: tuple[str, ...], folder: Path
+) -> None:
+    """Install `packages` into a temporary environment and keep only `programs`, in `folder`.
+
+    The programs are written in Go and need nothing else from the environment.
+    """
+    work = folder / "conda"
+    run(
+        shutil.which("micromamba") or "micromamba",
+        *("create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"),
+        *("--root-prefix", work, "--prefix", work / "env"),
+        *packages,
+        environment={**environment(), "CONDA_PKGS_DIRS": str(work / "packages")},
+        seconds_max=BUILD_SECONDS_MAX,
+    )
+    for name in programs:
+        (work / "env" / "bin" / name).rename(folder / name)
+    shutil.rmtree(work)
 
 
 def _programs(folder: Path) -> list[Path]:

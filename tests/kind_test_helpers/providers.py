@@ -17,7 +17,7 @@ from kind_test_helpers.images import TARGETS, ensure_images
 from kind_test_helpers.local import cluster as local
 from kind_test_helpers.local.ledger import Ledger
 from kind_test_helpers.local.provisioner import CAPPED_CLASS, CLASS
-from kind_test_helpers.recipes import KUBE_LOCAL, KUBECTL
+from kind_test_helpers.recipes import KUBECTL, KUBERNETES
 from kind_test_helpers.tools import ensure
 
 IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
@@ -67,7 +67,7 @@ def started_here(folder: Path, nodes: int) -> Cluster:
     return Cluster(
         provider="local",
         kubeconfig=kubeconfig,
-        kubectl_program=KUBE_LOCAL.folder / "kubectl",
+        kubectl_program=KUBERNETES.folder / "kubectl",
         images={image.target: image.reference for image in images},
         node_names=running.layout.node_names,
         storage_class=CLASS,

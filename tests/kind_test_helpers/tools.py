@@ -26,10 +26,12 @@ from kind_test_helpers.recipes import (
     KIND,
     KUBECTL,
     PAUSE,
+    PREBUILT,
     TEST_PACKAGES,
     WORKSHOP,
     Builder,
     Recipe,
+    preferred,
 )
 
 OF_OUR_OWN = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})  # what only a local cluster runs
@@ -49,7 +51,7 @@ def ensure(recipe: Recipe, builders: Mapping[Recipe, Builder] = BUILDERS) -> Pat
         unfinished = recipe.folder.with_name(f"{recipe.folder.name}.tmp")
         shutil.rmtree(unfinished, ignore_errors=True)
         unfinished.mkdir(parents=True)
-        with stage(f"{recipe.name} {recipe.version}"):
+        with stage(f"installing {recipe.name} {recipe.version}"):
             builders[recipe](recipe, unfinished)
         assert (unfinished / recipe.result).exists(), f"the builder of {recipe.name} made nothing"
         shutil.rmtree(recipe.folder, ignore_errors=True)
@@ -64,7 +66,8 @@ def needed(chosen: Provider) -> list[Recipe]:
         Provider.KIND: OF_OUR_OWN,
         Provider.NAMED: {KIND, *OF_OUR_OWN},
     }[chosen]
-    return [recipe for recipe in BUILDERS if recipe not in unneeded]
+    alternatives = {*PREBUILT, *PREBUILT.values()} - set(map(preferred, PREBUILT))
+    return [recipe for recipe in BUILDERS if recipe not in unneeded | alternatives]
 
 
 def forget_go_work() -> None:
@@ -78,7 +81,7 @@ def forget_go_work() -> None:
         if work.exists():
             work.rename(cache() / f"{GO_LEFTOVERS}{time.time_ns()}")
     if leftovers := list(cache().glob(f"{GO_LEFTOVERS}*")):
-        say("what only the builds of Go needed is removed meanwhile")
+        say("removing the Go build cache in the background")
         remove = 'nice -n 19 rm -rf -- "$@" </dev/null >/dev/null 2>&1 &'
         subprocess.run(["sh", "-c", remove, "sh", *leftovers], check=True, start_new_session=True)
 
@@ -93,7 +96,8 @@ def main(arguments: list[str]) -> int:
         chosen = provider()
         install_missing(EVERYTHING if chosen is Provider.LOCAL else TEST_PACKAGES)
         for recipe in [by_name[name] for name in arguments] or needed(chosen):
-            say(f"{recipe.name} {recipe.version}: {ensure(recipe)}")
+            ensure(recipe)
+        say(f"the tools are in {cache()}")
         forget_go_work()
     except Unavailable as reason:
         print(reason, file=sys.stderr)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from kind_test_helpers.commands import run
 from kind_test_helpers.local import cluster as local
+from kind_test_helpers.recipes import KUBERNETES
 
 GONE_SECONDS_MAX = 180.0
 # Settings that other programs, or the kernel by itself, change at any time.
@@ -66,7 +67,7 @@ def rules() -> list[str]:
 
 def ours(lines: Iterator[str] | list[str]) -> list[str]:
     """The lines that speak of a local cluster: other programs come and go meanwhile."""
-    return sorted(line for line in lines if "fauna-local" in line or "kube-local" in line)
+    return sorted(line for line in lines if "fauna-local" in line or str(KUBERNETES.folder) in line)
 
 
 def commands() -> Iterator[str]:

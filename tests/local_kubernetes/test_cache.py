@@ -8,8 +8,8 @@ import pytest
 from kind_test_helpers import recipes, tools
 from kind_test_helpers.builders import BUILDERS
 from kind_test_helpers.commands import await_that
-from kind_test_helpers.places import cache
-from kind_test_helpers.recipes import GO, KUBE_LOCAL, PAUSE, Recipe
+from kind_test_helpers.places import PACKAGE, cache
+from kind_test_helpers.recipes import GO, KUBERNETES_FROM_SOURCE, PAUSE, Recipe
 
 TOY = Recipe("toy", "1", ("a",), result="toy")
 
@@ -44,9 +44,33 @@ def test_a_changed_recipe_has_another_folder(changed: Recipe) -> None:
 
 def test_a_changed_need_changes_who_needs_it() -> None:
     """Another Go is another Kubernetes."""
-    other = replace(KUBE_LOCAL, needs=(replace(GO, version="1.99"),))
+    other = replace(KUBERNETES_FROM_SOURCE, needs=(replace(GO, version="1.99"),))
 
-    assert KUBE_LOCAL.digest != other.digest
+    assert KUBERNETES_FROM_SOURCE.digest != other.digest
+
+
+@pytest.mark.parametrize("has_micromamba", [True, False])
+def test_prebuilt_programs_are_used_only_when_micromamba_is_on_the_path(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_micromamba: bool
+) -> None:
+    if has_micromamba:
+        (tmp_path / "micromamba").touch(mode=0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("platform.system", lambda: "Linux")
+    monkeypatch.setattr("platform.machine", lambda: "x86_64")
+
+    chosen = [recipes.preferred(recipe) for recipe in recipes.PREBUILT]
+
+    assert list(recipes.PREBUILT.values() if has_micromamba else recipes.PREBUILT) == chosen
+
+
+def test_source_build_has_the_same_kubernetes_version_as_the_prebuilt_programs() -> None:
+    version = recipes.KUBERNETES_PREBUILT.version
+    modules = (PACKAGE / "kubelocal" / "go.mod").read_text()
+
+    assert f"k8s.io/kubernetes v{version}\n" in modules
+    assert f"k8s.io/kubectl v0{version[1:]}\n" in (PACKAGE / "kubectl" / "go.mod").read_text()
+    assert "go.etcd.io/etcd/server/v3 v3.6." in modules  # the benchmark compares with etcd 3.6
 
 
 def test_a_tool_is_made_once() -> None:

@@ -8,7 +8,7 @@ import pytest
 from kind_test_helpers.choice import CHOSEN, NAMED, Provider, choose, docker_answers
 from kind_test_helpers.debian import INSTALL
 from kind_test_helpers.failures import Unavailable
-from kind_test_helpers.recipes import GO, KIND, KUBE_LOCAL, KUBECTL, WORKSHOP
+from kind_test_helpers.recipes import GO, KIND, KUBECTL, KUBERNETES, WORKSHOP
 from kind_test_helpers.tools import needed
 
 Docker = Callable[[str], None]
@@ -84,7 +84,7 @@ def test_each_provider_needs_its_own_tools() -> None:
     assert [True, False, False] == [each in local for each in (WORKSHOP, KIND, KUBECTL)]
     assert [False, True, True] == [each in kind for each in (WORKSHOP, KIND, KUBECTL)]
     assert [False, False, True] == [each in named for each in (WORKSHOP, KIND, KUBECTL)]
-    assert all({GO, KUBE_LOCAL} <= set(each) for each in (local, kind, named))
+    assert all({GO, KUBERNETES} <= set(each) for each in (local, kind, named))
 
 
 def test_nothing_is_removed_for_what_is_installed() -> None:

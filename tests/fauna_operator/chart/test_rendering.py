@@ -20,7 +20,7 @@ from chart_test_helpers import (
     of_kind,
     render,
 )
-from kind_test_helpers.recipes import KUBERNETES
+from kind_test_helpers.recipes import KUBERNETES_VERSION
 
 CRDS = sorted((ROOT / "crds").glob("*.yaml"))
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())
@@ -33,7 +33,7 @@ def default() -> list[Object]:
 
 def test_lint_finds_nothing() -> None:
     """`helm lint --strict` has nothing to say."""
-    told = helm("lint", "--strict", "--kube-version", KUBERNETES, str(CHART))
+    told = helm("lint", "--strict", "--kube-version", KUBERNETES_VERSION, str(CHART))
     assert (0, True) == (told.returncode, "0 chart(s) failed" in told.stdout), told.stdout
 
 
@@ -142,7 +142,7 @@ def test_a_package_carries_the_crds(tmp_path: Path) -> None:
     """`helm package` follows the link to crds/; what it makes renders the same."""
     assert 0 == helm("package", str(CHART), "--destination", str(tmp_path)).returncode
     [package] = tmp_path.glob("fauna-operator-*.tgz")
-    arguments = ("--namespace", NAMESPACE, "--kube-version", KUBERNETES)
+    arguments = ("--namespace", NAMESPACE, "--kube-version", KUBERNETES_VERSION)
     told = [helm("template", RELEASE, str(of), *arguments).stdout for of in (CHART, package)]
     assert told[0] == told[1]
     assert "kind: CustomResourceDefinition" in told[1]
@@ -276,7 +276,7 @@ def test_names_that_yaml_takes_for_something_else() -> None:
     words = (*("template", "123", str(CHART), "--namespace", "no"), "--set", "enabled=true")
     settings = ("watchNamespaces={on,1e3}", "image.pullSecrets={123}", "priorityClassName=123")
     told = helm(
-        *(*words, "--kube-version", KUBERNETES, "--api-versions", MONITORING[0]),
+        *(*words, "--kube-version", KUBERNETES_VERSION, "--api-versions", MONITORING[0]),
         *(word for each in settings for word in ("--set-string", each)),
     )
     assert 0 == told.returncode, told.stderr
@@ -333,6 +333,6 @@ def test_notes_say_what_follows(setting: str, said: str, tmp_path: Path) -> None
     (copy / "templates/notes.yaml").write_text('told: {{ include "notes" . | quote }}')
     told = helm(
         *("template", RELEASE, str(copy), "--namespace", NAMESPACE, "--set", setting),
-        *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES),
+        *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES_VERSION),
     )
     assert said in yaml.safe_load(told.stdout)["told"]

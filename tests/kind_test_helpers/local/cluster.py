@@ -31,7 +31,7 @@ from kind_test_helpers.local.provisioner import CAPPED_CLASS, CLASS, storage_cla
 from kind_test_helpers.locks import held
 from kind_test_helpers.places import PACKAGE
 from kind_test_helpers.progress import say, stage
-from kind_test_helpers.recipes import COREDNS, KUBE_LOCAL, PAUSE
+from kind_test_helpers.recipes import COREDNS, KUBERNETES, PAUSE
 from kind_test_helpers.tools import ensure
 
 READY_SECONDS_MAX = 300.0
@@ -47,11 +47,13 @@ class LocalCluster:
 
     @property
     def control(self) -> ControlPlane:
-        return ControlPlane(self._machine(CONTROL), KUBE_LOCAL.path, COREDNS.path)
+        return ControlPlane(self._machine(CONTROL), KUBERNETES.folder, COREDNS.path)
 
     @property
     def nodes(self) -> tuple[Node, ...]:
-        return tuple(Node(self._machine(name), KUBE_LOCAL.path) for name in self.layout.node_names)
+        return tuple(
+            Node(self._machine(name), KUBERNETES.folder) for name in self.layout.node_names
+        )
 
     @property
     def kubeconfig(self) -> Path:
@@ -100,14 +102,14 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
     if (ledger := Ledger.load(folder)) is not None:
         running = LocalCluster(ledger.layout)
         if ledger.layout.nodes == nodes and is_whole(running):
-            say(f"the cluster {ledger.layout.id} runs already")
+            say(f"the cluster {ledger.layout.id} is already running")
             running.load(archives)
             return running
         down(folder)
     require_possible()
-    for recipe in (PAUSE, COREDNS, KUBE_LOCAL):
+    for recipe in (PAUSE, COREDNS, KUBERNETES):
         ensure(recipe)
-    with stage(f"a cluster of {nodes} nodes"):
+    with stage(f"starting a cluster of {nodes} nodes"):
         with held("network"):  # or two clusters choose the same addresses
             ledger = begin(folder, nodes)
         cluster = LocalCluster(ledger.layout)
@@ -154,7 +156,7 @@ def start(cluster: LocalCluster, archives: list[Path]) -> None:
                 storage_class(name),
                 manager="kind-test-helpers",
             )
-        say("the control plane answers")
+        say("the control plane is ready")
 
     def start_nodes() -> None:
         first, *others = cluster.nodes

@@ -50,7 +50,7 @@ class ControlPlane:
     """The daemons of the control plane, by the names that a test stops and starts them by."""
 
     machine: Machine
-    kube_local: Path
+    programs: Path  # the folder with etcd and the Kubernetes programs
     coredns: Path
 
     @property
@@ -61,13 +61,13 @@ class ControlPlane:
         admin = f"--kubeconfig={pki}/admin.conf"
         return {
             "etcd": [
-                *(self.kube_local, "etcd", "--data-dir", self.machine.folder / "etcd"),
+                *(self.programs / "etcd", "--data-dir", self.machine.folder / "etcd"),
                 *("--listen-client-urls", ETCD, "--advertise-client-urls", ETCD),
                 *("--listen-peer-urls", "http://127.0.0.1:2380"),
                 *("--unsafe-no-fsync", "--log-level", "warn"),
             ],
             "apiserver": [
-                *(self.kube_local, "apiserver", f"--etcd-servers={ETCD}"),
+                *(self.programs / "kube-apiserver", f"--etcd-servers={ETCD}"),
                 f"--advertise-address={layout.address(self.machine.name)}",
                 f"--secure-port={API_PORT}",
                 f"--service-cluster-ip-range={layout.services}",
@@ -91,7 +91,7 @@ class ControlPlane:
                 "--audit-log-maxbackup=1",
             ],
             "controller-manager": [
-                *(self.kube_local, "controller-manager", admin),
+                *(self.programs / "kube-controller-manager", admin),
                 f"--service-account-private-key-file={pki}/sa.key",
                 f"--root-ca-file={pki}/ca.crt",
                 f"--cluster-signing-cert-file={pki}/ca.crt",
@@ -100,7 +100,7 @@ class ControlPlane:
                 "--leader-elect=false",
                 "--node-monitor-grace-period=20s",
             ],
-            "scheduler": [self.kube_local, "scheduler", admin, "--leader-elect=false"],
+            "scheduler": [self.programs / "kube-scheduler", admin, "--leader-elect=false"],
             "coredns": [self.coredns, "-conf", self.machine.folder / "Corefile"],
         }
 

@@ -54,7 +54,7 @@ class Node:
     """The daemons of one node, by the names that a test stops and starts them by."""
 
     machine: Machine
-    kube_local: Path
+    programs: Path  # the folder with kubelet and kube-proxy
 
     @property
     def name(self) -> str:
@@ -78,7 +78,7 @@ class Node:
         return {
             "containerd": ["/usr/bin/containerd", "-c", folder / "containerd.toml"],
             "kubelet": [
-                *(self.kube_local, "kubelet", f"--config={folder}/kubelet.json"),
+                *(self.programs / "kubelet", f"--config={folder}/kubelet.json"),
                 f"--kubeconfig={pki}/{self.name}.conf",
                 f"--hostname-override={self.name}",
                 f"--node-ip={layout.address(self.name)}",
@@ -86,7 +86,7 @@ class Node:
                 f"--cert-dir={folder}/kubelet-pki",
                 f"--node-labels=topology.kubernetes.io/zone=zone-{number_of(self.name)}",
             ],
-            "proxy": [self.kube_local, "proxy", f"--config={folder}/proxy.json"],
+            "proxy": [self.programs / "kube-proxy", f"--config={folder}/proxy.json"],
         }
 
     def run(self, *command: str | Path) -> str:
