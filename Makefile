@@ -8,12 +8,13 @@ INPUTS ?= 100000
 SECONDS_EACH ?= 60
 export PYTHONDONTWRITEBYTECODE = 1
 
-.PHONY: help run down dev tools test check unit e2e e2e-new process process-new sim planted fuzz fuzz-guided bench
+.PHONY: help run down dev requirements tools test-fast test test-extended check unit process e2e \
+	sim planted fuzz fuzz-guided bench
 
 help: ## list the commands
-	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
+	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-run: dev ## a local Kubernetes with the operator, a three-member FaunaCluster and sample data
+run: requirements dev ## a local Kubernetes with the operator, a three-member FaunaCluster and sample data
 	@PYTHONPATH=tests $(BIN)/python -m kind_test_helpers.run up
 
 down: ## take it down; the machine is as it was
@@ -29,29 +30,32 @@ $(VENV)/.installed: pyproject.toml constraints.txt
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[operator,test]'
 	@touch $@
 
-tools: ## fill the tool cache (Kubernetes, Go, Node, base image)
+requirements:
+	@PYTHONPATH=tests $(PYTHON) -m kind_test_helpers.run check
+
+tools: requirements ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
 	@PYTHONPATH=tests $(PYTHON) -m kind_test_helpers.tools
 
-test: ## everything that can be tested here, stage by stage
-	@$(PYTHON) tests/stages.py all
+test-fast: ## lint, types and unit tests; needs neither root nor Kubernetes
+	@$(PYTHON) tests/stages.py test-fast
 
-check: dev ## format, lint, types, import contracts, tidiness
+test: ## what CI runs: test-fast, simulator, mutation, process and end-to-end tests
+	@$(PYTHON) tests/stages.py test
+
+test-extended: ## exhaustive variants; PARTS="process e2e-operator e2e-data e2e-platform" selects
+	@$(PYTHON) tests/stages.py $(if $(PARTS),dev tools $(addprefix extended-,$(PARTS)),test-extended)
+
+check: dev ## one stage: formatting, lint, types, import contracts, test selection
 	@$(PYTHON) tests/stages.py check
 
-unit: dev ## unit tests and tables
+unit: dev ## one stage: unit tests
 	@$(PYTHON) tests/stages.py unit
 
-process: dev ## members as real processes
+process: dev ## one stage: members as real processes
 	@$(PYTHON) tests/stages.py process
 
-process-new: dev ## those on probation: the matrix of faults in network namespaces, bad disks
-	@$(PYTHON) tests/stages.py process-new
-
-e2e: dev tools ## end to end on a real Kubernetes
+e2e: tools dev ## one stage: end-to-end tests on a real Kubernetes cluster
 	@$(PYTHON) tests/stages.py e2e
-
-e2e-new: dev tools ## end-to-end tests that are on probation
-	@$(PYTHON) tests/stages.py e2e-new
 
 sim: dev ## the simulator: SEEDS=n or EVENTS=n, JOBS=j; SEED=x TRACE=1 tells one (2: every event)
 	@PYTHONPATH=database $(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \

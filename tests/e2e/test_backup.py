@@ -17,7 +17,7 @@ from kind_test_helpers.cluster import Cluster
 from kind_test_helpers.commands import await_that
 from kind_test_helpers.product import exists
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 SPACE = "backups"
 MEGABYTES = 140  # three parts

@@ -8,7 +8,7 @@ from kind_test_helpers.api import Json
 from kind_test_helpers.cluster import Cluster
 from kind_test_helpers.places import REPOSITORY
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 NAME = "alone"
 

@@ -16,7 +16,7 @@ from kind_test_helpers.commands import await_that
 from kind_test_helpers.places import REPOSITORY
 from kind_test_helpers.product import Database
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 HANG_SECONDS = 200.0
 PAGE = (REPOSITORY / "docs/encryption.md").read_text()

@@ -25,7 +25,7 @@ from kind_test_helpers.gate import Gate
 from kind_test_helpers.places import REPOSITORY
 from kind_test_helpers.product import Database, serial
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new, of_our_own]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended, of_our_own]
 
 SPACE = "killed"
 HEALING = {"maxReplacementsPerHour": 10}

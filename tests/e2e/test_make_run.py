@@ -14,7 +14,7 @@ from e2e import printed
 from kind_test_helpers.places import REPOSITORY
 from kind_test_helpers.traces import assert_same, traces
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 HANG_SECONDS = 1200.0
 

@@ -14,7 +14,7 @@ from e2e.members import Members
 from kind_test_helpers.commands import await_that
 from kind_test_helpers.places import REPOSITORY
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 PAGE = (REPOSITORY / "docs/kubectl-fauna.md").read_text()
 COMMANDS = [

@@ -20,7 +20,7 @@ from kind_test_helpers.cluster import Cluster
 from kind_test_helpers.commands import await_that
 from kind_test_helpers.product import Database
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 MEGABYTES = 8  # at 1 MiB/s a backup lasts for long enough to be stopped
 

@@ -9,7 +9,7 @@ from e2e import printed
 from kind_test_helpers import product, run
 from kind_test_helpers.cluster import Cluster
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 
 @pytest.fixture

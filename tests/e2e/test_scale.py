@@ -12,7 +12,7 @@ from kind_test_helpers import product
 from kind_test_helpers.cluster import Cluster
 from kind_test_helpers.product import Database, condition
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 ZONE = "topology.kubernetes.io/zone"
 

@@ -70,7 +70,7 @@ def test_javascript(three: Cluster, number: int) -> None:
     assert ("documents\nsets\nlanguage\n", 0) == (done.stdout, done.returncode), done.stderr
 
 
-@pytest.mark.new
+@pytest.mark.extended
 @EVERY_MEMBER
 def test_go(three: Cluster, number: int) -> None:
     """The same through the Go driver, and the events of a set."""

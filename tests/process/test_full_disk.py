@@ -75,7 +75,14 @@ def test_a_volume_that_fills_up(member: MemberProcess, volume: Path) -> None:
     deleted = _asked(member, "A.byId(1)!.delete()")
     read = _asked(member, "A.all().count()")
     _leave(volume, LAST_RESERVE_BYTES - 8 * MIB)
-    at_last = wait_until(lambda: _refused(member, "A.all().first()!.delete()"), "so are deletes")
+    delete_attempts = 0
+
+    def delete_is_refused() -> str:
+        nonlocal delete_attempts
+        delete_attempts += 1
+        return _refused(member, "A.all().first()!.delete()")
+
+    at_last = wait_until(delete_is_refused, "so are deletes")
     still_read = _asked(member, f"A.byId({DOCUMENTS})!.id == ID('{DOCUMENTS}')")
     (volume / "ballast").unlink()
     wait_until(lambda: _asked(member, "A.create({})").status == 200, "writes are taken again")
@@ -86,10 +93,13 @@ def test_a_volume_that_fills_up(member: MemberProcess, volume: Path) -> None:
     assert "only deletes are accepted" in refused
     assert "not even a delete" in at_last
     assert (200, DOCUMENTS - 1, True) == (deleted.status, read.data, still_read.data)
-    assert 1 < _asked(member, "A.all().count()").data < DOCUMENTS
+    # The member accepts any number of deletes, including none, before it detects the full volume.
+    # One earlier delete and one later create cancel out.
+    accepted_deletes = delete_attempts - 1
+    assert 1 < _asked(member, "A.all().count()").data == DOCUMENTS - accepted_deletes
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_a_volume_that_somebody_else_fills_to_the_last_block(volume: Path) -> None:
     """The member ends and says why, the others go on; with space it is one of a majority again."""
     with cluster(3) as members:

@@ -26,7 +26,7 @@ from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from process.cluster import Cluster, MemberProcess, cluster, wait_until
 from process.damage import KINDS, Found, damage, file_of, probe
 
-pytestmark = [pytest.mark.process, pytest.mark.new]
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 DAMAGES = int(os.environ.get("MATRIX_DAMAGES", "150"))
 FAILURES = int(os.environ.get("MATRIX_FAILURES", "1"))  # rounds
 SEED = int(os.environ.get("MATRIX_SEED", "1"))
@@ -66,7 +66,6 @@ def test_failing_at_the_nth_call(tmp_path: Path) -> None:
             members.wait_until_all_agree()
         workload.run_until(writes=max(WRITES, 1000 - workload.acknowledged()))
     print(workload.report())
-    workload.faults = [fault for fault in workload.faults if workload.in_flight(fault)]
     workload.assert_linearizable()
 
 

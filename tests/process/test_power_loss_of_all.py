@@ -36,7 +36,7 @@ from faunadb.raft.entries import EntryId
 from process.cluster import NO_ANSWER, Cluster, MemberProcess, cluster, wait_until
 from process.recording import Event, Platter, Recorder, Tree, compile_recorder, read_events
 
-pytestmark = [pytest.mark.process, pytest.mark.new]
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 MOMENTS = int(os.environ.get("POWER_LOSS_MOMENTS", "40"))
 SEED = int(os.environ.get("POWER_LOSS_SEED", "1"))
 MEMBERS = (1, 2, 3)

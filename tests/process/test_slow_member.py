@@ -20,7 +20,7 @@ import pytest
 from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow
 from process.cluster import SECRET, Cluster, MemberProcess, cluster, wait_until
 
-pytestmark = [pytest.mark.process, pytest.mark.new]
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 
 CLIENTS, WRITES, ROUNDS = 8, 300, 5  # writes of half a round
 SLOW_S = 0.2  # of one sync
