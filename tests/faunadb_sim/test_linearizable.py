@@ -265,6 +265,24 @@ def test_brute_force_agrees_on_lists(operations: list[Operation]) -> None:
     assert explained(appended, PlainList()) == (check_key(appended) is None)
 
 
+@pytest.mark.parametrize("swapped", [True, False])
+def test_cas_concurrent_with_a_write_is_linearizable_with_either_result(*, swapped: bool) -> None:
+    """The CAS succeeds if it is ordered before the write, and fails if it is ordered after it."""
+    history = [write(1, 0, 1), cas(1, 2, swapped, 2, 5), write(3, 3, 6), read(3, 7, 8)]
+
+    assert explained(history, Register())
+    assert check(history) is None
+
+
+@pytest.mark.parametrize("swapped", [True, False])
+def test_cas_without_a_concurrent_write_has_only_one_valid_result(*, swapped: bool) -> None:
+    """The write starts after the CAS has ended, so it cannot explain a failed CAS."""
+    history = [write(1, 0, 1), cas(1, 2, swapped, 2, 3), write(3, 4, 6), read(3, 7, 8)]
+
+    assert swapped == explained(history, Register())
+    assert swapped == (check(history) is None)
+
+
 # ------------------------------------------------------------ many operations
 
 

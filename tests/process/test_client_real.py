@@ -3,7 +3,6 @@
 import asyncio
 import datetime as dt
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -16,27 +15,29 @@ import pytest
 
 from e2e.workload import Workload
 from fauna_client import AsyncClient, Client, Document, Module, QueryError, Reference, fql
-from process.cluster import cluster
+from faunadb_sim.history import Outcome
+from process.cluster import cluster, find_places
 
 pytestmark = pytest.mark.process
 HANG_S = 60.0
+NEVER_WRITTEN = -1  # the workload writes only positive numbers
 
 
 class Dev:
     """`faunadb dev` on one port and folder, to be killed and started again."""
 
     def __init__(self, folder: Path) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = int(free.getsockname()[1])
+        # Not an ephemeral port: an outgoing connection could take it while the server is down.
+        (self._place,) = find_places(1)
         self._folder = folder
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self.port}"
+        return self._place.endpoint
 
     def start(self) -> None:
-        listen = f"127.0.0.1:{self.port}"
+        listen = f"{self._place.host}:{self._place.client_port}"
         data = str(self._folder / "data")
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
@@ -153,8 +154,14 @@ def test_a_history_through_kills_is_linearizable(dev: Dev) -> None:
     workload.assert_linearizable(acknowledged_min=400)
     with pytest.raises(AssertionError, match="operations"):
         workload.assert_linearizable(acknowledged_min=len(workload.history) + 1)
-    lie = next(n for n, o in enumerate(workload.history) if o.kind == "cas" and o.result)
-    workload.history[lie] = msgspec.structs.replace(workload.history[lie], result=False)
+    # No ordering explains a read of a value that was never written. A flipped compare-and-set
+    # result is not enough, because a concurrent write can explain it.
+    index, read = next(
+        (index, o)
+        for index, o in enumerate(workload.history)
+        if o.kind == "read" and o.outcome is Outcome.OK and o.key.startswith("register-")
+    )
+    workload.history[index] = msgspec.structs.replace(read, result=NEVER_WRITTEN)
     with pytest.raises(AssertionError, match="not linearizable"):
         workload.assert_linearizable(acknowledged_min=400)
 
