@@ -95,6 +95,7 @@ class Workload:
         self._accounts = [str(1000 + number) for number in range(accounts)]
         self.history: list[Operation] = []  # appends are atomic
         self.faults: list[Fault] = []
+        self._pending_writes: dict[str, int] = {}  # start time by client name
         self._numbers = itertools.count(1)  # no value is written twice
         self._stopped = threading.Event()
         self._problems: list[BaseException] = []
@@ -124,8 +125,15 @@ class Workload:
 
     @contextlib.contextmanager
     def fault(self, name: str) -> Iterator[Fault]:
-        """Note when a fault was made; something must be under way then."""
-        fault = Fault(name, time.monotonic_ns())
+        """Wait until a write is in flight, then record the start and the end of a fault."""
+        fault = Fault(name, 0)
+
+        def write_is_pending() -> bool:
+            # The clock is read first, so a write that is still pending ends after `began`.
+            fault.began = time.monotonic_ns()
+            return any(start < fault.began for start in self._pending_writes.copy().values())
+
+        self._await(write_is_pending, f"a write in flight before {name}", HANG_S)
         self.faults.append(fault)
         yield fault
         fault.ended = time.monotonic_ns()
@@ -261,7 +269,7 @@ class Workload:
         chance = random.Random(self._seed * 1000 + number)
         try:
             with contextlib.closing(self._session(number)) as session:
-                asker = _Asker(session, f"client-{number}", self.history)
+                asker = _Asker(session, f"client-{number}", self.history, self._pending_writes)
                 while not self._stopped.is_set():
                     if not self._ask(asker, chance):
                         self._stopped.wait(_AFTER_FAILURE_S)
@@ -303,7 +311,7 @@ class Workload:
 
     def _read_everything(self, session: Session) -> None:
         """Read all registers and seats, and what became of transfers without an answer."""
-        asker = _Asker(session, "last", self.history)
+        asker = _Asker(session, "last", self.history, self._pending_writes)
         for register in self._registers:
             key = f"register-{register}"
             self._insisting(partial(asker.ask, key, "read", None, _READ, id=register))
@@ -348,8 +356,11 @@ class Workload:
 class _Asker:
     """One client: asks, and writes down what it was told."""
 
-    def __init__(self, session: Session, name: str, history: list[Operation]) -> None:
+    def __init__(
+        self, session: Session, name: str, history: list[Operation], pending_writes: dict[str, int]
+    ) -> None:
         self._session, self._name, self._history = session, name, history
+        self._pending_writes = pending_writes
         self.seen: dict[str, Any] = {}  # what each register was, the last time
 
     def ask(self, key: str, kind: Kind, argument: Any, text: str, **values: Any) -> bool:
@@ -357,6 +368,8 @@ class _Asker:
         outcome, result = Outcome.OK, None
         ts: int = values.get("number", 0)  # of an unknown transfer: how to find its fate
         start = time.monotonic_ns()
+        if kind in _WRITES:
+            self._pending_writes[self._name] = start
         try:
             result, ts = self._session.run(text, **values)
             if kind == "insert":
@@ -369,6 +382,8 @@ class _Asker:
             outcome = Outcome.FAILED
         except Unknown:
             outcome = Outcome.UNKNOWN
+        finally:
+            self._pending_writes.pop(self._name, None)  # before `end`: see `Workload.fault`
         end = time.monotonic_ns()
         if kind == "write":
             result = None
