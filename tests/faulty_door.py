@@ -33,10 +33,10 @@ PER_THOUSAND = {  # a look is a dozen reads, and half of all looks shall come th
 }
 LOST_EVENTS_PERCENT = 25
 WRITES = frozenset({"POST", "PUT", "PATCH", "DELETE"})
-OF_WRITES = (
-    "409",
-    "500 but done",
-)  # there are few: what has not happened is due at the 20th
+# Tests assert that each of these faults occurred. Any that has not been drawn after
+# `FORCED_AFTER_WRITES` writes is injected into the next request to which it can apply.
+GUARANTEED = ("409", "500 but done", "old", "429", "500", "cut")
+FORCED_AFTER_WRITES = 20
 HANDED_ON = ("Accept", "Content-Type")
 
 
@@ -93,14 +93,14 @@ class FaultyDoor:
             drawn -= share
         writes = request.method in WRITES
         self.writes += writes
-        due = [name for name in OF_WRITES if not self.happened[name]]
-        if writes and due and self.writes >= 20:
-            return due[0]
         possible = {
             "409": writes,
             "500 but done": writes,
             "old": not writes and _question(request) in self.past,
         }
+        due = [name for name in GUARANTEED if not self.happened[name] and possible.get(name, True)]
+        if due and self.writes >= FORCED_AFTER_WRITES:
+            return due[0]
         return fault if possible.get(fault, True) else ""
 
     async def _watch(self, request: web.Request) -> web.StreamResponse:

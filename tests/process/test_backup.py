@@ -280,6 +280,18 @@ def test_a_killed_job_is_never_complete_and_is_made_good(
     """Killed at any moment there is no manifest, or all of it; the same command ends it."""
     where = store(s3, "backups/killed")
     words = backup_words(people, "b1", *where, "--scratch-dir", str(tmp_path))
+
+    def assert_complete_or_absent() -> None:
+        verified = run_program("verify", *named(people, "b1"), *where, check=False)
+        assert 0 == verified.returncode or (REFUSED, "no_backup") == reason_of(verified)[:2]
+
+    # Depending on the machine, all timed kills can miss the job's work, so kill it mid-job first.
+    with subprocess.Popen([*TIED, *PROGRAM, *words], stderr=subprocess.PIPE, text=True) as job:
+        assert job.stderr is not None
+        downloading = any("download" in line for line in job.stderr)
+        job.kill()
+    assert downloading
+    assert_complete_or_absent()
     for delay_s in (0.8, 1.2, 1.6):
         process = subprocess.Popen([*TIED, *PROGRAM, *words], stderr=subprocess.DEVNULL)
         try:
@@ -287,8 +299,7 @@ def test_a_killed_job_is_never_complete_and_is_made_good(
         except subprocess.TimeoutExpired:
             process.send_signal(signal.SIGKILL)
             process.wait()
-        verified = run_program("verify", *named(people, "b1"), *where, check=False)
-        assert 0 == verified.returncode or (REFUSED, "no_backup") == reason_of(verified)[:2]
+        assert_complete_or_absent()
     made = result_of(run_program(*words))
     assert made == result_of(run_program(*words)), "a complete one is told again"
 

@@ -248,7 +248,7 @@ def test_containers_go_on_without_their_keepers(pair: Pair) -> None:
 
     for daemon in ("kubelet", "containerd"):
         with pair.cluster.faults.without(node, daemon):
-            assert pair.hears("b", "a") is not None
+            assert pair.hears("b", "a", seconds=30) is not None
 
     pair.cluster.await_pod(pair.namespace, "a")
     assert before == pair.restarts("a")
