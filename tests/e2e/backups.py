@@ -213,3 +213,11 @@ def this_machine(kubernetes: Cluster) -> str:
         probe.connect((kubernetes.node_address, 9))
         found: str = probe.getsockname()[0]
         return found
+
+
+def saved(here: Backed, stem: str) -> str:
+    """Take a backup whose data outlives its FaunaBackup, and return its name."""
+    name = here.fresh(stem)
+    here.backup(name, deletionPolicy="Retain")
+    assert "Completed" == here.await_phase(name, "Completed", "Failed")["phase"]
+    return name

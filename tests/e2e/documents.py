@@ -19,6 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from fauna_client import Client, Contended, DeadlineExceeded, OutcomeUnknown, Unavailable
+from faunadb.disk.wal import LOG_MEMORY_BYTES
 from kind_test_helpers.product import Database
 
 MEGABYTES = 110
@@ -35,6 +36,14 @@ _WRITE = """
 documents.forEach(document => if (Load.byId(document.id) == null) { Load.create(document) })
 """
 _READ = "numbers.map(number => Load.byId(number)?.text)"
+_MAKE_SCRATCH = (
+    'if (Collection.byName("Scratch") == null) { Collection.create({ name: "Scratch" }) }'
+)
+_OVERWRITE = """
+let document = Scratch.byId(number)
+if (document == null) { Scratch.create({ id: number, text: text }).id }
+else { document!.update({ text: text }).id }
+"""
 
 
 def fill(database: Database, megabytes: int = MEGABYTES) -> None:
@@ -69,6 +78,22 @@ def assert_whole(database: Database, megabytes: int = MEGABYTES) -> None:
         wrong = [number for part in lanes.map(other, _parts(megabytes)) for number in part]
     assert not wrong, f"{len(wrong)} documents are lost or changed: {wrong[:10]}"
     print(f"{megabytes} MB are what was written, read in {time.monotonic() - began:.1f} s")
+
+
+def overflow_log(database: Database) -> None:
+    """Overwrite a few documents until the start of the Raft log has left the members' memory.
+
+    After that, a leader sends a snapshot to every new member. The data set stays small.
+    """
+    writes_per_lane = LOG_MEMORY_BYTES * 9 // 8 // TEXT_BYTES // LANES + 1
+
+    def overwrite(number: int) -> None:
+        for version in range(writes_per_lane):
+            _insist(client, _OVERWRITE, number=number, text=text(version))
+
+    with _client(database) as client, ThreadPoolExecutor(LANES) as lanes:
+        _insist(client, _MAKE_SCRATCH)
+        list(lanes.map(overwrite, range(1, LANES + 1)))
 
 
 def text(number: int) -> str:

@@ -64,10 +64,11 @@ class Writers:
 
         await_that(f"{writes} more writes", enough, seconds_max=HANG_SECONDS)
 
-    def there(self) -> set[int]:
-        """Return the numbers that can be read now."""
+    def there(self, copy: Database | None = None) -> set[int]:
+        """Return the numbers that can be read now, from `copy` if it is given."""
         found: set[int] = set()
-        with self._session() as session:
+        doors, secret = (copy.doors(), copy.secret()) if copy else (self._doors, self._secret)
+        with contextlib.closing(ClientSession(doors, secret)) as session:
             for first in range(1, max(self.acknowledged) + 1, CHUNK):
                 ask = partial(answered, session, _RANGE, first=first, last=first + CHUNK - 1)
                 found.update(await_that("an answer", ask, seconds_max=HANG_SECONDS))

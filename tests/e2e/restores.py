@@ -5,6 +5,7 @@ House rule: a wait says what the resource says of itself.
 
 import json
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from kind_test_helpers.api import Json
@@ -79,3 +80,8 @@ class Restores:
         except Exception as late:
             late.add_note(json.dumps(self.status(name)))
             raise
+
+
+def say_time(micros: int) -> str:
+    """Format a transaction time (microseconds since 1970) for `source.targetTime`."""
+    return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=micros)).isoformat()

@@ -5,6 +5,7 @@ The committed configuration comes from status, which the operator takes from the
 
 import contextlib
 import json
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -144,3 +145,37 @@ def under_load(
         raise
     finally:
         print(f"\n{workload.report()}")
+
+
+def pod_uids(shape: Shape) -> dict[str, str]:
+    """Return the UID of each member's pod, by pod name."""
+    return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in shape.database.pods()}
+
+
+def follower(shape: Shape) -> str:
+    """Return the name of a voter that is not the leader."""
+    return min(set(shape.voters()) - {shape.status()["leader"]})
+
+
+def empty_directory(shape: Shape, member: str) -> None:
+    """Erase the contents of a member's volume and kill its process."""
+    space, faults = shape.database.namespace, shape.database.cluster.faults
+    faults.destroy_volume(space, f"data-{member}")
+    faults.kill(space, member)
+
+
+def replaced(
+    shape: Shape, workload: Workload, victim: str, way: str, act: Callable[[Shape, str], None]
+) -> None:
+    """Apply the fault `act` to `victim` and wait until a new member has replaced it."""
+    before, began = shape.voters(), time.monotonic()
+    with workload.fault(f"{way} of {victim}"):
+        act(shape, victim)
+    shape.await_step(f"{victim} to leave", lambda: victim not in shape.voters())
+    shape.await_settled(3)
+    after = shape.voters()
+    [new] = after.keys() - before.keys()
+    assert {victim} == before.keys() - after.keys()
+    assert shape.received_snapshot(new)
+    workload.run_until(writes=20)
+    print(f"{way}: {new} for {victim} after {time.monotonic() - began:.0f} s")

@@ -68,6 +68,7 @@ def test_wiped_status_is_rebuilt(members: Members) -> None:
     assert (uids, restarts) == (members.uids(), members.restarts())
 
 
+@pytest.mark.extended
 @of_our_own  # beside the cluster, an operator reaches no pod of another provider's
 def test_operator_killed_after_every_write_of_the_bootstrap(
     kubernetes: Cluster, namespace: str, tmp_path: Path

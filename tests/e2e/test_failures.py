@@ -22,8 +22,6 @@ from kind_test_helpers.places import run_folder
 
 pytestmark = pytest.mark.e2e
 
-KILLS = 10
-OUTAGE_SECONDS = 60.0
 SLOW_SYNC_SECONDS = 1.0
 
 
@@ -46,12 +44,13 @@ def judged(members: Members, name: str) -> Iterator[Workload]:
         print(f"\n{workload.report()}")
 
 
-def test_leader_killed_again_and_again(members: Members) -> None:
-    """The leader dies ten times, by kill -9 and by forced deletion, and no write is lost."""
+@pytest.mark.parametrize("kills", [2, pytest.param(10, marks=pytest.mark.extended)])
+def test_leader_killed_again_and_again(members: Members, kills: int) -> None:
+    """The leader dies repeatedly, by kill -9 and by forced deletion, and no write is lost."""
     space, faults = members.database.namespace, members.database.cluster.faults
     pauses = []
     with judged(members, "leader-killed") as workload:
-        for turn in range(KILLS):
+        for turn in range(kills):
             leader = members.leader()
             forced = bool(turn % 2)
             way = "forced deletion" if forced else "kill -9"
@@ -122,21 +121,22 @@ def test_node_of_the_leader(members: Members, way: str) -> None:
     assert before == members.uids()
 
 
-def test_api_server_stopped(members: Members) -> None:
-    """A minute without an API server replaces nothing, and writes go on."""
+@pytest.mark.parametrize("outage_s", [10, pytest.param(60, marks=pytest.mark.extended)])
+def test_api_server_stopped(members: Members, outage_s: int) -> None:
+    """An outage of the API server replaces nothing, and writes go on."""
     before, restarts = members.uids(), members.restarts()
     with judged(members, "api-server") as workload, contextlib.ExitStack() as lasting:
         with workload.fault("API server stopped"):
             faults = members.database.cluster.faults
             lasting.enter_context(faults.without_control("apiserver"))
-        until = time.monotonic() + OUTAGE_SECONDS
+        until = time.monotonic() + outage_s
         while time.monotonic() < until:
             workload.run_until(writes=50)
     assert before == members.uids()
     assert restarts == members.restarts()
 
 
-@pytest.mark.new
+@pytest.mark.extended
 def test_disk_of_the_leader(members: Members, tmp_path: Path) -> None:
     """The leader's log is on a slow disk, then on one that fails; the others go on both times."""
     space, faults = members.database.namespace, members.database.cluster.faults

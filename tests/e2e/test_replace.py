@@ -6,14 +6,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from e2e.shapes import HANG_SECONDS, QUICK, Shape, under_load
-from e2e.workload import Workload
+from e2e.shapes import HANG_SECONDS, QUICK, Shape, empty_directory, follower, replaced, under_load
 from kind_test_helpers import product
 from kind_test_helpers.commands import await_that
 from kind_test_helpers.failures import CommandFailed
 from kind_test_helpers.product import Database, condition
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 HEALING = {"maxReplacementsPerHour": 10}
 PEER_PORT = 7500
@@ -40,12 +39,6 @@ def lose_volume(shape: Shape, member: str) -> None:
     api.merge(path, {"metadata": {"finalizers": None}})  # before, they would be put there again
 
 
-def empty_directory(shape: Shape, member: str) -> None:
-    space, faults = shape.database.namespace, shape.database.cluster.faults
-    faults.destroy_volume(space, f"data-{member}")
-    faults.kill(space, member)
-
-
 def lose_log(shape: Shape, member: str) -> None:
     space, faults = shape.database.namespace, shape.database.cluster.faults
     faults.destroy_volume(space, f"data-{member}", "wal")
@@ -67,27 +60,6 @@ def test_every_way_of_losing_a_volume(shape: Shape) -> None:
             replaced(shape, workload, follower(shape), way, lose)
         replaced(shape, workload, shape.status()["leader"], "leader's claim deleted", delete_claim)
     assert "MemberReplaced" in shape.events()
-
-
-def follower(shape: Shape) -> str:
-    return min(set(shape.voters()) - {shape.status()["leader"]})
-
-
-def replaced(
-    shape: Shape, workload: Workload, victim: str, way: str, act: Callable[[Shape, str], None]
-) -> None:
-    """Do something to a member and wait until another one votes in its place."""
-    before, began = shape.voters(), time.monotonic()
-    with workload.fault(f"{way} of {victim}"):
-        act(shape, victim)
-    shape.await_step(f"{victim} to leave", lambda: victim not in shape.voters())
-    shape.await_settled(3)
-    after = shape.voters()
-    [new] = after.keys() - before.keys()
-    assert {victim} == before.keys() - after.keys()
-    assert shape.received_snapshot(new)
-    workload.run_until(writes=20)
-    print(f"{way}: {new} for {victim} after {time.monotonic() - began:.0f} s")
 
 
 def node_of(shape: Shape, member: str) -> str:

@@ -5,14 +5,13 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from e2e.backups import Backed, backed, storage
+from e2e.backups import Backed, backed, saved, storage
 from e2e.documents import assert_whole, fill
 from e2e.lost_writes import Writers, fates
-from e2e.restores import EVERY_SECONDS, HANG_SECONDS, Restores
+from e2e.restores import EVERY_SECONDS, HANG_SECONDS, Restores, say_time
 from e2e.shapes import under_load
 from fauna_client import Client, fql
 from kind_test_helpers import product
@@ -21,7 +20,7 @@ from kind_test_helpers.cluster import Cluster
 from kind_test_helpers.commands import await_that
 from kind_test_helpers.product import Database, exists
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 SPACE = "restores"
 MEGABYTES = 140
@@ -147,14 +146,6 @@ def test_back_to_a_moment(here: Backed) -> None:
     here.archive(enabled=False)
 
 
-def saved(here: Backed, stem: str) -> str:
-    """Make a backup that stays; return its name."""
-    name = here.fresh(stem)
-    here.backup(name, deletionPolicy="Retain")
-    assert "Completed" == here.await_phase(name, "Completed", "Failed")["phase"]
-    return name
-
-
 @contextmanager
 def lags(here: Backed) -> Iterator[list[float]]:
     """Ask the archive all the time how many seconds it is behind."""
@@ -177,10 +168,6 @@ def written(database: Database, text: str) -> int:
     """Ask, and return the time of the transaction in microseconds since 1970."""
     with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
         return client.run(fql(text)).txn_ts
-
-
-def say_time(micros: int) -> str:
-    return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=micros)).isoformat()
 
 
 def test_in_place(here: Backed) -> None:

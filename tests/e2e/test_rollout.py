@@ -5,11 +5,11 @@ from functools import partial
 
 import pytest
 
-from e2e.shapes import QUICK, Shape, under_load
+from e2e.shapes import QUICK, Shape, pod_uids, under_load
 from kind_test_helpers import product
 from kind_test_helpers.product import Database, condition
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 
 @pytest.fixture
@@ -20,10 +20,6 @@ def shape(installed: Database) -> Shape:
     found.await_template()
     found.await_settled(3)
     return found
-
-
-def pod_uids(shape: Shape) -> dict[str, str]:
-    return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in shape.database.pods()}
 
 
 def test_resources_change_under_load(shape: Shape) -> None:

@@ -1,0 +1,295 @@
+"""The product's main scenarios on a real Kubernetes cluster, with a small data set.
+
+All tests share one Helm release and one FaunaCluster. Each test starts from three healthy members,
+leaves three healthy members, and can run alone. Clients run during every scenario and their
+history is checked. A restore discards writes on purpose, so those tests check exactly which writes
+were kept, and then check linearizability on the restored cluster.
+
+The extended suite runs the same operations with large data and more kinds of faults.
+"""
+
+import json
+import secrets
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+
+import pytest
+
+from e2e.backups import Backed, saved, storage, store
+from e2e.documents import assert_whole, fill, overflow_log
+from e2e.lost_writes import Writers, fates
+from e2e.members import Members
+from e2e.releases import NAME, Release, await_leader, released
+from e2e.restores import Restores, say_time
+from e2e.shapes import QUICK, Shape, empty_directory, follower, pod_uids, replaced, under_load
+from e2e.workload import Workload
+from kind_test_helpers import product
+from kind_test_helpers.api import Json
+from kind_test_helpers.cluster import Cluster
+from kind_test_helpers.product import Database
+
+pytestmark = pytest.mark.e2e
+
+MEGABYTES = 1
+CLIENTS = 4
+CLIENTS_DURING_FAULT = 12  # enough that a write is always in flight when the fault is injected
+WRITES = 50  # acknowledged between two steps of a scenario
+
+
+@pytest.fixture(scope="module")
+def release(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
+    """The chart, installed with its default values in a new namespace."""
+    namespace = f"mission-{secrets.token_hex(3)}"
+    kubernetes.make_namespace(namespace)
+    try:
+        with released(kubernetes, namespace, tmp_path_factory.mktemp("helm")) as installed:
+            yield installed
+    finally:
+        kubernetes.kubectl("delete", "namespace", namespace, "--wait=false")
+
+
+@pytest.fixture(scope="module")
+def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Backed]:
+    """A FaunaCluster with a few documents, and the S3 server for its backups."""
+    cluster, namespace = release.cluster, release.namespace
+    database = Database(cluster, namespace)
+    with store(cluster, namespace, tmp_path_factory.mktemp("s3")) as server:
+        backup = {"storage": storage(server)}
+        try:
+            database.create(product.manifest(cluster, updateStrategy=QUICK, backup=backup))
+            database.await_ready()
+            fill(database, MEGABYTES)
+            yield Backed(database, server)
+        finally:
+            # Finalizers need the operator and the S3 server, so these resources go first.
+            for kind in ("faunarestore", "faunabackup", "faunacluster"):
+                cluster.kubectl("delete", kind, "--all", "-n", namespace)
+
+
+@pytest.fixture
+def shape(backups: Backed) -> Shape:
+    """The shared FaunaCluster, with three healthy members."""
+    found = Shape(backups.database)
+    found.await_settled(3)
+    return found
+
+
+@pytest.fixture(scope="module")
+def truncated_log(backups: Backed) -> None:
+    """Make the leader send a snapshot, instead of the whole log, to every new member."""
+    overflow_log(backups.database)
+
+
+def checked_clients(
+    database: Database, name: str, clients: int = CLIENTS
+) -> AbstractContextManager[Workload]:
+    """Run clients during a block, then check their history and the documents."""
+    return under_load(database, f"mission-{name}", clients=clients, megabytes=MEGABYTES)
+
+
+def assert_serves_clients(database: Database, name: str) -> None:
+    """Check that a cluster has all documents and produces a linearizable history."""
+    assert_whole(database, MEGABYTES)  # first, because `under_load` rewrites missing documents
+    with checked_clients(database, name):
+        Shape(database).await_settled(3)
+
+
+def restore(database: Database, name: str, source: Json, target: Json | None = None) -> Json:
+    """Run a FaunaRestore to completion and return its status. The default target is in place."""
+    restores = Restores(database)
+    restores.ask(name, source, target)
+    status = restores.await_phase(name, "Completed", "Failed")
+    assert "Completed" == status["phase"], status
+    return status
+
+
+def test_helm_install_starts_the_operator(release: Release) -> None:
+    status = json.loads(release.helm("status", NAME, "--output", "json"))
+
+    assert "deployed" == status["info"]["status"]
+    assert 2 == len(release.pods())
+    assert await_leader(release) in release.pods()
+
+
+def test_applied_cluster_becomes_ready(shape: Shape) -> None:
+    status, pods = shape.status(), shape.database.pods()
+
+    assert ("Running", 3, 3) == (status["phase"], status["voters"], status["readyReplicas"])
+    assert 3 == len({pod["spec"]["nodeName"] for pod in pods})
+    assert_serves_clients(shape.database, "ready")
+
+
+def test_killed_leader_loses_no_write(shape: Shape) -> None:
+    database, members, voters = shape.database, Members(shape.database), shape.voters()
+    with checked_clients(database, "killed-leader", CLIENTS_DURING_FAULT) as workload:
+        leader, restarts = members.leader(), members.restarts()
+        with workload.fault(f"kill -9 of {leader}") as fault:
+            database.cluster.faults.kill(database.namespace, leader)
+        workload.await_recovery(fault)
+        shape.await_step(f"{leader} to restart", lambda: members.restarts() != restarts)
+        members.await_whole()
+
+    assert {**restarts, leader: restarts[leader] + 1} == members.restarts()
+    assert voters == shape.voters()
+
+
+def test_rolling_update_fails_no_request(shape: Shape) -> None:
+    shape.await_template()
+    pods, voters = pod_uids(shape), shape.voters()
+    with checked_clients(shape.database, "rolling-update") as workload:
+        shape.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
+        shape.await_step("new pods", lambda: not pods.items() & pod_uids(shape).items())
+        shape.await_settled(3)
+
+    assert [] == workload.failed_for_the_client()
+    assert voters == shape.voters()
+    containers = [pod["spec"]["containers"][0] for pod in shape.database.pods()]
+    assert ["90m"] * 3 == [each["resources"]["requests"]["cpu"] for each in containers]
+
+
+@pytest.mark.usefixtures("truncated_log")
+def test_scale_from_three_to_five_and_back(shape: Shape) -> None:
+    three = shape.voters()
+    with checked_clients(shape.database, "scale") as workload:
+        shape.edit(replicas=5)
+        shape.await_settled(5)
+        five = shape.voters()
+        added = five.keys() - three.keys()
+        assert [True, True] == [shape.received_snapshot(name) for name in added]
+        workload.run_until(writes=WRITES)
+
+        shape.edit(replicas=3)
+        shape.await_settled(3)
+
+    removed = five.keys() - shape.voters().keys()
+    quarantined = {claim["metadata"]["name"] for claim in shape.claims(quarantined=True)}
+    assert 2 == len(removed)
+    assert {f"data-{name}" for name in removed} <= quarantined
+
+
+@pytest.mark.usefixtures("truncated_log")
+def test_member_with_lost_volume_is_replaced(shape: Shape) -> None:
+    with checked_clients(shape.database, "lost-volume", CLIENTS_DURING_FAULT) as workload:
+        replaced(shape, workload, follower(shape), "lost volume", empty_directory)
+
+    assert "MemberReplaced" in shape.events()
+
+
+def test_backup_to_s3(shape: Shape, backups: Backed) -> None:
+    name = backups.fresh("backup")
+    with checked_clients(shape.database, "backup"):
+        backups.backup(name, verify="Restore")
+        status = backups.await_phase(name, "Completed", "Failed")
+
+    assert ("Completed", "Restore") == (status["phase"], status.get("verified")), status
+    assert "manifest.json" in backups.objects(name)
+    assert status["parts"] + 1 == len(backups.objects(name))
+
+
+def test_restore_in_place(shape: Shape, backups: Backed) -> None:
+    """Only the writes between the backup and the restore are discarded."""
+    database, before = shape.database, shape.status()
+    with Writers(database) as writers:
+        writers.run_until(writes=WRITES)
+        before_backup = set(writers.acknowledged)
+        backup = saved(backups, "in-place")
+        writers.run_until(writes=WRITES)
+
+        status = restore(database, backups.fresh("in-place"), {"backupName": backup})
+
+        after = shape.await_settled(3)
+        writers.run_until(writes=WRITES)
+
+    present = writers.there()
+    assert before_backup <= present
+    assert [True, False, True] == fates(writers.acknowledged, present)
+    assert backups.status(backup)["stateHash"] == status["stateHash"]
+    assert before["clusterID"] == after["clusterID"]
+    assert before["incarnation"] + 1 == after["incarnation"]
+    assert_serves_clients(database, "in-place")
+
+
+def test_restore_to_a_point_in_time(shape: Shape, backups: Backed) -> None:
+    """The archived log adds the writes between the backup and the target time, and no others."""
+    database = shape.database
+    backups.archive(enabled=True)
+    with Writers(database) as writers:
+        backup = saved(backups, "base")
+        writers.run_until(writes=WRITES)
+        target = max(writers.acknowledged.copy().values())
+        writers.run_until(writes=WRITES)
+        before_restore = writers.acknowledged.copy()
+        shape.await_step(
+            "the archive to pass the target time",
+            lambda: backups.archived().get("archived_ts", 0) >= max(before_restore.values()),
+        )
+
+        source = {"backupName": backup, "targetTime": say_time(target)}
+        status = restore(database, backups.fresh("point-in-time"), source)
+
+        shape.await_settled(3)
+        writers.run_until(writes=WRITES)
+    backups.archive(enabled=False)
+
+    present = writers.there()
+    up_to_target = {number for number, ts in before_restore.items() if ts <= target}
+    assert up_to_target == before_restore.keys() & present
+    assert [True, False, True] == fates(writers.acknowledged, present)
+    assert backups.status(backup)["snapshotIndex"] < status["restoredIndex"]
+    assert_serves_clients(database, "point-in-time")
+
+
+def test_restore_to_a_new_cluster(shape: Shape, backups: Backed) -> None:
+    """The new cluster has the writes up to the backup, and the source cluster keeps all writes."""
+    source = shape.database
+    copy = Database(source.cluster, source.namespace, "copy")
+    target = {"newCluster": {"name": copy.name, "spec": product.manifest(source.cluster)["spec"]}}
+    try:
+        with Writers(source) as writers:
+            writers.run_until(writes=WRITES)
+            before_backup = set(writers.acknowledged)
+            backup = saved(backups, "new-cluster")
+            writers.run_until(writes=WRITES)
+
+            status = restore(source, backups.fresh("new-cluster"), {"backupName": backup}, target)
+
+        copy.await_ready()
+        present = writers.there(copy)
+        assert before_backup <= present
+        assert [True, False] == fates(writers.acknowledged, present)
+        assert [True] == fates(writers.acknowledged, writers.there())
+        assert backups.status(backup)["stateHash"] == status["stateHash"]
+        assert source.status()["clusterID"] != copy.status()["clusterID"] == status["newClusterID"]
+        assert_serves_clients(copy, "new-cluster")
+    finally:
+        where = ("-n", copy.namespace, "--ignore-not-found", "--wait=false")
+        copy.cluster.kubectl("delete", "faunacluster", copy.name, *where)
+
+
+def test_recovery_from_a_lost_majority(shape: Shape, backups: Backed) -> None:
+    """Two of three volumes are lost. Only writes that the survivor never received may be lost."""
+    database, before, survivor = shape.database, shape.status(), follower(shape)
+    faults, lost = database.cluster.faults, shape.voters().keys() - {survivor}
+    with Writers(database) as writers:
+        writers.run_until(writes=10 * WRITES)
+        for member in lost:
+            faults.destroy_volume(database.namespace, f"data-{member}")
+        for member in lost:
+            faults.delete(database.namespace, member, force=True)
+        shape.await_step(
+            "Available=False", lambda: product.condition(shape.status(), "Available") == "False"
+        )
+        before_recovery = writers.acknowledged.copy()
+
+        status = restore(database, backups.fresh("recovery"), {"survivingMember": {"auto": True}})
+
+        shape.await_settled(3)
+        writers.run_until(writes=WRITES)
+
+    assert (survivor, before["incarnation"] + 1) == (status["survivor"], status["newIncarnation"])
+    assert survivor in shape.voters()
+    assert not lost & shape.voters().keys()
+    present = writers.there()
+    assert fates(before_recovery, present) in ([True], [True, False])
+    assert writers.acknowledged.keys() - before_recovery.keys() <= present
+    assert_serves_clients(database, "recovery")
