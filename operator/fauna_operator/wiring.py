@@ -34,6 +34,7 @@ from fauna_operator.kube import PATHS, Kube, Object, connect
 from fauna_operator.lease import Lease
 from fauna_operator.liveness import RELIST, Pulse
 from fauna_operator.metrics import Metrics
+from fauna_operator.model.restores import ACCEPTED
 from fauna_operator.observe import is_ready
 from fauna_operator.reconcile import Cluster
 from fauna_operator.render.names import BACKUP, CLUSTER, GROUP, SCHEDULE
@@ -172,6 +173,10 @@ class Bell:
         for label, owner in WAKES.items():
             if label in metadata.get("labels", {}):
                 self._supervisor.wake(owner, space, metadata["labels"][label])
+        if kind == "FaunaRestore" and (item.get("status") or {}).get("phase") == ACCEPTED:
+            # The restore's reconciler also wakes the cluster, but usually before this event has
+            # invalidated the cluster's cached observation, so that reconcile misses the restore.
+            self._supervisor.wake("FaunaCluster", *cluster)
         if kind in KEPT and cluster != EVERYBODY:
             self._supervisor.wake(KEEPER, *cluster)
 

@@ -300,6 +300,16 @@ def test_the_bell_wakes_whom_it_concerns(
     assert expected == woken.names
 
 
+def test_accepted_restore_wakes_its_cluster() -> None:
+    """Without this, an idle cluster starts the restore only at its next periodic reconcile."""
+    woken = Woken()
+    restore = item("r", {"target": {"inPlace": {"clusterName": "a"}}})
+
+    Bell(woken, Changes()).ring("FaunaRestore", {**restore, "status": {"phase": "Accepted"}})
+
+    assert ["FaunaRestore default/r", "FaunaCluster default/a"] == woken.names
+
+
 def test_who_lost_something_is_woken() -> None:
     """A pod that a list does not show any more wakes its cluster."""
     woken = Woken()
