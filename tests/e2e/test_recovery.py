@@ -14,7 +14,7 @@ from kind_test_helpers.api import Json
 from kind_test_helpers.commands import await_that
 from kind_test_helpers.product import Database
 
-pytestmark = [pytest.mark.e2e, pytest.mark.new]
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 AUTO = {"survivingMember": {"auto": True}}
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
