@@ -6,19 +6,21 @@ BIN := $(VENV)/bin
 SEEDS ?= 40
 INPUTS ?= 100000
 SECONDS_EACH ?= 60
+NAME ?= versus_etcd
 export PYTHONDONTWRITEBYTECODE = 1
+export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
 .PHONY: help run down dev requirements tools test-fast test test-extended check unit process e2e \
-	sim planted fuzz fuzz-guided bench
+	sim mutation fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
 run: requirements dev ## a local Kubernetes with the operator, a three-member FaunaCluster and sample data
-	@PYTHONPATH=tests $(BIN)/python -m kind_test_helpers.run up
+	@$(BIN)/python -m devcluster up
 
 down: ## take it down; the machine is as it was
-	@PYTHONPATH=tests $(PYTHON) -m kind_test_helpers.run down
+	@$(PYTHON) -m devcluster down
 
 dev: $(VENV)/.installed ## the virtual environment with everything for development
 
@@ -31,46 +33,46 @@ $(VENV)/.installed: pyproject.toml constraints.txt
 	@touch $@
 
 requirements:
-	@PYTHONPATH=tests $(PYTHON) -m kind_test_helpers.run check
+	@$(PYTHON) -m devcluster check
 
 tools: requirements ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
-	@PYTHONPATH=tests $(PYTHON) -m kind_test_helpers.tools
+	@$(PYTHON) -m devcluster.tools
 
 test-fast: ## lint, types and unit tests; needs neither root nor Kubernetes
-	@$(PYTHON) tests/stages.py test-fast
+	@$(PYTHON) tools/run_tests.py test-fast
 
 test: ## what CI runs: test-fast, simulator, mutation, process and end-to-end tests
-	@$(PYTHON) tests/stages.py test
+	@$(PYTHON) tools/run_tests.py test
 
 test-extended: ## exhaustive variants; PARTS="process e2e-operator e2e-data e2e-platform" selects
-	@$(PYTHON) tests/stages.py $(if $(PARTS),dev tools $(addprefix extended-,$(PARTS)),test-extended)
+	@$(PYTHON) tools/run_tests.py $(if $(PARTS),dev tools $(addprefix extended-,$(PARTS)),test-extended)
 
 check: dev ## one stage: formatting, lint, types, import contracts, test selection
-	@$(PYTHON) tests/stages.py check
+	@$(PYTHON) tools/run_tests.py check
 
 unit: dev ## one stage: unit tests
-	@$(PYTHON) tests/stages.py unit
+	@$(PYTHON) tools/run_tests.py unit
 
 process: dev ## one stage: members as real processes
-	@$(PYTHON) tests/stages.py process
+	@$(PYTHON) tools/run_tests.py process
 
 e2e: tools dev ## one stage: end-to-end tests on a real Kubernetes cluster
-	@$(PYTHON) tests/stages.py e2e
+	@$(PYTHON) tools/run_tests.py e2e
 
 sim: dev ## the simulator: SEEDS=n or EVENTS=n, JOBS=j; SEED=x TRACE=1 tells one (2: every event)
-	@PYTHONPATH=database $(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \
+	@$(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \
 		$(if $(JOBS),--jobs $(JOBS)) $(if $(TRACE),--trace $(TRACE))
 
-planted: dev ## plant each bug of tests/planted in a copy; its test must notice
-	@$(PYTHON) tests/stages.py planted
+mutation: dev ## apply each mutation in tests/mutation to a copy; its test must fail
+	@$(PYTHON) tools/run_tests.py mutation
 
 fuzz: dev ## each decoder of foreign bytes with INPUTS=100000 inputs
-	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/faunadb/test_decoders.py \
-		tests/faunadb/api/test_front.py::test_random_bytes_never_hurt
+	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/unit/faunadb/test_decoders.py \
+		tests/unit/faunadb/api/transport/test_server.py::test_random_bytes_never_hurt
 
 fuzz-guided: dev ## each decoder for SECONDS_EACH=60, guided by coverage; ONLY=words, KEEP=1 keeps inputs
 	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[fuzz]'
-	@PYTHONPATH=tests $(BIN)/python -m decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
+	@$(BIN)/python -m fuzz.decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
 
-bench: dev tools ## writes and reads a second beside etcd, in the same run, into bench/results
-	@$(BIN)/python -m bench.versus_etcd
+bench: dev tools ## run the benchmark NAME=versus_etcd of bench/, with the options in ARGS
+	@$(BIN)/python -m bench.$(NAME) $(ARGS)

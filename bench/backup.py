@@ -13,21 +13,16 @@ import json
 import random
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
+from bench import load
+from bench.throughput import cpu_s, writes
 
-from bench import load  # noqa: E402 - the paths come first
-from bench.__main__ import cpu_s, writes  # noqa: E402
-
-from process.cluster import PROGRAM, TIED, Cluster, cluster  # noqa: E402
+from support.process.cluster import PROGRAM, TIED, Cluster, cluster
 
 DOCUMENT_BYTES = 1024
 BATCH = 500

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.disk.boot import this_boot
+from faunadb.disk.boot_id import this_boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
-from faunadb.disk.engine import LmdbEngines
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import create_identity
+from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
-from faunadb.disk.wal_thread import WalThread
+from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.raft.entries import (
     Configuration,
     Entry,
@@ -34,7 +34,7 @@ from faunadb.raft.entries import (
     Term,
 )
 from faunadb.raft.events import Token, Write
-from faunadb.store.ports import Reader
+from faunadb.store.keyspace.ports import Reader
 
 VALUE = os.urandom(256)
 SYNCS = 2_000

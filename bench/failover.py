@@ -14,7 +14,6 @@ import datetime as dt
 import itertools
 import json
 import statistics
-import sys
 import tempfile
 import threading
 import time
@@ -24,14 +23,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from bench import calibrate
+
+import fauna_client
+from support.process.cluster import SECRET, Cluster, cluster, wait_until
+
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench import yardstick  # noqa: E402 - the paths come first
-
-import fauna_client  # noqa: E402
-from process.cluster import SECRET, Cluster, cluster, wait_until  # noqa: E402
-
 RESULTS = Path(__file__).parent / "results"
 CLIENTS = 8
 BEFORE_S = 0.5  # of undisturbed load before each loss
@@ -81,7 +78,7 @@ def main() -> None:
     result: dict[str, Any] = {
         "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
         "clients": CLIENTS,
-        "yardstick_before": yardstick.measure(temporary),
+        "yardstick_before": calibrate.measure(temporary),
     }
     with cluster(3) as members:
         assert members.leader().query('Collection.create({name: "Bench"})').status == 200
@@ -94,7 +91,7 @@ def main() -> None:
             )
             result["failed_at_transfers"] = load.failed[:]
             result["writes"] = len(load.done)
-    result["yardstick_after"] = yardstick.measure(temporary)
+    result["yardstick_after"] = calibrate.measure(temporary)
     keep(result)
 
 

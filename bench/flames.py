@@ -12,13 +12,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+from bench.versus_etcd import build, prepared
+
+from support.process.cluster import cluster
+
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench.versus_etcd import build, prepared  # noqa: E402 - the paths come first
-
-from process.cluster import cluster  # noqa: E402
-
 FLAMES = ROOT / "docs" / "flames"
 NAMES = ("write-1", "write-64", "read-64", "simulator")
 SECONDS = 10

@@ -24,16 +24,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from bench import calibrate, load
+from bench.large_member import HANG_S, anonymous_mib, state_bytes
+from bench.preload import preload
+from bench.throughput import TEXT, writes
+
+from support.process.cluster import Cluster, cluster
+
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench import load, yardstick  # noqa: E402 - the paths come first
-from bench.__main__ import TEXT, writes  # noqa: E402
-from bench.large_member import HANG_S, anonymous_mib, state_bytes  # noqa: E402
-from bench.preload import preload  # noqa: E402
-
-from process.cluster import Cluster, cluster  # noqa: E402
-
 RESULTS = Path(__file__).parent / "results"
 PLOT = ROOT / "docs" / "growth.svg"
 CLIENTS = 64
@@ -61,7 +59,7 @@ def main() -> None:
     temporary = Path(tempfile.gettempdir())
     result: dict[str, Any] = {
         "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
-        "yardstick_before": yardstick.measure(temporary),
+        "yardstick_before": calibrate.measure(temporary),
         "points": [],
     }
     least, *more = sorted(options.documents)
@@ -70,7 +68,7 @@ def main() -> None:
         for point in grown(members, counts, options):
             result["points"].append(point)
             print(json.dumps(point), flush=True)
-    result["yardstick_after"] = yardstick.measure(temporary)
+    result["yardstick_after"] = calibrate.measure(temporary)
     path = RESULTS / f"{result['date'].replace(':', '')[:15]}-growth.json"
     path.write_text(json.dumps(result, indent=1) + "\n")
     draw(result["points"])

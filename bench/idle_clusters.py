@@ -1,7 +1,8 @@
 """What does one operator cost that has nothing to do? `python -m bench.idle_clusters`.
 
 A real operator process against a real etcd and kube-apiserver, with clusters of three members that
-are only their admin API (`tests/fake_clusters.py`), each over its own TLS address. They are made by
+are only their admin API (`tests/support/k8s/fake_admin_api.py`), each over its own TLS address.
+They are made by
 the operator, from nothing; then nobody touches anything, and after `--settle` seconds it is
 measured: resident memory, calls in the audit log of the API server, and how long passes take.
 With `--keep` the result goes to `bench/results/<date>-idle-clusters.json`.
@@ -23,15 +24,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from bench import calibrate
+
+from support.k8s.apiserver import Bare, bare_kubernetes, free_ports, process
+from support.k8s.fake_admin_api import FakeClusters, fake_clusters
+from support.k8s.fake_cluster import NAME, resource
+
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "operator"), str(ROOT / "database")]
-
-from bench import yardstick  # noqa: E402 - the paths come first
-
-from bare_kubernetes import Bare, bare_kubernetes, free_ports, process  # noqa: E402
-from fake_clusters import FakeClusters, fake_clusters  # noqa: E402
-from fauna_operator_world import NAME, resource  # noqa: E402
-
 RESULTS = Path(__file__).parent / "results"
 SPACE = "idle-{:03d}"
 GOALS = {"resident_mib": 150.0, "api_calls_per_s": 1.0, "pass_p99_s": 1.0}
@@ -118,7 +117,7 @@ async def measured(
         took_s = time.monotonic() - began
         asked = await asyncio.to_thread(bare.calls, said)
         spent, used_s = durations(port) - passes, processor_s(pid) - cpu_s
-        machine = yardstick.measure(bare.folder)
+        machine = calibrate.measure(bare.folder)
     figures = {
         "resident_mib": round(max(memory), 1),
         "api_calls_per_s": round(asked.total() / took_s, 3),

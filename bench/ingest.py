@@ -10,18 +10,15 @@ Trap: the members share one disk, so each stands behind the syncs of three state
 import argparse
 import json
 import os
-import sys
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
+from bench.growth import CREATED, fill
+
+from support.process.cluster import cluster
+
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench.growth import CREATED, fill  # noqa: E402 - the paths come first
-
-from process.cluster import cluster  # noqa: E402
-
 EVERY_S = 0.01
 STALL_S = 0.05
 

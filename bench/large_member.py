@@ -23,7 +23,6 @@ import datetime as dt
 import json
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -32,17 +31,14 @@ from pathlib import Path
 from typing import Any
 
 import uvloop
+from bench import calibrate, load
+from bench.backup import fill
+from bench.throughput import answers, writes
+
+from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow
+from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench import load, yardstick  # noqa: E402 - the paths come first
-from bench.__main__ import answers, writes  # noqa: E402
-from bench.backup import fill  # noqa: E402
-
-from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow  # noqa: E402
-from process.cluster import Cluster, MemberProcess, cluster, wait_until  # noqa: E402
-
 RESULTS = Path(__file__).parent / "results"
 CLIENTS = 16
 SLOW_S = 0.05  # of each sync of the slow member
@@ -63,7 +59,7 @@ def main() -> None:
     result: dict[str, Any] = {
         "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
         "mib": options.mib,
-        "yardstick_before": yardstick.measure(temporary),
+        "yardstick_before": calibrate.measure(temporary),
     }
     with tempfile.TemporaryDirectory() as folder:
         disk = BadDisk(compile_shim(Path(folder)), Path(folder) / "order")
@@ -76,10 +72,10 @@ def main() -> None:
             result["filled_mb_per_s"] = round(options.mib * 2**20 / MB / _since(began_s), 1)
             measured(result, members, disk, options.seconds)
             result["growth_by_long_query"] = long_query(members, options.seconds)
-            result["disk_mb_per_s"] = round(yardstick.written_bytes_per_s(temporary) / MB)
+            result["disk_mb_per_s"] = round(calibrate.written_bytes_per_s(temporary) / MB)
             result |= joined(members, all_four[NEW])
             result["anonymous_mib_after"] = [anonymous_mib(m) for m in all_four.members]
-    result["yardstick_after"] = yardstick.measure(temporary)
+    result["yardstick_after"] = calibrate.measure(temporary)
     keep(result)
 
 

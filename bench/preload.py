@@ -17,14 +17,14 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.definitions import ROOT, CollectionDefinition
-from faunadb.disk.engine import LmdbEngine
+from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
-from faunadb.machine import StateHash
-from faunadb.store import keys, mvcc
-from faunadb.store.bookkeeping import bookkeeping_pair, read_bookkeeping
+from faunadb.model.schema import ROOT, CollectionDefinition
+from faunadb.state_machine import StateHash
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.metadata import bookkeeping_pair, read_bookkeeping
 from faunadb.store.schema import SchemaCache
-from process.cluster import Cluster
+from support.process.cluster import Cluster
 
 BATCH = 50_000  # documents of one transaction of the store
 

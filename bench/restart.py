@@ -11,19 +11,16 @@ import argparse
 import compileall
 import json
 import signal
-import sys
 import time
 from pathlib import Path
 
+from bench.backup import fill
+from bench.large_member import HANG_S, MB, restart_s
+
+from faunadb.disk.snapshots import TAKING
+from support.process.cluster import MemberProcess, cluster, wait_until
+
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench.backup import fill  # noqa: E402 - the paths come first
-from bench.large_member import HANG_S, MB, restart_s  # noqa: E402
-
-from faunadb.disk.snapshots import TAKING  # noqa: E402
-from process.cluster import MemberProcess, cluster, wait_until  # noqa: E402
-
 ROUNDS = 3
 DUE_S = 3.0  # in which a snapshot that is due has begun
 

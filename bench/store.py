@@ -15,17 +15,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from faunadb.codec import Transaction, encode_payload
-from faunadb.definitions import CollectionDefinition, Document, Schema, SystemCollection
-from faunadb.disk.engine import LmdbEngine
-from faunadb.machine import DATA, Machine
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.model.codec import Transaction, encode_payload
+from faunadb.model.schema import CollectionDefinition, Document, Schema, SystemCollection
+from faunadb.model.values import Fields, Value
+from faunadb.state_machine import DATA, Machine
 from faunadb.store.effects import seal
-from faunadb.store.ids import IdSource
-from faunadb.store.indexes import Compute
+from faunadb.store.index_entries import Compute
+from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
-from faunadb.values import Fields, Value
 
 BATCH = 64
 ROUNDS = 5

@@ -14,7 +14,6 @@ import json
 import os
 import statistics
 import subprocess
-import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -23,25 +22,14 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+from bench import calibrate
+from bench.cpu_per_write import MADE
+
+from devcluster.tool_versions import GO, KUBERNETES_FROM_SOURCE
+from devcluster.tools import ensure
+from support.process.cluster import TIED, Cluster, Place, cluster, find_places, is_free, wait_until
 
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
-
-from bench import yardstick  # noqa: E402 - the paths come first
-from bench.cost import MADE  # noqa: E402
-
-from kind_test_helpers.recipes import GO, KUBERNETES_FROM_SOURCE  # noqa: E402
-from kind_test_helpers.tools import ensure  # noqa: E402
-from process.cluster import (  # noqa: E402
-    TIED,
-    Cluster,
-    Place,
-    cluster,
-    find_places,
-    is_free,
-    wait_until,
-)
-
 RESULTS = Path(__file__).parent / "results"
 HERE = Path(__file__).parent
 SETTLE_S_MAX = 60.0
@@ -122,7 +110,7 @@ def main() -> None:
     options = parser.parse_args()
     loadgen = build()
     with tempfile.TemporaryDirectory() as folder:
-        before = yardstick.measure(Path(folder))
+        before = calibrate.measure(Path(folder))
     order = [name for n in range(options.rounds) for name in in_turn(n)]
     runs = [found for name in order for found in measure(name, loadgen, options)]
     result: dict[str, Any] = {

@@ -14,17 +14,13 @@ import tempfile
 import threading
 import time
 from contextlib import ExitStack
-from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "database")]
+from bench import load
+from bench.throughput import TEXT, prepare, writes
 
-from bench import load  # noqa: E402 - the paths come first
-from bench.__main__ import TEXT, prepare, writes  # noqa: E402
-
-from bare_kubernetes import free_ports  # noqa: E402
-from process.cluster import TIED, cluster  # noqa: E402
+from support.k8s.apiserver import free_ports
+from support.process.cluster import TIED, cluster
 
 CLIENTS = (1, 64, 512)
 WARM_S = 1.0

@@ -1,5 +1,5 @@
 # The API of a FaunaBackup. A field is here only if the operator honours it.
-# Defaults are repeated in operator/fauna_operator/backups/model.py; a test compares them.
+# Defaults are repeated in operator/fauna_operator/controllers/backup/model.py; a test compares them.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

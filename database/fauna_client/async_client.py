@@ -17,18 +17,10 @@ from typing import Any, Self, TypeVar
 
 import httpx
 
-from fauna_client.course import course
-from fauna_client.directory import Directory
+from fauna_client.discovery import AGAIN_S, EVERY_S, Found, survey
+from fauna_client.endpoints import Directory
 from fauna_client.errors import Unavailable
-from fauna_client.exchange import (
-    CLOSED,
-    happened,
-    limits,
-    new_call,
-    next_page,
-    request_of,
-    trusted,
-)
+from fauna_client.retry import course
 from fauna_client.settings import (
     CONNECT_TIMEOUT_S,
     CONNECTIONS,
@@ -37,8 +29,16 @@ from fauna_client.settings import (
     read_settings,
 )
 from fauna_client.steps import Happened, Send, Step, Wait
-from fauna_client.survey import AGAIN_S, EVERY_S, Found, survey
 from fauna_client.template import Template
+from fauna_client.transport import (
+    CLOSED,
+    happened,
+    limits,
+    new_call,
+    next_page,
+    request_of,
+    trusted,
+)
 from fauna_client.values import Page, Result
 
 CLOSE_WAIT_S = 1.0

@@ -25,17 +25,11 @@ from typing import Any, Self, TypeVar
 
 import httpx
 
-from fauna_client.course import course
-from fauna_client.directory import Directory
+from fauna_client.discovery import AGAIN_S, EVERY_S, Found, survey
+from fauna_client.endpoints import Directory
 from fauna_client.errors import Unavailable
-from fauna_client.exchange import (
-    CLOSED,
-    happened,
-    new_call,
-    next_page,
-    request_of,
-)
-from fauna_client.lines import Lines
+from fauna_client.pool import Lines
+from fauna_client.retry import course
 from fauna_client.settings import (
     CONNECT_TIMEOUT_S,
     CONNECTIONS,
@@ -45,8 +39,8 @@ from fauna_client.settings import (
     read_settings,
 )
 from fauna_client.steps import Happened, Step, Wait
-from fauna_client.survey import AGAIN_S, EVERY_S, Found, survey
 from fauna_client.template import Template
+from fauna_client.transport import CLOSED, happened, new_call, next_page, request_of
 from fauna_client.values import Page, Result
 
 CLOSE_WAIT_S = 1.0

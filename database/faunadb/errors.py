@@ -61,7 +61,7 @@ class QueryError(Exception):
     joined), and is (0, 0) when the place is unknown; `frames` are the calls around it, innermost
     first, and `null` is where the null was made that it met (`fql.traces`).
     `constraint_failures` holds ([path, ...], message) pairs; `abort` the value given to
-    `abort()`, a value of `faunadb.values`, when `code` is "abort".
+    `abort()`, a value of `faunadb.model.values`, when `code` is "abort".
     Codes and messages: the table of errors in the documentation of Fauna v10.
     """
 

@@ -21,8 +21,8 @@ import msgspec
 
 from faunadb_sim.options import draw_options
 from faunadb_sim.run import Simulation
-from faunadb_sim.story import Story
-from faunadb_sim.totals import Ran, Totals
+from faunadb_sim.summary import Ran, Totals
+from faunadb_sim.transcript import Story
 
 TWICE_EVERY = 20
 PROGRESS_EVERY_S = 10

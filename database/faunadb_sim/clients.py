@@ -12,15 +12,15 @@ from typing import Any, Protocol
 
 import msgspec
 
-from faunadb.codec import Answer, RequestId
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
-from faunadb.node.query import Outcome, Query
+from faunadb.model.codec import Answer, RequestId
+from faunadb.node.query.request import Outcome, Query
 from faunadb.raft.entries import MemberId
 from faunadb_sim import history
 from faunadb_sim.history import Kind, Operation
 from faunadb_sim.host import Host
 from faunadb_sim.options import Options
-from faunadb_sim.world import EPOCH_US, US_PER_MS, Violation, World
+from faunadb_sim.scheduler import EPOCH_US, US_PER_MS, Violation, World
 
 REGISTERS = 3
 UNIQUE_KEYS, UNIQUE_PERIOD_US = 6, 400_000  # keys that are fought for at one time

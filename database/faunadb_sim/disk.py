@@ -20,7 +20,7 @@ from typing import Self
 
 import msgspec
 
-from faunadb.disk.boot import Boot
+from faunadb.disk.boot_id import Boot
 from faunadb.disk.ports import DATA_NAME, Describe, Description
 from faunadb.errors import Corrupt
 

@@ -18,7 +18,7 @@ from faunadb_sim.disk import DISK_BYTES, PowerLoss
 from faunadb_sim.host import Host
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.world import US_PER_MS, US_PER_S, World
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, World
 
 OPERATIONS_AHEAD_MAX = 30  # a plan for the disk is carried out within so many operations
 MEMBERS_MAX = 6
@@ -204,7 +204,7 @@ class Faults:
         """Change a bit in a file of a member that is down, then start it.
 
         Not in the newest segment: if its last frame is damaged nobody can tell that it had been
-        whole (`tests/process/test_matrix_disk.py`).
+        whole (`tests/integration/test_matrix_disk.py`).
         """
         host = self._to_lose()
         if host is None:

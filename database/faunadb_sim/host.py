@@ -16,17 +16,16 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from faunadb.cli.opening import describe
-from faunadb.codec import CloseForClients, RaiseCeiling, encode_payload
 from faunadb.disk.directory import DataDirectory, Expected, open_data_directory, recover_single
 from faunadb.disk.identity import create_identity, read_identity
-from faunadb.disk.transfers import Receiver
-from faunadb.disk.wal import WalLimits, segment_path
+from faunadb.disk.snapshot_transfer import Receiver
+from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
-from faunadb.node.language import Language
+from faunadb.model.codec import CloseForClients, RaiseCeiling, encode_payload
+from faunadb.node.applied_state import AppliedState
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.ports import Identity
-from faunadb.node.state import AppliedState
+from faunadb.node.query.engine import Language
+from faunadb.ports import Identity
 from faunadb.raft.core import Core, recovered_cluster, restore
 from faunadb.raft.entries import (
     Configuration,
@@ -42,16 +41,17 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import EMPTY, Event, Role, Tick, Token, Update, Write
 from faunadb.raft.messages import Message
 from faunadb.raft.state import CoreConfig
-from faunadb.store.ports import KeyValue
-from faunadb_sim.books import Books
+from faunadb.server.bootstrap import describe
+from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
+from faunadb_sim.durability_model import Books
+from faunadb_sim.invariants import Watch, check_quorums_overlap
 from faunadb_sim.log import SimLog, SimStoredLog
 from faunadb_sim.network import Network, SimPeers
 from faunadb_sim.options import Options
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Gate, SimChance, SimClock, Violation, World
 from faunadb_sim.snapshots import SimSnapshots, Target
-from faunadb_sim.watch import Watch, check_quorums_overlap
 from faunadb_sim.workers import SimWorkers
-from faunadb_sim.world import US_PER_MS, US_PER_S, Gate, SimChance, SimClock, Violation, World
 
 CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
@@ -206,7 +206,7 @@ class Life:
         self._host.watch.state_at(self._host.id, self.state.applied, self.state.state_hash)
 
     def _persisted(self, tokens: Sequence[Token]) -> None:
-        """Tell the member what the log synced, as `cli/program.py` does."""
+        """Tell the member what the log synced, as `server/runtime.py` does."""
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:

@@ -11,12 +11,12 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from faunadb.disk.log_reader import LogReader
-from faunadb.disk.wal import FRAME_BYTES_MAX, Wal
-from faunadb.node.ports import Files, LogRestart
+from faunadb.disk.wal.reader import LogReader
+from faunadb.disk.wal.writer import FRAME_BYTES_MAX, Wal
+from faunadb.ports import Files, LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import LogRead, ReadLog, Token, Write
-from faunadb_sim.world import US_PER_MS, US_PER_S, World
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, World
 
 QUEUE_WRITES_MAX = 20_000
 

@@ -11,11 +11,11 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.node.ports import Configuration
+from faunadb.ports import Configuration
 from faunadb.raft.entries import MemberId
 from faunadb.raft.messages import Message, decode_message, encode_message
 from faunadb_sim.options import LINK_MESSAGES_MAX, Options
-from faunadb_sim.world import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, World
 
 CUT_NOTICED = 0.5  # how often a sender on a cut link knows that it is not connected
 

@@ -21,23 +21,23 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.codec import Answer
-from faunadb.node.language import Language
-from faunadb.node.query import Outcome
+from faunadb.model.codec import Answer
+from faunadb.node.query.engine import Language
+from faunadb.node.query.request import Outcome
 from faunadb.raft.entries import NOTHING, Configuration, Index, MemberId
 from faunadb.raft.events import Role
-from faunadb_sim import disasters, history
-from faunadb_sim.caretaker import Caretaker
+from faunadb_sim import disaster_recovery, history
 from faunadb_sim.clients import REGISTERS, SETUP, UNIQUE_PERIOD_US, Client, query_of
 from faunadb_sim.faults import Faults
 from faunadb_sim.history import Operation
 from faunadb_sim.host import Host, Incarnation, check_same_states
+from faunadb_sim.invariants import Watch, check_times
 from faunadb_sim.linearizable import check
 from faunadb_sim.network import Network
+from faunadb_sim.operator_model import Caretaker
 from faunadb_sim.options import Options, draw_options
-from faunadb_sim.story import Story
-from faunadb_sim.watch import Watch, check_times
-from faunadb_sim.world import US_PER_MS, US_PER_S, Violation, World
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Violation, World
+from faunadb_sim.transcript import Story
 
 CALM_S = 10.0  # is usually over after one or two
 HEAL_S = 30.0
@@ -86,7 +86,7 @@ class Simulation:
         self._healed_us = 0
         self._incarnation = Incarnation()
         self._founded = NOTHING  # the last entry of the calm beginning
-        self._loss: disasters.Loss | None = None
+        self._loss: disaster_recovery.Loss | None = None
         self._members = 0  # ids that were given out
         self._caretaker = Caretaker(self.world, self.hosts, self.add, self.options.voters)
 
@@ -198,7 +198,7 @@ class Simulation:
         host.clock.skew_us = 0  # one clock alone is the cluster's: who recovers looks at it first
         self.world.fault(f"disaster: {self.options.disaster}", f"m{host.id} is left")
         if self.options.disaster == "restore":
-            backup = disasters.Backup(host)
+            backup = disaster_recovery.Backup(host)
             self._lose_all_but(None)
             host = self._restored(backup, host.incarnation.number + 1)
         else:
@@ -221,7 +221,7 @@ class Simulation:
         self.watch.restored(Index(0))
         self._lose_all_but(host)
         self._grow(host.incarnation)
-        self._loss = disasters.Loss(at, tuple(self._read_registers(at)))
+        self._loss = disaster_recovery.Loss(at, tuple(self._read_registers(at)))
         self._until(self._is_open, HEAL_S, "the cluster does not open again")
         self.world.run(self.world.now_us + 3 * UNIQUE_PERIOD_US)  # the next keys are new ones
         return True
@@ -240,7 +240,7 @@ class Simulation:
         self.hosts.clear()
         self.network.members.clear()
         if survivor is not None:
-            disasters.recover(self.world, survivor, self.watch.newest_ts)
+            disaster_recovery.recover(self.world, survivor, self.watch.newest_ts)
             self._take_in(survivor)
 
     def _grow(self, incarnation: Incarnation) -> None:
@@ -255,7 +255,7 @@ class Simulation:
             ok = history.Outcome.OK
             yield Operation(f"register {number}", "write", value, value, ok, at, at, "what is left")
 
-    def _restored(self, backup: disasters.Backup, incarnation: int) -> Host:
+    def _restored(self, backup: disaster_recovery.Backup, incarnation: int) -> Host:
         """Let a backup become the first member of a cluster."""
         self.watch.restored(backup.at.index)
         host = self.add()

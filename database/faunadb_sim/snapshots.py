@@ -14,21 +14,21 @@ from typing import Protocol
 
 from faunadb.disk.directory import Built, DataDirectory
 from faunadb.disk.ports import CopyAborted
+from faunadb.disk.snapshot_transfer import Receiver, Source
 from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import Admission, Space, admit
-from faunadb.disk.transfers import Receiver, Source
-from faunadb.disk.wal import SEGMENT_BYTES
+from faunadb.disk.wal.writer import SEGMENT_BYTES
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.ports import Files, LogRestart
-from faunadb.node.turns import Stage
+from faunadb.node.cluster.snapshot_scheduler import Stage
+from faunadb.ports import Files, LogRestart
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
-from faunadb.store.ports import KeyValue
+from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.world import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, World
 
 DUE_BYTES = 10_000  # written since the last copy: some seconds of our clients
 SENDS_WAITING_MAX = 64
@@ -140,7 +140,7 @@ class SimSnapshots:
         self._directory.snapshots.drop_older()
 
     def _admit(self, written: int) -> Admission:
-        """Ask the product's arithmetic, as `cli/snapshot_keeper.py` does."""
+        """Ask the product's arithmetic, as `server/snapshot_manager.py` does."""
         return admit(
             Space(
                 free=self._files.free_bytes(),

@@ -7,19 +7,19 @@ writing; its effects then meet whatever came between.
 from collections.abc import Callable
 from functools import partial
 
-from faunadb.codec import Answer
 from faunadb.disk.ports import Engine
 from faunadb.errors import DeadlineExceeded, FaunaError
-from faunadb.fql.budget import STEPS_IN_WORKER, Budget
-from faunadb.node.language import At, Language, fill
+from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
+from faunadb.model.codec import Answer
 from faunadb.node.leader import Evaluated
-from faunadb.node.ports import Clock
-from faunadb.node.query import Query
+from faunadb.node.query.engine import At, Language, fill
+from faunadb.node.query.request import Query
+from faunadb.ports import Clock
 from faunadb.store.effects import Effects
-from faunadb.store.ids import IdSource
+from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 from faunadb_sim.log import Later
-from faunadb_sim.world import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, World
 
 _Came = Callable[[tuple[Answer, Effects] | FaunaError], None]
 

@@ -12,16 +12,16 @@ import click
 import msgspec
 import uvloop
 
-from fauna_operator.database import Door, Lines
+from fauna_operator.clients.admin_api import Door, Lines
+from fauna_operator.clients.kube import Kube, connect
+from fauna_operator.controllers.cluster.observe import observe
+from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.errors import OperatorError
-from fauna_operator.kube import Kube, connect
-from fauna_operator.lease import LeaseLost
-from fauna_operator.liveness import WatchDied
+from fauna_operator.manager.leader_election import LeaseLost
+from fauna_operator.manager.watch import run as run_operator
+from fauna_operator.manager.watchdog import WatchDied
 from fauna_operator.model import Desired
-from fauna_operator.observe import observe
-from fauna_operator.plan import plan
 from fauna_operator.settings import Settings, identity
-from fauna_operator.wiring import run as run_operator
 
 USAGE, UNAVAILABLE = 64, 69  # sysexits
 

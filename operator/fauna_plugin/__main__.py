@@ -7,9 +7,9 @@ from typing import Any, NoReturn
 
 import click
 
-from fauna_plugin import manifests, telling
-from fauna_plugin.asking import CLIENT_PORT, Door, root_secret, server_leaf, transfer
+from fauna_plugin import manifests, output
 from fauna_plugin.kubectl import Kubectl, Missing, Object, Refused
+from fauna_plugin.member_client import CLIENT_PORT, Door, root_secret, server_leaf, transfer
 
 FAILED, USAGE = 1, 2
 POLL_S = 1.0
@@ -60,17 +60,17 @@ def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
         click.echo(found or "No FaunaCluster here: say the namespace with -n.\n", nl=False)
         return
     if wait:
-        _follow(lambda: kubectl.get(CLUSTER, name), telling.is_ready)
+        _follow(lambda: kubectl.get(CLUSTER, name), output.is_ready)
     cluster = kubectl.get(CLUSTER, name)
     try:
         backups, hidden = kubectl.find(BACKUP), ""
     except Refused as refused:  # who may only see clusters still learns how this one is
         backups, hidden = [], f"backups are not shown: {refused}"
-    for line in telling.cluster_lines(cluster, backups):
+    for line in output.cluster_lines(cluster, backups):
         click.echo(line)
     if hidden:
         click.echo(hidden, err=True)
-    if not telling.is_available(cluster):
+    if not output.is_available(cluster):
         sys.exit(FAILED)
 
 
@@ -219,9 +219,9 @@ def _ask_for(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
         click.echo(name)
         return
     plural = BACKUP if kind == "FaunaBackup" else RESTORE
-    ended = _follow(lambda: kubectl.get(plural, name), telling.has_ended)
-    click.echo(f"{name}: {telling.progress(ended)}")
-    if telling.has_failed(ended):
+    ended = _follow(lambda: kubectl.get(plural, name), output.has_ended)
+    click.echo(f"{name}: {output.progress(ended)}")
+    if output.has_failed(ended):
         sys.exit(FAILED)
 
 
@@ -245,7 +245,7 @@ def _follow(look: Callable[[], Object], ended: Callable[[Object], bool]) -> Obje
             heard = time.monotonic()
             if ended(found):
                 return found
-            line = telling.progress(found)
+            line = output.progress(found)
         now = time.monotonic()
         if line != said or now - said_at >= QUIET_S:
             click.echo(f"[{now - began:5.0f} s] {line}", err=True)

@@ -4,16 +4,16 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.members import Members
-from kind_test_helpers import product
-from kind_test_helpers.cluster import Cluster
+from devcluster import deploy
+from devcluster.cluster import Cluster
+from devcluster.deploy import Database
 from kind_test_helpers.fixture import (
     kubernetes,
     namespace,
     pytest_runtest_call,
     pytest_runtest_makereport,
 )
-from kind_test_helpers.product import Database
+from support.e2e.members import Members
 
 __all__ = [
     "installed",
@@ -36,7 +36,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture
 def installed(kubernetes: Cluster, namespace: str) -> Database:
     """A namespace with an operator of its own, and the name of a database that is not there."""
-    product.install_operator(kubernetes, namespace, replicas=1)
+    deploy.install_operator(kubernetes, namespace, replicas=1)
     return Database(kubernetes, namespace)
 
 
@@ -44,10 +44,10 @@ def installed(kubernetes: Cluster, namespace: str) -> Database:
 def shared(kubernetes: Cluster) -> Members:
     """Three members that all tests use which leave them whole."""
     kubernetes.make_namespace(SHARED)
-    product.install_operator(kubernetes, SHARED)
+    deploy.install_operator(kubernetes, SHARED)
     database = Database(kubernetes, SHARED)
-    if not product.exists(kubernetes, database.path):
-        database.create(product.manifest(kubernetes))
+    if not deploy.exists(kubernetes, database.path):
+        database.create(deploy.manifest(kubernetes))
     print(f"\n{database.await_ready():.1f} s from apply to Ready")
     return Members(database)
 

@@ -8,14 +8,15 @@ from datetime import datetime
 
 import pytest
 
-from e2e.backups import BUCKET, EVERY_SECONDS, HANG_SECONDS, Backed, backed
-from e2e.documents import fill
-from e2e.lost_writes import Writers
-from e2e.shapes import under_load
-from e2e.workload import Workload
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.product import exists
+from devcluster.cluster import Cluster
+from devcluster.commands import await_that
+from devcluster.deploy import exists
+from kind_test_helpers.faults import Faults
+from support.e2e.backups import BUCKET, EVERY_SECONDS, HANG_SECONDS, Backed, backed
+from support.e2e.documents import fill
+from support.e2e.lost_writes import Writers
+from support.e2e.topology import under_load
+from support.e2e.workload import Workload
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -88,7 +89,7 @@ def test_clients_go_on_beside_a_backup(here: Backed, mib_s: int) -> None:
     door = here.database.endpoints()[members.index(leader)]
     with (
         under_load(here.database, "backup", megabytes=MEGABYTES, doors=[door]) as workload,
-        here.cluster.faults.limited(*nodes, processors=NODE_PROCESSORS),
+        Faults.of(here.cluster).limited(*nodes, processors=NODE_PROCESSORS),
     ):
         alone, beside = [written_alone(workload)], list[float]()
         for _ in range(ROUNDS):
@@ -130,9 +131,9 @@ def test_a_job_killed_in_the_middle_is_never_completed(here: Backed, way: str) -
     assert "manifest.json" not in here.objects(name)
     [pod] = here.pods(name)
     if way == "kill -9":
-        here.cluster.faults.kill(SPACE, pod["metadata"]["name"])
+        Faults.of(here.cluster).kill(SPACE, pod["metadata"]["name"])
     else:
-        here.cluster.faults.delete(SPACE, pod["metadata"]["name"])
+        Faults.of(here.cluster).delete(SPACE, pod["metadata"]["name"])
     selector = ("-l", "app.kubernetes.io/name=fauna-operator", "--wait=false")
     here.cluster.kubectl("delete", "pod", "-n", SPACE, *selector)
 

@@ -10,15 +10,15 @@ from fauna import fql
 from fauna.client import Client
 from fauna.http.httpx_client import HTTPXClient
 
-from e2e.killer import Killer
-from e2e.local_kubernetes.ours import of_our_own
-from e2e.members import Members
-from kind_test_helpers import product
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.commands import await_that
+from devcluster import deploy
+from devcluster.cluster import Cluster
+from devcluster.commands import await_that
+from devcluster.deploy import Database, condition
+from devcluster.paths import REPOSITORY
 from kind_test_helpers.gate import Gate
-from kind_test_helpers.places import REPOSITORY
-from kind_test_helpers.product import Database, condition
+from support.e2e.killer import Killer
+from support.e2e.markers import of_our_own
+from support.e2e.members import Members
 
 pytestmark = pytest.mark.e2e
 
@@ -35,7 +35,7 @@ def asked(endpoint: str, secret: str, question: str) -> object:
 
 def test_from_nothing_to_ready(installed: Database) -> None:
     """Three members vote on three nodes, and the official driver is answered at every door."""
-    installed.create(product.manifest(installed.cluster))
+    installed.create(deploy.manifest(installed.cluster))
 
     print(f"\n{installed.await_ready():.1f} s from apply to Ready")
 
@@ -77,7 +77,7 @@ def test_operator_killed_after_every_write_of_the_bootstrap(
     kubernetes.kubectl("apply", "--server-side", "-f", str(REPOSITORY / "crds"))
     kubernetes.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
     database = Database(kubernetes, namespace)
-    database.create(product.manifest(kubernetes))
+    database.create(deploy.manifest(kubernetes))
     killer, kubeconfig = Killer(), tmp_path / "kubeconfig"
 
     def ready() -> bool:
@@ -102,7 +102,7 @@ def assert_answers_at_every_door(database: Database) -> None:
     secret, doors = database.secret(), [database.endpoint(), *database.endpoints()]
     with contextlib.ExitStack() as forwarded:
         for pod in database.pods():
-            where = (database.namespace, pod["metadata"]["name"], product.CLIENT_PORT)
+            where = (database.namespace, pod["metadata"]["name"], deploy.CLIENT_PORT)
             host, port = forwarded.enter_context(database.cluster.forwarded(*where))
             doors.append(f"http://{host}:{port}")
         asked(doors[0], secret, 'Collection.create({ name: "Thing" })')

@@ -10,17 +10,25 @@ from pathlib import Path
 import pytest
 import yaml
 
-from e2e.members import Members
-from e2e.releases import CHART, HANG_SECONDS, NAME, Release, await_figure, await_leader, released
-from kind_test_helpers import product
-from kind_test_helpers.api import Json
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.commands import await_that, run
-from kind_test_helpers.failures import CommandFailed
-from kind_test_helpers.places import REPOSITORY
-from kind_test_helpers.product import Database, exists
-from kind_test_helpers.recipes import HELM, KUBECONFORM, KUBERNETES_VERSION
-from kind_test_helpers.tools import ensure
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.commands import await_that, run
+from devcluster.deploy import Database, exists
+from devcluster.failures import CommandFailed
+from devcluster.paths import REPOSITORY
+from devcluster.tool_versions import HELM, KUBECONFORM, KUBERNETES_VERSION
+from devcluster.tools import ensure
+from support.e2e.members import Members
+from support.e2e.releases import (
+    CHART,
+    HANG_SECONDS,
+    NAME,
+    Release,
+    await_figure,
+    await_leader,
+    released,
+)
 
 pytestmark = pytest.mark.e2e
 
@@ -67,7 +75,7 @@ def test_crds_are_upgraded_and_stay(kubernetes: Cluster, namespace: str, tmp_pat
         notes = release.upgrade(chart=older)
         assert f"watches {namespace}." in notes
         assert "Why" not in columns(kubernetes)
-        database.create(product.manifest(kubernetes, paused=True))
+        database.create(deploy.manifest(kubernetes, paused=True))
         before = database.resource()["metadata"]["uid"]
 
         release.upgrade()
@@ -196,7 +204,7 @@ def calls_of(release: Release, pod: str) -> set[tuple[str, str]]:
 def test_protected_clusters_are_not_deleted(release: Release) -> None:
     """A FaunaCluster with deletionProtection stays, with a sentence, until it is lifted."""
     database = Database(release.cluster, release.namespace)
-    database.create(product.manifest(release.cluster, paused=True, deletionProtection=True))
+    database.create(deploy.manifest(release.cluster, paused=True, deletionProtection=True))
     where = ("faunacluster", "orders", "-n", release.namespace)
     refused(release, "deletionProtection is true", "delete", *where)
 
@@ -261,7 +269,7 @@ def test_a_namespace_goes_with_what_it_protects_only_on_request(release: Release
     """By default a protected cluster holds its namespace; with the exemption it goes along."""
     cluster, path = release.cluster, f"/api/v1/namespaces/{release.namespace}"
     database = Database(cluster, release.namespace)
-    database.create(product.manifest(cluster, paused=True, deletionProtection=True))
+    database.create(deploy.manifest(cluster, paused=True, deletionProtection=True))
     refused(
         release,
         "deletionProtection is true",

@@ -4,9 +4,9 @@ import shlex
 
 import pytest
 
-from kind_test_helpers.api import Json
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.places import REPOSITORY
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.paths import REPOSITORY
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 

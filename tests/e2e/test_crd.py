@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.failures import CommandFailed
+from devcluster.cluster import Cluster
+from devcluster.failures import CommandFailed
 
-ROOT = Path(__file__).parent.parent.parent
+ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.e2e
 
 

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from devcluster import deploy
+from devcluster.commands import await_that
+from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
 from fauna_client import Client
-from kind_test_helpers import product
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.places import REPOSITORY
-from kind_test_helpers.product import Database
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -56,7 +56,7 @@ def typed(database: Database, folder: Path) -> Iterator[str]:
 def test_clients_are_encrypted_from_then_on(installed: Database, tmp_path: Path) -> None:
     """What was written before is read over https; the members are found by their own names."""
     strategy = {"minReadySeconds": 1}
-    installed.create(product.manifest(installed.cluster, updateStrategy=strategy))
+    installed.create(deploy.manifest(installed.cluster, updateStrategy=strategy))
     installed.await_ready()
     with Client(installed.endpoint(), secret=installed.secret()) as client:
         client.query('Collection.create({ name: "Kept" })')

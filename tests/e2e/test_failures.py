@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from e2e.members import Members
-from e2e.workload import Workload
+from devcluster.commands import await_that
+from devcluster.paths import run_folder
 from kind_test_helpers.bad_disk import compile_shim, failing, slow
-from kind_test_helpers.commands import await_that
 from kind_test_helpers.faults import Faults
-from kind_test_helpers.places import run_folder
+from support.e2e.members import Members
+from support.e2e.workload import Workload
 
 pytestmark = pytest.mark.e2e
 
@@ -47,7 +47,7 @@ def judged(members: Members, name: str) -> Iterator[Workload]:
 @pytest.mark.parametrize("kills", [2, pytest.param(10, marks=pytest.mark.extended)])
 def test_leader_killed_again_and_again(members: Members, kills: int) -> None:
     """The leader dies repeatedly, by kill -9 and by forced deletion, and no write is lost."""
-    space, faults = members.database.namespace, members.database.cluster.faults
+    space, faults = members.database.namespace, Faults.of(members.database.cluster)
     pauses = []
     with judged(members, "leader-killed") as workload:
         for turn in range(kills):
@@ -78,7 +78,7 @@ def test_each_pod_deleted_in_turn(members: Members) -> None:
     with judged(members, "each-in-turn") as workload:
         for pod in [each["metadata"]["name"] for each in members.database.pods()]:
             with workload.fault(f"deletion of {pod}") as fault:
-                members.database.cluster.faults.delete(members.database.namespace, pod)
+                Faults.of(members.database.cluster).delete(members.database.namespace, pod)
             workload.await_recovery(fault)
             members.await_whole()
     _assert_same_volumes_other_pods(before, members.uids())
@@ -91,7 +91,7 @@ def test_all_pods_deleted_at_once(members: Members) -> None:
         workload.run_until(writes=300)
         with workload.fault("forced deletion of all pods") as fault:
             for pod in members.database.pods():
-                members.database.cluster.faults.delete(
+                Faults.of(members.database.cluster).delete(
                     members.database.namespace, pod["metadata"]["name"], force=True
                 )
         workload.await_recovery(fault)
@@ -114,7 +114,7 @@ def test_node_of_the_leader(members: Members, way: str) -> None:
         node = members.node(members.leader())
         with contextlib.ExitStack() as lasting:
             with workload.fault(f"{node} {way}") as fault:
-                lasting.enter_context(LASTING[way](members.database.cluster.faults, node))
+                lasting.enter_context(LASTING[way](Faults.of(members.database.cluster), node))
             workload.await_recovery(fault)
             workload.run_until(writes=100)
     print(f"restarts before and after: {restarts} {members.restarts()}")
@@ -127,7 +127,7 @@ def test_api_server_stopped(members: Members, outage_s: int) -> None:
     before, restarts = members.uids(), members.restarts()
     with judged(members, "api-server") as workload, contextlib.ExitStack() as lasting:
         with workload.fault("API server stopped"):
-            faults = members.database.cluster.faults
+            faults = Faults.of(members.database.cluster)
             lasting.enter_context(faults.without_control("apiserver"))
         until = time.monotonic() + outage_s
         while time.monotonic() < until:
@@ -139,7 +139,7 @@ def test_api_server_stopped(members: Members, outage_s: int) -> None:
 @pytest.mark.extended
 def test_disk_of_the_leader(members: Members, tmp_path: Path) -> None:
     """The leader's log is on a slow disk, then on one that fails; the others go on both times."""
-    space, faults = members.database.namespace, members.database.cluster.faults
+    space, faults = members.database.namespace, Faults.of(members.database.cluster)
     library = compile_shim(tmp_path)
     with contextlib.ExitStack() as shims:
         for pod in members.database.pods():

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from e2e import printed
-from kind_test_helpers.places import REPOSITORY
-from kind_test_helpers.traces import assert_same, traces
+from devcluster.leftovers import assert_same, traces
+from devcluster.paths import REPOSITORY
+from support.e2e import run_output
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -53,7 +53,7 @@ class Person:
 
 @pytest.fixture
 def person(tmp_path: Path) -> Iterator[Person]:
-    printed.stand_in(tmp_path)
+    run_output.stand_in(tmp_path)
     found = Person(tmp_path)
     yield found
     found.makes("down")
@@ -65,7 +65,7 @@ def test_from_nothing_and_back(person: Person) -> None:
 
     shown = person.makes("run")
     print(*(line for line in shown.splitlines() if "apply to Ready" in line))
-    printed.assert_true(shown, person.folder)
+    run_output.assert_true(shown, person.folder)
     person.makes("down")
 
     assert_same(before)

@@ -15,18 +15,27 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from e2e.backups import Backed, saved, storage, store
-from e2e.documents import assert_whole, fill, overflow_log
-from e2e.lost_writes import Writers, fates
-from e2e.members import Members
-from e2e.releases import NAME, Release, await_leader, released
-from e2e.restores import Restores, say_time
-from e2e.shapes import QUICK, Shape, empty_directory, follower, pod_uids, replaced, under_load
-from e2e.workload import Workload
-from kind_test_helpers import product
-from kind_test_helpers.api import Json
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.product import Database
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.deploy import Database
+from kind_test_helpers.faults import Faults
+from support.e2e.backups import Backed, saved, storage, store
+from support.e2e.documents import assert_whole, fill, overflow_log
+from support.e2e.lost_writes import Writers, fates
+from support.e2e.members import Members
+from support.e2e.releases import NAME, Release, await_leader, released
+from support.e2e.restores import Restores, say_time
+from support.e2e.topology import (
+    QUICK,
+    Shape,
+    empty_directory,
+    follower,
+    pod_uids,
+    replaced,
+    under_load,
+)
+from support.e2e.workload import Workload
 
 pytestmark = pytest.mark.e2e
 
@@ -56,7 +65,7 @@ def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Itera
     with store(cluster, namespace, tmp_path_factory.mktemp("s3")) as server:
         backup = {"storage": storage(server)}
         try:
-            database.create(product.manifest(cluster, updateStrategy=QUICK, backup=backup))
+            database.create(deploy.manifest(cluster, updateStrategy=QUICK, backup=backup))
             database.await_ready()
             fill(database, MEGABYTES)
             yield Backed(database, server)
@@ -124,7 +133,7 @@ def test_killed_leader_loses_no_write(shape: Shape) -> None:
     with checked_clients(database, "killed-leader", CLIENTS_DURING_FAULT) as workload:
         leader, restarts = members.leader(), members.restarts()
         with workload.fault(f"kill -9 of {leader}") as fault:
-            database.cluster.faults.kill(database.namespace, leader)
+            Faults.of(database.cluster).kill(database.namespace, leader)
         workload.await_recovery(fault)
         shape.await_step(f"{leader} to restart", lambda: members.restarts() != restarts)
         members.await_whole()
@@ -243,7 +252,7 @@ def test_restore_to_a_new_cluster(shape: Shape, backups: Backed) -> None:
     """The new cluster has the writes up to the backup, and the source cluster keeps all writes."""
     source = shape.database
     copy = Database(source.cluster, source.namespace, "copy")
-    target = {"newCluster": {"name": copy.name, "spec": product.manifest(source.cluster)["spec"]}}
+    target = {"newCluster": {"name": copy.name, "spec": deploy.manifest(source.cluster)["spec"]}}
     try:
         with Writers(source) as writers:
             writers.run_until(writes=WRITES)
@@ -269,7 +278,7 @@ def test_restore_to_a_new_cluster(shape: Shape, backups: Backed) -> None:
 def test_recovery_from_a_lost_majority(shape: Shape, backups: Backed) -> None:
     """Two of three volumes are lost. Only writes that the survivor never received may be lost."""
     database, before, survivor = shape.database, shape.status(), follower(shape)
-    faults, lost = database.cluster.faults, shape.voters().keys() - {survivor}
+    faults, lost = Faults.of(database.cluster), shape.voters().keys() - {survivor}
     with Writers(database) as writers:
         writers.run_until(writes=10 * WRITES)
         for member in lost:
@@ -277,7 +286,7 @@ def test_recovery_from_a_lost_majority(shape: Shape, backups: Backed) -> None:
         for member in lost:
             faults.delete(database.namespace, member, force=True)
         shape.await_step(
-            "Available=False", lambda: product.condition(shape.status(), "Available") == "False"
+            "Available=False", lambda: deploy.condition(shape.status(), "Available") == "False"
         )
         before_recovery = writers.acknowledged.copy()
 

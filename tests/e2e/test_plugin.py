@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from e2e.members import Members
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.places import REPOSITORY
+from devcluster.commands import await_that
+from devcluster.paths import REPOSITORY
+from support.e2e.members import Members
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 

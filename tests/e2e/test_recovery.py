@@ -5,14 +5,15 @@ import time
 
 import pytest
 
-from e2e.documents import assert_whole, fill
-from e2e.lost_writes import Writers, fates
-from e2e.restores import HANG_SECONDS, Restores
-from e2e.shapes import QUICK, Shape, under_load
-from kind_test_helpers import product
-from kind_test_helpers.api import Json
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.product import Database
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.commands import await_that
+from devcluster.deploy import Database
+from kind_test_helpers.faults import Faults
+from support.e2e.documents import assert_whole, fill
+from support.e2e.lost_writes import Writers, fates
+from support.e2e.restores import HANG_SECONDS, Restores
+from support.e2e.topology import QUICK, Shape, under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -36,7 +37,7 @@ def bare(pod: Json) -> Json:
 def test_two_of_three_are_lost(installed: Database) -> None:
     """One volume is destroyed, one node is off: the third goes on, and three grow from it."""
     cluster, space = installed.cluster, installed.namespace
-    installed.create(product.manifest(cluster, updateStrategy=QUICK))
+    installed.create(deploy.manifest(cluster, updateStrategy=QUICK))
     installed.await_ready()
     shape, restores = Shape(installed), Restores(installed)
     fill(installed)
@@ -47,11 +48,11 @@ def test_two_of_three_are_lost(installed: Database) -> None:
 
     with contextlib.ExitStack() as lasting, Writers(installed) as writers:
         writers.run_until(writes=500)
-        lasting.enter_context(cluster.faults.powered_off(nodes[off]))
-        cluster.faults.destroy_volume(space, f"data-{leader}")
+        lasting.enter_context(Faults.of(cluster).powered_off(nodes[off]))
+        Faults.of(cluster).destroy_volume(space, f"data-{leader}")
         where = ("-n", space, f"pvc/data-{leader}")
         cluster.kubectl("delete", *where, "--wait=false")
-        cluster.faults.delete(space, leader, force=True)
+        Faults.of(cluster).delete(space, leader, force=True)
         began = time.monotonic()
         restores.ask("again", AUTO)
         waiting = restores.await_message("again", f"members [{off.rpartition('-')[2]}] have")
@@ -94,7 +95,7 @@ def test_two_of_three_are_lost(installed: Database) -> None:
 
 def test_a_living_majority_is_never_given_up(installed: Database) -> None:
     """While a leader answers, a recovery is refused and nobody is stopped; so is a wrong uid."""
-    installed.create(product.manifest(installed.cluster, updateStrategy=QUICK))
+    installed.create(deploy.manifest(installed.cluster, updateStrategy=QUICK))
     installed.await_ready()
     restores, shape = Restores(installed), Shape(installed)
     before = {pod["metadata"]["uid"] for pod in installed.pods()}

@@ -6,11 +6,20 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from e2e.shapes import HANG_SECONDS, QUICK, Shape, empty_directory, follower, replaced, under_load
-from kind_test_helpers import product
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.failures import CommandFailed
-from kind_test_helpers.product import Database, condition
+from devcluster import deploy
+from devcluster.commands import await_that
+from devcluster.deploy import Database, condition
+from devcluster.failures import CommandFailed
+from kind_test_helpers.faults import Faults
+from support.e2e.topology import (
+    HANG_SECONDS,
+    QUICK,
+    Shape,
+    empty_directory,
+    follower,
+    replaced,
+    under_load,
+)
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -20,7 +29,7 @@ PEER_PORT = 7500
 
 @pytest.fixture
 def shape(installed: Database) -> Shape:
-    resource = product.manifest(installed.cluster, updateStrategy=QUICK, selfHealing=HEALING)
+    resource = deploy.manifest(installed.cluster, updateStrategy=QUICK, selfHealing=HEALING)
     installed.create(resource)
     installed.await_ready()
     return Shape(installed)
@@ -40,7 +49,7 @@ def lose_volume(shape: Shape, member: str) -> None:
 
 
 def lose_log(shape: Shape, member: str) -> None:
-    space, faults = shape.database.namespace, shape.database.cluster.faults
+    space, faults = shape.database.namespace, Faults.of(shape.database.cluster)
     faults.destroy_volume(space, f"data-{member}", "wal")
     faults.kill(space, member)
 
@@ -79,7 +88,7 @@ def follower_without_operator(shape: Shape) -> str:
 
 def test_a_node_that_is_gone_and_one_that_is_cut_off(shape: Shape) -> None:
     """With its node object gone, and on request when only unreachable, a member is replaced."""
-    faults = shape.database.cluster.faults
+    faults = Faults.of(shape.database.cluster)
     with under_load(shape.database, "nodes") as workload, contextlib.ExitStack() as lasting:
         victim = follower_without_operator(shape)
         node = node_of(shape, victim)
@@ -116,7 +125,7 @@ def test_a_quorum_that_is_cut_under_ready_pods(shape: Shape) -> None:
     pods = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in shape.database.pods()}
     with contextlib.ExitStack() as lasting:
         for node in nodes:
-            lasting.enter_context(cluster.faults.closed(node, PEER_PORT))
+            lasting.enter_context(Faults.of(cluster).closed(node, PEER_PORT))
         began = time.monotonic()
         shape.await_step(
             "Available=False", lambda: condition(shape.status(), "Available") == "False"

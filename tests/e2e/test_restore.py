@@ -8,17 +8,17 @@ from contextlib import contextmanager
 
 import pytest
 
-from e2e.backups import Backed, backed, saved, storage
-from e2e.documents import assert_whole, fill
-from e2e.lost_writes import Writers, fates
-from e2e.restores import EVERY_SECONDS, HANG_SECONDS, Restores, say_time
-from e2e.shapes import under_load
+from devcluster import deploy
+from devcluster.api import Json, Refused
+from devcluster.cluster import Cluster
+from devcluster.commands import await_that
+from devcluster.deploy import Database, exists
 from fauna_client import Client, fql
-from kind_test_helpers import product
-from kind_test_helpers.api import Json, Refused
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.product import Database, exists
+from support.e2e.backups import Backed, backed, saved, storage
+from support.e2e.documents import assert_whole, fill
+from support.e2e.lost_writes import Writers, fates
+from support.e2e.restores import EVERY_SECONDS, HANG_SECONDS, Restores, say_time
+from support.e2e.topology import under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -224,7 +224,7 @@ def test_a_new_cluster_from_nothing_but_the_store(here: Backed, first: str) -> N
         "clusterID": known["clusterID"],
         "backupID": known["backupID"],
     }
-    spec = product.manifest(here.cluster)["spec"]
+    spec = deploy.manifest(here.cluster)["spec"]
     began = time.monotonic()
 
     restores.ask("again", {"external": source}, {"newCluster": {"name": "orders", "spec": spec}})

@@ -5,16 +5,16 @@ from functools import partial
 
 import pytest
 
-from e2e.shapes import QUICK, Shape, pod_uids, under_load
-from kind_test_helpers import product
-from kind_test_helpers.product import Database, condition
+from devcluster import deploy
+from devcluster.deploy import Database, condition
+from support.e2e.topology import QUICK, Shape, pod_uids, under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 
 @pytest.fixture
 def shape(installed: Database) -> Shape:
-    installed.create(product.manifest(installed.cluster, updateStrategy=QUICK))
+    installed.create(deploy.manifest(installed.cluster, updateStrategy=QUICK))
     installed.await_ready()
     found = Shape(installed)
     found.await_template()

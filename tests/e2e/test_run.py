@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from e2e import printed
-from kind_test_helpers import product, run
-from kind_test_helpers.cluster import Cluster
+from devcluster import __main__, deploy
+from devcluster.cluster import Cluster
+from support.e2e import run_output
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -20,9 +20,9 @@ def presented(
     capsys: pytest.CaptureFixture[str],
 ) -> Iterator[str]:
     """What is printed; the folder of the test stands for the checkout."""
-    monkeypatch.setenv("FAUNA_RUN", str(printed.stand_in(tmp_path)))
+    monkeypatch.setenv("FAUNA_RUN", str(run_output.stand_in(tmp_path)))
     try:
-        run.present(kubernetes)
+        __main__.present(kubernetes)
         yield capsys.readouterr().out
     finally:
         take_away(kubernetes)
@@ -35,9 +35,9 @@ def take_away(kubernetes: Cluster) -> None:
     kubernetes.kubectl("wait", "--for=delete", "pod", *mine, "--timeout=100s")
     kubernetes.kubectl("delete", "pvc,configmap,secret,service", *mine)
     kubernetes.kubectl("delete", "service", "orders-outside", "-n", "default")
-    kubernetes.kubectl("delete", "namespace", product.OPERATOR)
+    kubernetes.kubectl("delete", "namespace", deploy.OPERATOR)
 
 
 def test_what_is_printed(presented: str, tmp_path: Path) -> None:
     """Airports are counted, the cluster is shown, and every printed command exits 0."""
-    printed.assert_true(presented, tmp_path)
+    run_output.assert_true(presented, tmp_path)

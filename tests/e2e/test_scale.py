@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from e2e.shapes import QUICK, Shape, under_load
-from kind_test_helpers import product
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.product import Database, condition
+from devcluster import deploy
+from devcluster.cluster import Cluster
+from devcluster.deploy import Database, condition
+from support.e2e.topology import QUICK, Shape, under_load
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -19,7 +19,7 @@ ZONE = "topology.kubernetes.io/zone"
 
 @pytest.fixture
 def shape(installed: Database) -> Shape:
-    installed.create(product.manifest(installed.cluster, updateStrategy=QUICK))
+    installed.create(deploy.manifest(installed.cluster, updateStrategy=QUICK))
     installed.await_ready()
     return Shape(installed)
 
@@ -50,7 +50,7 @@ def test_eleven_members(installed: Database) -> None:
     together = {"nodeAntiAffinity": "Preferred"}
     resources = {"requests": {"cpu": "50m", "memory": "256Mi"}}
     installed.create(
-        product.manifest(
+        deploy.manifest(
             installed.cluster, updateStrategy=QUICK, scheduling=together, resources=resources
         )
     )
@@ -86,7 +86,7 @@ def _put(kubernetes: Cluster, zones: dict[str, str]) -> None:
 def test_zones(zones: dict[str, str], installed: Database) -> None:
     """Members are spread over three zones, and the first to leave is of the fullest one."""
     spread = {"zoneSpread": "Required"}
-    installed.create(product.manifest(installed.cluster, updateStrategy=QUICK, scheduling=spread))
+    installed.create(deploy.manifest(installed.cluster, updateStrategy=QUICK, scheduling=spread))
     installed.await_ready()
     shape = Shape(installed)
     with under_load(installed, "zones"):

@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kind_test_helpers import product
-from kind_test_helpers.api import Json
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.product import Database
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.commands import await_that
+from devcluster.deploy import Database
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -44,7 +44,7 @@ def test_a_volume_grows_where_its_class_allows_it(
     installed: Database, let_them_grow: Callable[[], None]
 ) -> None:
     """A refusal is told in the API server's words; a larger size is asked for again."""
-    installed.create(product.manifest(installed.cluster, "single", name=installed.name))
+    installed.create(deploy.manifest(installed.cluster, "single", name=installed.name))
     installed.await_ready()
     claims = f"/api/v1/namespaces/{installed.namespace}/persistentvolumeclaims"
     assert ("AsAsked", "") == volumes_ready(installed)

@@ -13,11 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from kind_test_helpers.commands import run
-from kind_test_helpers.places import PACKAGE
+from devcluster.commands import run
 
 Call = Literal["sync", "write", "read"]
-SOURCE = PACKAGE / "bad_disk.c"
+SOURCE = Path(__file__).with_name("bad_disk.c")
 
 
 def slow(seconds: float, part: str = "/") -> str:

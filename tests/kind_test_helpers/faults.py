@@ -15,11 +15,14 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
-from kind_test_helpers.api import Api, Json
-from kind_test_helpers.commands import await_that
-from kind_test_helpers.failures import CommandFailed, Unavailable
-from kind_test_helpers.nodes import FaultyNode
+from devcluster.api import Api, Json
+from devcluster.cluster import Cluster
+from devcluster.commands import await_that
+from devcluster.failures import CommandFailed, Unavailable
+from devcluster.nodes import FaultyNode
+from devcluster.select_provider import NAMED
 
 CABLE = "eth0"
 INCOMING = ("raw", "PREROUTING", "-i")
@@ -49,6 +52,13 @@ class Faults:
     api: Api
     nodes: Mapping[str, FaultyNode]
     control: Callable[[str, bool], None]
+
+    @classmethod
+    def of(cls, cluster: Cluster) -> Self:
+        """Return the faults of a cluster. Raises `Unavailable` if its machines are not ours."""
+        if cluster.machines is None:
+            raise Unavailable(f"Cannot inject faults into an existing cluster: unset {NAMED}.")
+        return cls(cluster.api, cluster.machines.nodes, cluster.machines.control)
 
     # Processes.
 

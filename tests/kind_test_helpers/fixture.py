@@ -13,11 +13,11 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from kind_test_helpers import providers
-from kind_test_helpers.cluster import Cluster
-from kind_test_helpers.failures import Unavailable
-from kind_test_helpers.places import run_folder
-from kind_test_helpers.progress import say
+from devcluster.cluster import Cluster
+from devcluster.failures import Unavailable
+from devcluster.paths import run_folder
+from devcluster.progress import say
+from devcluster.providers import lifecycle
 
 NODES = 6  # five members and a spare under required anti-affinity
 KEEP = "FAUNA_KEEP_CLUSTER"
@@ -30,16 +30,16 @@ def kubernetes() -> Iterator[Cluster]:
     folder = run_folder() / f"test-{worker}"
     kept = bool(os.environ.get(KEEP))
     if not kept:
-        providers.down(folder)
+        lifecycle.down(folder)
     try:
-        cluster = providers.up(folder, NODES)
+        cluster = lifecycle.up(folder, NODES)
     except Unavailable as reason:
         pytest.fail(str(reason), pytrace=False)
     try:
         yield cluster
     finally:
         if not kept:
-            providers.down(folder)
+            lifecycle.down(folder)
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from kind_test_helpers.api import Api, Json
+from devcluster.api import Api, Json
 
 WRITES = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 HANDED_ON = ("Accept", "Content-Type")

@@ -23,8 +23,8 @@ runs:
           !~/.cache/fauna-tools/go-work*
         key: >-
           tools-${{ inputs.cache-name }}-${{ runner.arch }}-${{ hashFiles(
-          'tests/kind_test_helpers/recipes.py',
-          'tests/kind_test_helpers/builders.py',
-          'tests/kind_test_helpers/**/*.c',
-          'tests/kind_test_helpers/**/*.go',
-          'tests/kind_test_helpers/**/go.*') }}
+          'tools/devcluster/tool_versions.py',
+          'tools/devcluster/builders.py',
+          'tools/devcluster/**/*.c',
+          'tools/devcluster/**/*.go',
+          'tools/devcluster/**/go.*') }}

@@ -17,13 +17,7 @@ from aiohttp import web
 
 from faunadb.api.ports import Administration, SnapshotStream
 from faunadb.net.tls import clusters_of, roles_of, split_name
-from faunadb.node.report import (
-    InitAsked,
-    MembershipAsked,
-    OpenAsked,
-    Refused,
-    TransferAsked,
-)
+from faunadb.node.admin.models import InitAsked, MembershipAsked, OpenAsked, Refused, TransferAsked
 
 BODY_BYTES_MAX = 64 * 1024
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})

@@ -4,11 +4,11 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.bodies import JSON, JSON_TYPE, Headers, Response
-from faunadb.codec import Answer
+from faunadb.api.responses import JSON, JSON_TYPE, Headers, Response
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
-from faunadb.fql.schema_push import SchemaAsked
-from faunadb.node.query import Outcome
+from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.model.codec import Answer
+from faunadb.node.query.request import Outcome
 
 ASKED = SchemaAsked("environment")
 _encode = msgspec.json.Encoder().encode

@@ -7,13 +7,13 @@ from http import HTTPStatus
 
 import msgspec
 
-from faunadb.api.bodies import Response, refusal
-from faunadb.api.options import Options
-from faunadb.codec import Answer
+from faunadb.api.headers import Options
+from faunadb.api.responses import Response, refusal
 from faunadb.errors import FaunaError, InvalidRequest, Malformed, Unauthorized
-from faunadb.fql.positions import decode_position
-from faunadb.node.asked import FeedAsked
-from faunadb.node.query import Caller, Outcome, Query
+from faunadb.fql.wire.event_cursors import decode_position
+from faunadb.model.codec import Answer
+from faunadb.node.query.feed_request import FeedAsked
+from faunadb.node.query.request import Caller, Outcome, Query
 from faunadb.store.changes import ORDINAL_MAX
 
 PAGE_SIZE, PAGE_SIZE_MAX = 16, 16_000

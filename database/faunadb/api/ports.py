@@ -15,9 +15,7 @@ from typing import Literal, Protocol
 
 import msgspec
 
-from faunadb.node.followers import Follower
-from faunadb.node.query import Query, Reply
-from faunadb.node.report import (
+from faunadb.node.admin.models import (
     ClientCluster,
     ClusterReport,
     ConfigurationReport,
@@ -28,6 +26,8 @@ from faunadb.node.report import (
     OpenAsked,
     TransferAsked,
 )
+from faunadb.node.query.request import Query, Reply
+from faunadb.node.query.subscriptions import Follower
 from faunadb.store.changes import Stretch
 
 PingScope = Literal["node", "read", "write", "all"]

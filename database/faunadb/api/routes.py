@@ -11,15 +11,15 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from faunadb.api.auth import Authenticator, own_request, prove
-from faunadb.api.bearers import Bearers, Keys
-from faunadb.api.bodies import Response, protocol_error, query_response, refusal
-from faunadb.api.browsers import preflight, readable
+from faunadb.api.auth.header import Authenticator, own_request, prove
+from faunadb.api.auth.jwt import Bearers, Keys
+from faunadb.api.cors import preflight, readable
 from faunadb.api.environment import ASKED as ENVIRONMENT
 from faunadb.api.environment import environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
-from faunadb.api.options import Options, read_feed_options, read_options
+from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.ports import Database, PingScope
+from faunadb.api.responses import Response, protocol_error, query_response, refusal
 from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
 from faunadb.api.schema import (
     Refused,
@@ -30,8 +30,8 @@ from faunadb.api.schema import (
 )
 from faunadb.api.streams import Streaming, Streams
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest
-from faunadb.fql.tagged import Format
-from faunadb.node.query import Caller, Outcome, Query
+from faunadb.fql.wire.tagged import Format
+from faunadb.node.query.request import Caller, Outcome, Query
 
 _METHODS = {
     "/query/1": ("POST",),

@@ -17,13 +17,13 @@ from urllib.parse import parse_qs, unquote
 
 import msgspec
 
-from faunadb.api.bodies import JSON, JSON_TYPE, Response
-from faunadb.api.colors import colored
-from faunadb.codec import Answer
+from faunadb.api.ansi import colored
+from faunadb.api.responses import JSON, JSON_TYPE, Response
 from faunadb.errors import FaunaError, QueryError, Unauthorized
-from faunadb.fql.schema_items import KINDS
-from faunadb.fql.schema_push import SchemaAsked
-from faunadb.node.query import Outcome
+from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.fql.schema_api.items import KINDS
+from faunadb.model.codec import Answer
+from faunadb.node.query.request import Outcome
 
 PREFIX = "/schema/1/"
 PARTS_MAX = 1100  # a little more than files are accepted

@@ -22,15 +22,15 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.api.bodies import JSON_TYPE, Headers, Response, refusal
 from faunadb.api.feeds import feed_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
-from faunadb.codec import Answer
+from faunadb.api.responses import JSON_TYPE, Headers, Response, refusal
 from faunadb.errors import FaunaError, TooManyPending, Unavailable
-from faunadb.fql.positions import decode_position, encode_position
-from faunadb.node.asked import Opened
-from faunadb.node.query import Outcome, Query
+from faunadb.fql.wire.event_cursors import decode_position, encode_position
+from faunadb.model.codec import Answer
+from faunadb.node.query.feed_request import Opened
+from faunadb.node.query.request import Outcome, Query
 from faunadb.store.changes import ORDINAL_MAX, Change, Place, Stretch
 
 REPLAYED_MAX = 128  # schema.md §9

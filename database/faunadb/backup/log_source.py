@@ -21,8 +21,8 @@ from typing import Any, NamedTuple, Self
 
 import aiohttp
 
-from faunadb.backup.segments import Incarnation
-from faunadb.backup.source import address_of
+from faunadb.backup.archive_format import Incarnation
+from faunadb.backup.snapshot_source import address_of
 from faunadb.errors import Malformed
 from faunadb.net.tls import client_context, split_name
 from faunadb.raft.entries import Entry

@@ -20,10 +20,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from faunadb.backup.layout import LOG, Manifest
-from faunadb.backup.objects import Objects
-from faunadb.backup.progress import Progress
-from faunadb.backup.segments import (
+from faunadb.backup.archive_format import (
     SEGMENT_BYTES_MAX,
     Held,
     Incarnation,
@@ -35,12 +32,15 @@ from faunadb.backup.segments import (
     held,
     path_through,
 )
-from faunadb.codec import Payload, RaiseCeiling, Transaction, decode_payload
+from faunadb.backup.manifest import LOG, Manifest
+from faunadb.backup.object_store import Objects
+from faunadb.backup.progress import Progress
 from faunadb.errors import Corrupt, Malformed
-from faunadb.machine import Machine
+from faunadb.model.codec import Payload, RaiseCeiling, Transaction, decode_payload
 from faunadb.raft.entries import Entry, EntryKind
-from faunadb.store.bookkeeping import bookkeeping_pair
-from faunadb.store.ports import KeyValue
+from faunadb.state_machine import Machine
+from faunadb.store.keyspace.ports import KeyValue
+from faunadb.store.metadata import bookkeeping_pair
 
 BATCH_ENTRIES = 1000  # of one write transaction
 AHEAD_MAX_US = 61_000_000  # of the clocks: what a client may name, and the ceiling above it

@@ -19,19 +19,17 @@ from collections.abc import Callable, Iterable
 
 import msgspec
 
-from faunadb.backup.layout import Manifest
-from faunadb.backup.pairs import Pair, pairs_of_copy
-from faunadb.codec import FEATURE_LEVEL
+from faunadb.backup.manifest import Manifest
+from faunadb.backup.parts import Pair, pairs_of_copy
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
+from faunadb.disk.marker_files import read_whole, replace, seal, unseal
 from faunadb.disk.ports import Description, Engine, Engines
-from faunadb.disk.scan import scan_log
-from faunadb.disk.seals import read_whole, replace, seal, unseal
 from faunadb.disk.snapshots import Snapshot, Snapshots
-from faunadb.disk.wal import DIRECTORY, Wal, WalLimits
+from faunadb.disk.wal.scan import scan_log
+from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits
 from faunadb.errors import Corrupt, Malformed
-from faunadb.machine import StateHash, insist_on_level
-from faunadb.machine import describe as describe_state
-from faunadb.node.ports import Files, Identity, LogRestart
+from faunadb.model.codec import FEATURE_LEVEL
+from faunadb.ports import Files, Identity, LogRestart
 from faunadb.raft.entries import (
     Configuration,
     EntryId,
@@ -44,8 +42,10 @@ from faunadb.raft.entries import (
     encode_configuration,
 )
 from faunadb.raft.events import Token, Write
-from faunadb.store.bookkeeping import Bookkeeping, bookkeeping_pair
-from faunadb.store.ports import KeyValue, Reader
+from faunadb.state_machine import StateHash, insist_on_level
+from faunadb.state_machine import describe as describe_state
+from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.metadata import Bookkeeping, bookkeeping_pair
 
 RESTORED = "RESTORED"
 _MAGIC_ORDER, _MAGIC_DONE = b"FaunaRSO", b"FaunaRSD"

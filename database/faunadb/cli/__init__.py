@@ -1,6 +1,6 @@
 """The `faunadb` command: the composition root, and the only reader of environment and arguments.
 
-    serve, dev        run a member                       cli/serve.py, cli/dev.py
+    serve, dev        run a member                       server/server.py, server/dev.py
     init, open, …     tell a running member what to do   cli/admin.py
     inspect, dev-ca   look at a directory, make a CA     cli/tools.py
 

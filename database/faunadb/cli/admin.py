@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from faunadb.cli.exits import IO_ERROR, fail
 from faunadb.net.tls import client_context
+from faunadb.server.exit_codes import IO_ERROR, fail
 
 TIMEOUT_S = 15.0
 HOPS_MAX = 3  # from member to leader; more means that they do not agree

@@ -16,14 +16,14 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from faunadb.backup.archive import Archive, Limits
-from faunadb.backup.layout import MIB, check_cluster_id
+from faunadb.backup.archive_retention import trim_for_ever
+from faunadb.backup.archiver import Archive, Limits
 from faunadb.backup.log_source import LogSource
-from faunadb.backup.objects import Objects, StoreFailed, StoreMisnamed, open_store
-from faunadb.backup.trim import trim_for_ever
-from faunadb.cli.exits import IO_ERROR, USAGE, fail, first_of
-from faunadb.cli.logs import Logger
-from faunadb.cli.settings import Address
+from faunadb.backup.manifest import MIB, check_cluster_id
+from faunadb.backup.object_store import Objects, StoreFailed, StoreMisnamed, open_store
+from faunadb.server.exit_codes import IO_ERROR, USAGE, fail, first_of
+from faunadb.server.log import Logger
+from faunadb.server.settings import Address
 
 FINISH_S_MAX = 5.0  # a kubelet waits longer
 

@@ -12,11 +12,11 @@ import click
 import uvloop
 
 from faunadb.cli.admin import call, committed, endpoint_options, show
-from faunadb.cli.backup_options import BACKUP_COMMANDS
-from faunadb.cli.exits import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, first_of
-from faunadb.cli.logs import Logger
-from faunadb.cli.settings import Address
+from faunadb.cli.backup_commands import BACKUP_COMMANDS
 from faunadb.errors import Corrupt, Unavailable
+from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, first_of
+from faunadb.server.log import Logger
+from faunadb.server.settings import Address
 
 if not __debug__:
     sys.exit("faunadb: refuses to run under python -O: assertions are part of the program")
@@ -73,7 +73,7 @@ def commands() -> None:
 @click.option("--secret", default="secret", show_default=True, help="The root secret.")
 def dev(data_dir: Path, listen: Address, secret: str) -> None:
     """Run one member on this machine, for development."""
-    from faunadb.cli.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
+    from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
     run_program(lambda: uvloop.run(run_dev(dev_settings(data_dir, listen, secret))))
 
@@ -126,7 +126,7 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
 )
 def serve(**options: Any) -> None:
     """Run a member of a cluster; an empty directory waits to be told or to be added."""
-    from faunadb.cli.serve import serve_member, settings_of  # noqa: PLC0415 - keeps --help fast
+    from faunadb.server.server import serve_member, settings_of  # noqa: PLC0415 - keeps --help fast
 
     settings = settings_of(options)
     run_program(lambda: uvloop.run(serve_member(settings)))
@@ -238,7 +238,7 @@ def _nonce(where: dict[str, Any], member_id: int) -> str:
 )
 def dev_ca(folder: Path, cluster_id: str, members: tuple[str, ...]) -> None:
     """Make a certificate authority and leaves for members as processes."""
-    from faunadb.api.dev_ca import write_dev_ca  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.dev_ca import write_dev_ca  # noqa: PLC0415 - keeps --help fast
 
     named = {}
     for text in members:
@@ -257,7 +257,7 @@ def dev_ca(folder: Path, cluster_id: str, members: tuple[str, ...]) -> None:
 @click.argument("data_dir", type=click.Path(exists=True, file_okay=False, path_type=Path))
 def inspect(data_dir: Path) -> None:
     """Say what a stopped member's directory holds, without changing it."""
-    from faunadb.cli.inspection import inspect_directory  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.inspect_data import inspect_directory  # noqa: PLC0415 - keeps --help fast
 
     run_program(lambda: show(inspect_directory(data_dir)))
 
@@ -270,7 +270,7 @@ def inspect(data_dir: Path) -> None:
 @click.argument("name")
 def worker(data_dir: Path, *, incarnation: str, parent: int, log_format: str, name: str) -> None:
     """Evaluate long queries for the member that started this process."""
-    from faunadb.cli.worker import run_worker  # noqa: PLC0415 - keeps --help fast
+    from faunadb.server.worker_main import run_worker  # noqa: PLC0415 - keeps --help fast
 
     logger = Logger(log_format, name)
     run_worker(data_dir, bytes.fromhex(incarnation), parent, logger)

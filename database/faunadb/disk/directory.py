@@ -16,16 +16,16 @@ from typing import NamedTuple
 
 import msgspec
 
-from faunadb.disk.boot import Boot
+from faunadb.disk.boot_id import Boot
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.incarnation import Begin
 from faunadb.disk.ports import DATA_NAME, Describe, Engine, Engines
-from faunadb.disk.recover import Opened, recover
+from faunadb.disk.recovery import Opened, recover
 from faunadb.disk.snapshots import Snapshots
-from faunadb.disk.states import States
-from faunadb.disk.wal import DIRECTORY, Position, Wal, WalLimits
+from faunadb.disk.state_dirs import States
+from faunadb.disk.wal.writer import DIRECTORY, Position, Wal, WalLimits
 from faunadb.errors import Corrupt
-from faunadb.node.ports import Files, Identity, Recovered
+from faunadb.ports import Files, Identity, Recovered
 from faunadb.raft.entries import EntryId, MemberId
 
 

@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 import msgspec
 
-from faunadb.disk.seals import read_whole, replace, seal, unseal
+from faunadb.disk.marker_files import read_whole, replace, seal, unseal
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.ports import Files, Identity
+from faunadb.ports import Files, Identity
 from faunadb.raft.entries import MemberId
 
 NAME = "IDENTITY"

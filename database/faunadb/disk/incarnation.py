@@ -16,11 +16,11 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from faunadb.disk.frames import Append
-from faunadb.disk.scan import LogScan
 from faunadb.disk.snapshots import Snapshot
+from faunadb.disk.wal.format import Append
+from faunadb.disk.wal.scan import LogScan
 from faunadb.errors import Corrupt
-from faunadb.node.ports import Identity
+from faunadb.ports import Identity
 from faunadb.raft.entries import (
     Entry,
     EntryKind,

@@ -13,7 +13,7 @@ from typing import Protocol
 import msgspec
 
 from faunadb.raft.entries import NOTHING, Configuration, EntryId
-from faunadb.store.ports import KeyValue, Reader
+from faunadb.store.keyspace.ports import KeyValue, Reader
 
 DATA_NAME = "data.mdb"
 PACE_BYTES = 8 * 1024 * 1024  # of a large file that are written, handed to the device, forgotten

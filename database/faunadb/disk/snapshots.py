@@ -20,10 +20,10 @@ from contextlib import closing, contextmanager
 import msgspec
 from crc32c import crc32c
 
+from faunadb.disk.marker_files import read_whole, seal, unseal, write_new
 from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Engine, Engines
-from faunadb.disk.seals import read_whole, seal, unseal, write_new
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.ports import File, Files, Identity
+from faunadb.ports import File, Files, Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, SnapshotMeta
 
 CHUNK_BYTES = 1024 * 1024

@@ -8,20 +8,14 @@ Trap: nothing here is Python source; no text of a user ever meets `eval`.
 
 from functools import lru_cache, partial
 
-from faunadb.definitions import Schema
 from faunadb.errors import QueryError
-from faunadb.fql.library import STANDARD_LIBRARY
-from faunadb.fql.lower import (
-    THIS,
-    Scope,
-    lambda_code,
-    lower,
-    placeholder_name,
-)
-from faunadb.fql.parser import parse_expression, parse_lambda, parse_query
-from faunadb.fql.program import Program, is_read_only, nodes
-from faunadb.fql.runtime import Compiler, LambdaCode
-from faunadb.fql.syntax import Block, Expr, Lambda, Parameter, Placeholder, ShortLambda
+from faunadb.fql.compiler.lower import THIS, Scope, lambda_code, lower, placeholder_name
+from faunadb.fql.runtime.program import Program, is_read_only, nodes
+from faunadb.fql.runtime.state import Compiler, LambdaCode
+from faunadb.fql.stdlib import STANDARD_LIBRARY
+from faunadb.fql.syntax.nodes import Block, Expr, Lambda, Parameter, Placeholder, ShortLambda
+from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_query
+from faunadb.model.schema import Schema
 
 assert STANDARD_LIBRARY
 CHARS_ON_LOOP_MAX = 16_384  # compiling costs about 10 µs a word: longer texts go to a worker

@@ -12,17 +12,15 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import InvalidRequest, QueryError
-from faunadb.fql.budget import FRAMES_MAX, Budget, OverBudget
-from faunadb.fql.diagnostics import Diagnostic, InvalidQuery
-from faunadb.fql.documents import MODULES, SYSTEM_BY_NAME, by_name
-from faunadb.fql.fsl_faults import check_schema
-from faunadb.fql.hints import Hints
-from faunadb.fql.materialize import materialize
-from faunadb.fql.members import global_value
-from faunadb.fql.program import Program
-from faunadb.fql.registry import decimal
-from faunadb.fql.result import IdResult, Result
-from faunadb.fql.runtime import (
+from faunadb.fql.catalog.error_locations import check_schema
+from faunadb.fql.executor.hints import Hints
+from faunadb.fql.executor.materialize import materialize
+from faunadb.fql.executor.member_access import global_value
+from faunadb.fql.runtime.budget import FRAMES_MAX, Budget, OverBudget
+from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, by_name
+from faunadb.fql.runtime.program import Program
+from faunadb.fql.runtime.registry import decimal
+from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
     READ,
     Collection,
@@ -33,9 +31,11 @@ from faunadb.fql.runtime import (
     Module,
     Runtime,
 )
-from faunadb.fql.tagged import DocumentArgument, ModuleArgument, ValueRefused
-from faunadb.fql.view import View
-from faunadb.values import Ref
+from faunadb.fql.runtime.view import View
+from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
+from faunadb.fql.wire.result import IdResult, Result
+from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument, ValueRefused
+from faunadb.model.values import Ref
 
 STEPS_PER_COMPUTE_OP = 50
 _AS_THEY_ARE = frozenset({str, int, float, bool, type(None)})

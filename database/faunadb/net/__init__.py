@@ -1,1 +1,1 @@
-
+"""Connections between members: framing, mutual TLS and snapshot transfer."""

@@ -15,9 +15,9 @@ from enum import IntEnum, StrEnum
 import msgspec
 from crc32c import crc32c
 
-from faunadb.codec import FEATURE_LEVEL
 from faunadb.errors import Malformed
-from faunadb.node.ports import Identity
+from faunadb.model.codec import FEATURE_LEVEL
+from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import MESSAGE_BYTES_MAX
 

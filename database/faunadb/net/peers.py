@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from faunadb.errors import Corrupt, Malformed
-from faunadb.net import transfer
+from faunadb.net import snapshot_transfer
 from faunadb.net.channel import Channel
 from faunadb.net.frames import (
     Frame,
@@ -35,7 +35,7 @@ from faunadb.net.frames import (
     judge,
 )
 from faunadb.net.tls import Credentials, carries_name, clusters_of, split_name
-from faunadb.node.ports import Identity
+from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.messages import Heartbeat, Message, decode_message, encode_message
 
@@ -97,7 +97,7 @@ class PeerNetwork:
         version: str,
         credentials: Credentials,
         inbox: Inbox,
-        sink: transfer.Sink | None = None,
+        sink: snapshot_transfer.Sink | None = None,
         settings: PeerSettings | None = None,
     ) -> None:
         self.identity, self.name, self.version = identity, name, version
@@ -158,7 +158,7 @@ class PeerNetwork:
         caller = self._callers.get(member)
         return caller is not None and caller.welcomed
 
-    async def send_snapshot(self, to: MemberId, source: transfer.Source) -> bool:
+    async def send_snapshot(self, to: MemberId, source: snapshot_transfer.Source) -> bool:
         """Send a snapshot over a connection of its own; whether it is there, whole and durable.
 
         It ends early when the member leaves the configuration, or gives no sign of life: the next
@@ -173,7 +173,7 @@ class PeerNetwork:
             if not await caller.dial():
                 return False
             assert caller.channel is not None
-            return await transfer.send(
+            return await snapshot_transfer.send(
                 caller.channel, caller.frames, source, self.settings.snapshot_bytes_per_s
             )
         except (OSError, TimeoutError, Malformed, Corrupt):
@@ -316,7 +316,7 @@ class _Caller:
         self._network, self.peer, self._purpose = network, peer, purpose
         self._loop = asyncio.get_running_loop()
         self.channel: Channel | None = None
-        self.frames = transfer.Frames()  # of a snapshot's connection
+        self.frames = snapshot_transfer.Frames()  # of a snapshot's connection
         self.task: asyncio.Task[None] | None = None
         self.welcomed = False
         self.has_tried = False  # the first dial is over, however it went
@@ -460,7 +460,7 @@ class _Arrival:
         self._network = network
         self._channel: Channel | None = None
         self._hello: Hello | None = None
-        self._frames = transfer.Frames()
+        self._frames = snapshot_transfer.Frames()
         self._began_s = asyncio.get_running_loop().time()
 
     @property
@@ -514,7 +514,7 @@ class _Arrival:
         own = hello_of(network.identity, network.name, network.version)
         channel.send(Kind.WELCOME, encode_body(own))
         if hello.purpose is Purpose.SNAPSHOT and network.sink is not None:
-            work = transfer.receive(channel, self._frames, hello.member_id, network.sink)
+            work = snapshot_transfer.receive(channel, self._frames, hello.member_id, network.sink)
             if not network.spawn(work):
                 channel.abort()
 

@@ -20,7 +20,16 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.codec import (
+from faunadb.errors import (
+    Contended,
+    DeadlineExceeded,
+    FaunaError,
+    InvalidRequest,
+    OutcomeUnknown,
+    TooManyPending,
+)
+from faunadb.fql.runtime.budget import OverBudget
+from faunadb.model.codec import (
     Answer,
     LeaseWorker,
     Payload,
@@ -30,23 +39,14 @@ from faunadb.codec import (
     Transaction,
     encode_payload,
 )
-from faunadb.errors import (
-    Contended,
-    DeadlineExceeded,
-    FaunaError,
-    InvalidRequest,
-    OutcomeUnknown,
-    TooManyPending,
-)
-from faunadb.fql.budget import OverBudget
-from faunadb.node.gateway import Done, NotLeader
-from faunadb.node.ports import Clock
-from faunadb.node.query import Query
-from faunadb.node.rounds import Rounds
-from faunadb.node.timestamps import CEILING_AHEAD_US, Counter
+from faunadb.node.cluster.clock import CEILING_AHEAD_US, Counter
+from faunadb.node.cluster.read_index import Rounds
+from faunadb.node.query.request import Query
+from faunadb.node.routing.router import Done, NotLeader
+from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects
-from faunadb.store.requests import REQUEST_HORIZON_US, answer_to_keep, may_be_known
+from faunadb.store.idempotency import REQUEST_HORIZON_US, answer_to_keep, may_be_known
 
 PROPOSALS_PENDING_MAX = 8192
 ANSWER_BYTES_MAX = 16 * 1024 * 1024  # it travels in one message, if another member was asked

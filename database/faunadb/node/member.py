@@ -14,20 +14,17 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.codec import HashPoint, OpenForClients, RaiseFeatureLevel
 from faunadb.errors import Corrupt, FaunaError, InvalidRequest, Malformed
-from faunadb.node.faults import encode_fault
-from faunadb.node.gateway import Done, Gateway, NotLeader, ReadDone
+from faunadb.model.codec import HashPoint, OpenForClients, RaiseFeatureLevel
+from faunadb.node.cluster.clock import ClockMedian, Counter
+from faunadb.node.cluster.disk_admission import FOR_ALL, FOR_DELETES, FOR_NOTHING, room_of_majority
+from faunadb.node.cluster.feature_level import Levels
+from faunadb.node.cluster.snapshot_scheduler import SERVED, Stage, Turns
+from faunadb.node.effects import Performer
 from faunadb.node.leader import Leader, Tip
-from faunadb.node.levels import Levels
-from faunadb.node.perform import Performer
-from faunadb.node.ports import Chance, Clock, Identity, Log, Peers, StoredLog
-from faunadb.node.query import NotReadOnly, Outcome, Query, Reply
-from faunadb.node.replies import Replies
-from faunadb.node.rooms import FOR_ALL, FOR_DELETES, FOR_NOTHING, room_of_majority
-from faunadb.node.timestamps import ClockMedian, Counter
-from faunadb.node.turns import SERVED, Stage, Turns
-from faunadb.node.wire import (
+from faunadb.node.query.request import NotReadOnly, Outcome, Query, Reply
+from faunadb.node.routing.error_codec import encode_fault
+from faunadb.node.routing.messages import (
     NODE_MESSAGE_KIND,
     ClusterTime,
     Forward,
@@ -41,6 +38,9 @@ from faunadb.node.wire import (
     decode_node_message,
     encode_node_message,
 )
+from faunadb.node.routing.reply_queue import Replies
+from faunadb.node.routing.router import Done, Gateway, NotLeader, ReadDone
+from faunadb.ports import Chance, Clock, Identity, Log, Peers, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import (
@@ -77,7 +77,7 @@ CUT_EVERY_BYTES = 4 * 1024 * 1024  # applied; who catches up applies 100 MB in a
 
 
 class State(Protocol):
-    """The applied state and the language over it: `node/state.py`."""
+    """The applied state and the language over it: `node/applied_state.py`."""
 
     @property
     def applied(self) -> Index: ...
@@ -151,7 +151,7 @@ class State(Protocol):
 
 
 class SnapshotService(Protocol):
-    """Copies of the state and their transfers: `cli/snapshot_keeper.py`."""
+    """Copies of the state and their transfers: `server/snapshot_manager.py`."""
 
     def send(self, wanted: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 

@@ -12,21 +12,21 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
-from faunadb.codec import Answer, Payload, RemoveVersions, Transaction
-from faunadb.definitions import Schema
 from faunadb.errors import FaunaError
-from faunadb.fql.budget import STEPS_ON_LOOP, Budget, OverBudget
-from faunadb.node.broken import BUGS
-from faunadb.node.language import Language, fill
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.model.codec import Answer, Payload, RemoveVersions, Transaction
+from faunadb.model.schema import Schema
 from faunadb.node.leader import Evaluated, Known
-from faunadb.node.ports import Clock
-from faunadb.node.query import Query
+from faunadb.node.query.engine import Language, fill
+from faunadb.node.query.internal_error import BUGS
+from faunadb.node.query.request import Query
+from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
-from faunadb.store.bookkeeping import read_bookkeeping
 from faunadb.store.effects import changes_schema, seal
-from faunadb.store.history import RemovalPlanner
+from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.metadata import read_bookkeeping
+from faunadb.store.mvcc_gc import RemovalPlanner
 from faunadb.store.overlay import Overlay
-from faunadb.store.ports import KeyValue, Reader
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
@@ -36,7 +36,7 @@ Came = Callable[[Evaluated | FaunaError], None]
 
 
 class Workers(Protocol):
-    """Processes that evaluate what is too long for the event loop: `node/workers.py`."""
+    """Processes that evaluate what is too long for the event loop: `node/workers/pool.py`."""
 
     def write(self, query: Query, ts: int, term: int, deadline_s: float, done: Came) -> None:
         """Evaluate against the applied state; the effects say at which base."""

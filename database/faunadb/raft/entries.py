@@ -27,7 +27,7 @@ class EntryKind(IntEnum):
     """What an entry means to the machine; a new kind needs a higher feature level."""
 
     NOOP = 0  # the first entry of a term
-    DATA = 1  # bytes of `faunadb.codec.Transaction` and its like: the machine decodes them
+    DATA = 1  # bytes of `faunadb.model.codec.Transaction` and its like: the machine decodes them
     CONFIGURATION = 2  # msgpack of `Configuration`
 
 

@@ -1,7 +1,7 @@
 """What can happen to the core, and what it decides: `step(event) -> Update`.
 
 Everything that can happen is the union `Event`, matched with `assert_never`.
-`Update` lists effects in the order in which they must be done; `node/perform.py` does them.
+`Update` lists effects in the order in which they must be done; `node/effects.py` does them.
 
 House rules: no clock, no chance, no I/O. Time is `Tick`; chance comes in as `Tick.draw`.
 Trap: a `Persisted` may report a token of a superseded append; tokens carry the term (ABA).

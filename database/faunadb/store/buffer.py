@@ -13,11 +13,11 @@ from itertools import chain
 from sortedcontainers import SortedList
 
 from faunadb.errors import QueryError
-from faunadb.store import keys, mvcc
 from faunadb.store.effects import ReadSet
-from faunadb.store.indexes import Entry
-from faunadb.store.mvcc import Version
-from faunadb.store.ports import Reader
+from faunadb.store.index_entries import Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.ports import Reader
 
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 PAIR_BYTES = 17  # what an entry of the log holds for each pair beside it: its time, three lengths

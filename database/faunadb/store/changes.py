@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from faunadb.store import keys
-from faunadb.store.ports import Reader
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.ports import Reader
 
 CHANGES_AT_ONCE_MAX = 20_000  # keys that one look into history keeps in memory
 

@@ -7,10 +7,10 @@ appears there later conflicts (phantoms, FQL.md section 4).
 
 from collections.abc import Callable, Iterable, Iterator
 
-from faunadb.definitions import IndexDefinition
 from faunadb.errors import QueryError
-from faunadb.store import keys
-from faunadb.store.mvcc import Version
+from faunadb.model.schema import IndexDefinition
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.mvcc import Version
 
 Scan = Callable[[bytes, bytes], Iterator[Version]]
 ConstraintFailure = tuple[tuple[tuple[str | int, ...], ...], str]

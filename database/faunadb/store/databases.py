@@ -14,14 +14,14 @@ Trap: a number is never used again, so what a deleted database left behind is no
 
 from collections.abc import Iterator
 
-from faunadb.definitions import ROOT, SystemCollection
-from faunadb.store import keys, mvcc
+from faunadb.model.schema import ROOT, SystemCollection
+from faunadb.model.values import Fields
 from faunadb.store.buffer import Buffer
 from faunadb.store.horizon import INTERNAL
-from faunadb.store.indexes import Entry
-from faunadb.store.mvcc import Version
-from faunadb.store.ports import Reader
-from faunadb.values import Fields
+from faunadb.store.index_entries import Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.ports import Reader
 
 NUMBER_MAX = 2**32 - 1  # what a key has room for
 _HIGHEST = 0  # in the root: {"highest": the last number that was given}

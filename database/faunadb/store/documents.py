@@ -8,12 +8,12 @@ Trap: a query cannot change a collection and its documents, so what it writes it
 
 import msgspec
 
-from faunadb.definitions import CollectionDefinition, Document
-from faunadb.reshaping import reshaped
-from faunadb.store import keys, mvcc
-from faunadb.store.mvcc import Version
+from faunadb.model.migration_steps import reshaped
+from faunadb.model.schema import CollectionDefinition, Document
+from faunadb.model.values import Fields
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.schema import STILL_TO_COME, visible
-from faunadb.values import Fields
 
 
 def document_of(found: Version, coll: CollectionDefinition | None) -> Document:

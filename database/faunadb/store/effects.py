@@ -13,9 +13,9 @@ from itertools import accumulate
 
 import msgspec
 
-from faunadb.store.indexes import Late
-from faunadb.store.keys import SCHEMA, suffix
-from faunadb.store.mvcc import DELETED
+from faunadb.store.index_entries import Late
+from faunadb.store.keyspace.keys import SCHEMA, suffix
+from faunadb.store.keyspace.mvcc import DELETED
 
 
 class ReadSet(msgspec.Struct, frozen=True, array_like=True):

@@ -6,10 +6,10 @@ The floor rises when `history_days` changes, so that raising it brings nothing b
 kept for ever; databases, keys, tokens and credentials have no days.
 """
 
-from faunadb.definitions import CollectionDefinition, SystemCollection
 from faunadb.errors import QueryError
-from faunadb.times import format_time
-from faunadb.values import Time
+from faunadb.model.schema import CollectionDefinition, SystemCollection
+from faunadb.model.times import format_time
+from faunadb.model.values import Time
 
 HISTORY_MIN_US = 15 * 60 * 1_000_000
 DAY_US = 86_400 * 1_000_000

@@ -19,7 +19,7 @@ from itertools import chain, takewhile
 
 from sortedcontainers import SortedList
 
-from faunadb.codec import (
+from faunadb.model.codec import (
     CloseForClients,
     OpenForClients,
     Payload,
@@ -27,11 +27,11 @@ from faunadb.codec import (
     RequestId,
     Transaction,
 )
-from faunadb.store.bookkeeping import Bookkeeping
 from faunadb.store.effects import ReadSet, conflicts
-from faunadb.store.keys import SUFFIX_BYTES
-from faunadb.store.ports import Reader
-from faunadb.store.requests import Remembered, find_request, remembered
+from faunadb.store.idempotency import Remembered, find_request, remembered
+from faunadb.store.keyspace.keys import SUFFIX_BYTES
+from faunadb.store.keyspace.ports import Reader
+from faunadb.store.metadata import Bookkeeping
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
 _PREFIX_OVERHEAD_BYTES = 150  # at most: the object, and its share of what holds it

@@ -20,8 +20,9 @@ from typing import Any
 
 import msgspec
 
-from faunadb.codec import encode_value
-from faunadb.definitions import (
+from faunadb.model.codec import encode_value
+from faunadb.model.migration_steps import Reshaping, steps_of
+from faunadb.model.schema import (
     SYSTEM_INDEXED,
     CheckDefinition,
     CollectionDefinition,
@@ -35,11 +36,10 @@ from faunadb.definitions import (
     Schema,
     SystemCollection,
 )
-from faunadb.reshaping import Reshaping, steps_of
-from faunadb.store import keys, mvcc
-from faunadb.store.collation import COLLATION_VERSION
-from faunadb.store.ports import Reader
-from faunadb.values import TRANSACTION_TIME, Fields, Time, Value
+from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.collation import COLLATION_VERSION
+from faunadb.store.keyspace.ports import Reader
 
 BACKING, FLOOR, STEPS, STAGED = "$backing", "$floor", "$steps", "$staged"
 SCHEMAS_CACHED_MAX = 256

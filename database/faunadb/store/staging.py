@@ -8,14 +8,14 @@ at once. Committing is an ordinary push that finds its indexes ready.
 Trap: the staged steps have no time yet. They get that of the transaction that commits them.
 """
 
-from faunadb.definitions import SystemCollection
-from faunadb.store import keys, mvcc
+from faunadb.model.schema import SystemCollection
+from faunadb.model.values import Fields, Time, Value
 from faunadb.store.buffer import Buffer
-from faunadb.store.definition_writes import collections_of
-from faunadb.store.indexes import Entry
-from faunadb.store.mvcc import Version
+from faunadb.store.catalog_writes import collections_of
+from faunadb.store.index_entries import Entry
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.schema import FLOOR, STAGED, STEPS
-from faunadb.values import Fields, Time, Value
 
 
 def staged_version(base: Version, written: bytes) -> bytes:

@@ -14,7 +14,9 @@ from contextlib import contextmanager
 
 import msgspec
 
-from faunadb.definitions import (
+from faunadb.errors import QueryError
+from faunadb.model.migration_steps import Step
+from faunadb.model.schema import (
     DATABASES,
     SYSTEM_INDEXED,
     Bound,
@@ -26,32 +28,30 @@ from faunadb.definitions import (
     Schema,
     SystemCollection,
 )
-from faunadb.errors import QueryError
-from faunadb.reshaping import Step
-from faunadb.store import keys, mvcc
-from faunadb.store.backfill import fill
+from faunadb.model.values import Fields, Time, Value, resolved
 from faunadb.store.buffer import Buffer
-from faunadb.store.builds import end_build, next_build
-from faunadb.store.constraints import check_unique
-from faunadb.store.databases import NUMBER_MAX, definitions_on_the_way, settle
-from faunadb.store.definition_writes import (
+from faunadb.store.catalog_writes import (
     free_definition_id,
     free_index_id,
     mark_schema,
     prepared_collection,
 )
+from faunadb.store.constraints import check_unique
+from faunadb.store.databases import NUMBER_MAX, definitions_on_the_way, settle
 from faunadb.store.documents import as_staged, document_of
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.horizon import check_readable, horizon_of, system_horizon
-from faunadb.store.indexes import Compute, Entry, Site, entries_of
-from faunadb.store.mvcc import Version
-from faunadb.store.order import depth_of, order_keys
-from faunadb.store.past import entries_before
-from faunadb.store.ports import Reader
-from faunadb.store.ranges import collection_range, in_order, index_range
+from faunadb.store.index_backfill import fill
+from faunadb.store.index_builds import end_build, next_build
+from faunadb.store.index_entries import Compute, Entry, Site, entries_of
+from faunadb.store.index_history import entries_before
+from faunadb.store.keyspace import keys, mvcc
+from faunadb.store.keyspace.key_encoding import depth_of, order_keys
+from faunadb.store.keyspace.mvcc import Version
+from faunadb.store.keyspace.ports import Reader
+from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 from faunadb.store.schema import bumps_schema, collection_definition
 from faunadb.store.staging import forget_staged, staged_version
-from faunadb.values import Fields, Time, Value, resolved
 
 ANOTHER_TIME_US = 34_587_197_123_457  # 400 days later, at another hour, minute and second
 VERSION_BYTES_MAX = 8 * 1024 * 1024

@@ -25,7 +25,7 @@ from fauna_operator.model.actions import (
     WriteLatch,
 )
 from fauna_operator.model.desired import Desired, Spec
-from fauna_operator.model.latch import Latch, Origin
+from fauna_operator.model.identity import Latch, Origin
 from fauna_operator.model.observed import (
     Answer,
     Certificate,

@@ -9,7 +9,7 @@ from typing import Literal
 
 import msgspec
 
-from fauna_operator.model.latch import Latch
+from fauna_operator.model.identity import Latch
 from fauna_operator.model.observed import ConfigurationId, Manifest
 from fauna_operator.model.restores import Request, RestoreStatus
 

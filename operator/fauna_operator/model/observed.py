@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model.desired import Spec
-from fauna_operator.model.latch import Latch
+from fauna_operator.model.identity import Latch
 from fauna_operator.model.restores import Job, Request
 
 Manifest = dict[str, Any]

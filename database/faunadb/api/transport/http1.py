@@ -1,0 +1,426 @@
+"""One client connection that speaks HTTP/1.1: parsed by httptools, answered in order.
+
+Pipelined requests wait in `_queue` and are handled one after the other: each sees what the one
+before it did. What is wrong with the connection itself waits there too, as a finished answer.
+
+A client that offers HTTP/2 gets it for a stream only: there each event is a frame of its own, and
+Fauna's driver for the JVM reads one event of whatever arrives at once.
+
+Trap: httptools hides exceptions of its callbacks. They only collect; the work is done after
+`feed_data` has returned, where a broken invariant is seen.
+"""
+
+import asyncio
+import re
+import sys
+from collections import deque
+from collections.abc import Callable
+from functools import lru_cache
+
+import httptools
+
+from faunadb.api.responses import Headers, Response, channel_error
+from faunadb.api.routes import Request
+from faunadb.api.streams import Flowing, Streaming
+from faunadb.api.transport.http2 import Http2, NotOffered
+from faunadb.api.transport.server_state import Hub
+from faunadb.api.transport.tracing import answer_trace
+
+_REASONS = {
+    200: b"OK",
+    400: b"Bad Request",
+    401: b"Unauthorized",
+    403: b"Forbidden",
+    404: b"Not Found",
+    405: b"Method Not Allowed",
+    408: b"Request Timeout",
+    409: b"Conflict",
+    410: b"Gone",
+    413: b"Content Too Large",
+    429: b"Too Many Requests",
+    440: b"Time Out",
+    500: b"Internal Server Error",
+    503: b"Service Unavailable",
+}
+_LINE_BYTES = 32  # what a header line counts for beside its text, as in HTTP/2
+_ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # as to a proxy (RFC 9112, 3.2.2)
+_REST_S = 0.002  # between pieces of an upload that was refused; whoever waits is its sender
+_SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
+_BROKEN = channel_error(400, "bad request")
+_SLOW = channel_error(408, "request timeout: Client timed out.")
+
+
+def _head(status: int, headers: Headers) -> bytes:
+    """Return what a response begins with."""
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
+    return b"HTTP/1.1 %d %s\r\n" % (status, _REASONS.get(status, b"-")) + lines.encode("latin-1")
+
+
+_usual_head = lru_cache(64)(_head)  # nearly all are alike
+
+
+@lru_cache(256)
+def _header_name(name: bytes) -> str:
+    return sys.intern(name.decode("latin-1").lower())
+
+
+class Http1:
+    """The state of one connection; `front.Front` carries its bytes, until `switch` is called."""
+
+    def __init__(
+        self, hub: Hub, transport: asyncio.Transport, switch: Callable[[Http2], None]
+    ) -> None:
+        self._hub, self._limits, self._transport = hub, hub.limits, transport
+        self._switch = switch
+        self._offers: str | None = None  # settings for HTTP/2, with the head that is read next
+        self._offered: str | None = None  # with the head that was read last
+        self._parser = httptools.HttpRequestParser(self)
+        self._queue: deque[tuple[Request | Response, bool]] = deque()
+        self._answering = False  # one request was handed over and not answered yet
+        self._pumping = False
+        self._paused = self._resting = self._waiting = False
+        self._finished = False  # nothing more is read
+        self._ending = False  # the client sends no more: close after the last answer
+        self._request_began_s: float | None = None
+        self._quiet_since_s = hub.now_s()
+        self._messages = 0
+        self._stalled_since_s: float | None = None
+        self._stream: Flowing | None = None  # the answer that is under way and does not end
+        self._unsent_bytes = 0
+        self._start_message()
+
+    def _start_message(self) -> None:
+        self._target = b""
+        self._headers: dict[str, str] = {}
+        self._body: bytes | bytearray = b""
+        self._header_bytes = self._body_bytes = self._unfinished_bytes = 0
+        self._in_headers = True
+        self._wants_continue = False
+        self._refusal: Response | None = None
+
+    # ------------------------------------------------------------ bytes in
+
+    def feed(self, data: bytes) -> None:
+        """Take bytes of the client."""
+        if self._finished:
+            self._resting = True
+            asyncio.get_running_loop().call_later(_REST_S, self._rested)
+        while data and not self._finished:
+            data = self._feed(data)
+        self._pump()
+        self._read_or_wait()
+
+    def _rested(self) -> None:
+        self._resting = False
+        self._read_or_wait()
+
+    def refuse(self) -> None:
+        """Answer 400 to whatever this is, and close."""
+        self._fail(_BROKEN)
+        self._pump()
+
+    def _feed(self, data: bytes) -> bytes:
+        """Parse; return what is left when a client asked for another protocol in vain."""
+        rest, before = b"", self._progress()
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserUpgrade as upgrade:
+            if self._refusal is None:
+                rest = self._decline_upgrade() + data[upgrade.args[0] :]
+        except httptools.HttpParserError:
+            self._fail(_BROKEN)
+            return b""
+        if before == self._progress():
+            self._unfinished_bytes += len(data)  # a line that the parser holds back grows, too
+        if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
+            self._fail(_BROKEN)
+        if self._refusal is not None:
+            self._fail(self._refusal)
+        if self._wants_continue:
+            self._wants_continue = False
+            if not self._queue:
+                self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        return rest
+
+    def _progress(self) -> tuple[int, bool, int]:
+        """Return what changes with each head and each piece of a body, not with lines of either."""
+        return self._messages, self._in_headers, self._body_bytes
+
+    def _decline_upgrade(self) -> bytes:
+        """Return the head again without its offer: the parser would not read a body after it."""
+        if not self._queue or self._parser.get_method() == b"CONNECT":
+            self._fail(_BROKEN)
+            return b""
+        asked, keep_alive = self._queue.pop()
+        assert isinstance(asked, Request)
+        if asked.headers.get("upgrade", "").lower() == "h2c":
+            self._offers = asked.headers.get("http2-settings")
+        self._parser = httptools.HttpRequestParser(self)
+        kept = [item for item in asked.headers.items() if item[0] not in {"upgrade", "connection"}]
+        if not keep_alive:
+            kept.append(("connection", "close"))
+        lines = [f"{asked.method} {asked.target} HTTP/1.1", *(f"{k}: {v}" for k, v in kept)]
+        return "\r\n".join([*lines, "", ""]).encode("latin-1")
+
+    def _fail(self, response: Response) -> None:
+        """Answer after all that was asked before, then hear no more."""
+        if not self._finished:
+            self._hub.release_body(self._body_bytes)
+            self._body_bytes = 0
+            self._queue.append((response, False))
+            self._finished = True
+            self._request_began_s = None
+
+    # ------------------------------------------------------------ callbacks of the parser
+
+    def on_message_begin(self) -> None:
+        self._start_message()
+        self._messages += 1
+        self._request_began_s = self._hub.now_s()
+        self._offered, self._offers = self._offers, None
+
+    def on_url(self, url: bytes) -> None:
+        self._target += url
+        self._header_bytes += len(url)
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        if not self._in_headers:
+            return  # behind the body: it may not change who asks (RFC 9110, 6.5.1)
+        self._header_bytes += len(name) + len(value) + _LINE_BYTES
+        if self._header_bytes <= self._limits.header_bytes_max:
+            self._headers[_header_name(name)] = value.decode("latin-1")
+
+    def on_headers_complete(self) -> None:
+        self._in_headers, self._unfinished_bytes = False, 0
+        if self._header_bytes > self._limits.header_bytes_max:
+            self._refusal = _BROKEN
+            return
+        length = self._headers.get("content-length", "0")
+        if length.isdecimal() and int(length[:20]) > self._limits.request_bytes_max:
+            self._refusal = self._hub.too_large
+        elif self._headers.get("expect", "").lower() == "100-continue":
+            self._wants_continue = True
+
+    def on_body(self, body: bytes) -> None:
+        if self._refusal is not None or self._finished:
+            return
+        if self._body_bytes + len(body) > self._limits.request_bytes_max:
+            self._refusal = self._hub.too_large
+        elif not self._hub.reserve_body(len(body)):
+            self._refusal = self._hub.too_many
+        else:
+            if not self._body:
+                self._body = body  # most come in one piece
+            elif isinstance(self._body, bytes):
+                self._body = bytearray(self._body + body)
+            else:  # joined at once: a thousand pieces take much more than their bytes
+                self._body += body
+            self._body_bytes += len(body)
+            self._unfinished_bytes = 0
+
+    def on_message_complete(self) -> None:
+        self._request_began_s = None
+        self._in_headers, self._header_bytes = True, 0
+        if self._refusal is not None or self._finished:
+            return
+        method = self._parser.get_method().decode("latin-1")
+        target = self._target.decode("latin-1")
+        if target[:1] != "/":
+            target = _ABSOLUTE.sub("/", target)
+        request = Request(method, target, self._headers, bytes(self._body))
+        self._queue.append((request, self._parser.should_keep_alive()))
+        self._wants_continue = False
+        self._body_bytes, self._body = 0, b""
+
+    # ------------------------------------------------------------ answers out
+
+    def _pump(self) -> None:
+        """Handle queued requests until one must be waited for."""
+        if self._pumping:
+            return
+        self._pumping = True
+        while self._queue and not self._answering and not self._paused:
+            asked, keep_alive = self._queue.popleft()
+            self._answering = True
+            if isinstance(asked, Response):
+                self._respond(asked, "", keep_alive=False)
+            else:
+                self._handle(asked, keep_alive=keep_alive)
+        self._pumping = False
+
+    def _handle(self, request: Request, *, keep_alive: bool) -> None:
+        method, size = request.method, len(request.body)
+        trace = answer_trace(request.headers.get("traceparent"))
+
+        def respond(response: Response | Streaming) -> None:
+            self._hub.release_body(size)
+            if not isinstance(response, Streaming):
+                self._respond(response, method, keep_alive=keep_alive, trace=trace)
+            elif not self._begin_in_http2(response, request):
+                self._begin_stream(response, trace)
+
+        self._hub.dispatch(request, respond)
+
+    def _begin_in_http2(self, streaming: Streaming, request: Request) -> bool:
+        """Take a client's offer, if it sent nothing since; return whether there was one."""
+        busy = bool(self._queue) or self._finished or self._request_began_s is not None
+        if self._offered is None or busy or self._transport.is_closing():
+            return False
+        try:
+            http2 = Http2(self._hub, self._transport, self._offered)
+        except NotOffered:
+            return False
+        self._transport.write(_SWITCHING)
+        self._switch(http2)
+        http2.go_on(request, streaming)
+        return True
+
+    def _begin_stream(self, streaming: Streaming, trace: str) -> None:
+        """Begin an answer in chunks, the last one of this connection."""
+        if self._transport.is_closing() or self._ending:
+            streaming.stream.lost()
+            self._transport.close()
+            return
+        self._finished = True
+        self._drop()
+        self._stream = streaming.stream
+        lines = (*streaming.headers, ("traceparent", trace))
+        end = b"transfer-encoding: chunked\r\nconnection: close\r\n\r\n"
+        self._transport.write(_head(streaming.status, lines) + end)
+        streaming.stream.begin(self)
+
+    # ------------------------------------------------------------ streams.Sink
+
+    @property
+    def full(self) -> bool:
+        return self._paused
+
+    def write(self, data: bytes) -> None:
+        """Write a chunk; nothing to a connection that is being closed."""
+        if not self._transport.is_closing():
+            self._transport.write(b"%x\r\n%s\r\n" % (len(data), data))
+
+    def end(self) -> None:
+        """End the answer and, once it is written, the connection."""
+        if not self._transport.is_closing():
+            self._transport.write(b"0\r\n\r\n")
+        self.cut()
+
+    def cut(self) -> None:
+        self._stream = None
+        self._transport.close()
+
+    # ------------------------------------------------------------ answers that end
+
+    def _respond(
+        self, response: Response, method: str, *, keep_alive: bool, trace: str = ""
+    ) -> None:
+        self._answering = False
+        if self._transport.is_closing():
+            return
+        keep = keep_alive and not response.close and not self._hub.draining
+        keep = keep and not (self._ending and not self._queue)
+        head = _usual_head(response.status, response.headers)
+        end = b"content-length: %d\r\n%s%s\r\n" % (
+            len(response.body),
+            b"traceparent: %s\r\n" % trace.encode() if trace else b"",
+            b"" if keep else b"connection: close\r\n",
+        )
+        body = b"" if method == "HEAD" else response.body
+        self._transport.write(head + end + body)
+        self._count_unsent()
+        self._quiet_since_s = self._hub.now_s()
+        if not keep:
+            self._close()
+        elif self._queue or self._waiting:
+            self._pump()
+            self._read_or_wait()
+
+    def _count_unsent(self) -> None:
+        """Tell the hub what the client has not read yet; who has much of too much is cut off."""
+        waiting = self._transport.get_write_buffer_size()
+        if waiting or self._unsent_bytes:
+            self._hub.unsent_bytes += waiting - self._unsent_bytes
+            self._unsent_bytes = waiting
+            too_many = self._hub.unsent_bytes > self._limits.unsent_bytes_max
+            if too_many and waiting > self._limits.header_bytes_max:
+                self._transport.abort()
+
+    def _close(self) -> None:
+        """Close once everything is written; what a refused upload still sends is thrown away."""
+        lingering = self._finished and not self._ending
+        self._finished = True
+        self._drop()
+        if lingering and self._transport.can_write_eof():
+            self._transport.write_eof()
+            self._quiet_since_s = self._hub.now_s() - self._limits.idle_s + self._limits.linger_s
+        else:
+            self._transport.close()
+
+    def _drop(self) -> None:
+        """Forget what was asked and not begun."""
+        held = sum(len(one.body) for one, _ in self._queue if isinstance(one, Request))
+        self._hub.release_body(held)
+        self._queue.clear()
+
+    # ------------------------------------------------------------ back-pressure, time, end
+
+    def pause(self) -> None:
+        """The client reads too slowly: take no more of it."""
+        self._paused = True
+        self._stalled_since_s = self._hub.now_s()
+        self._read_or_wait()
+
+    def resume(self) -> None:
+        self._paused = False
+        self._count_unsent()
+        self._stalled_since_s = None
+        if self._stream is not None:
+            self._stream.drained()
+        self._pump()
+        self._read_or_wait()
+
+    def _read_or_wait(self) -> None:
+        full = len(self._queue) >= self._limits.requests_per_connection_max
+        wait = self._paused or self._resting or full
+        if wait == self._waiting or self._transport.is_closing():
+            return
+        self._waiting = wait
+        if wait:
+            self._transport.pause_reading()
+        else:
+            self._transport.resume_reading()
+
+    def eof(self) -> bool:
+        """The client sends no more; return whether to keep the connection for its answers."""
+        waiting = self._stream is None and (self._answering or bool(self._queue))
+        self._hub.release_body(self._body_bytes)
+        self._body_bytes = 0
+        self._finished = self._ending = True
+        self._request_began_s = None
+        return waiting
+
+    def expire(self, now_s: float) -> None:
+        """Called once a second: end what takes too long."""
+        self._count_unsent()
+        began, limits = self._request_began_s, self._limits
+        if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:
+            self._transport.abort()
+        elif began is not None and now_s - began > limits.request_s:
+            self._fail(_SLOW)
+            self._pump()
+        elif not self._answering and (
+            now_s - self._quiet_since_s > limits.idle_s or self._hub.draining
+        ):
+            self._transport.close()
+
+    def lost(self) -> None:
+        """The connection is gone; answers that still come go nowhere."""
+        if self._stream is not None:
+            self._stream.lost()
+        self._hub.unsent_bytes -= self._unsent_bytes
+        self._unsent_bytes = 0
+        self._hub.release_body(self._body_bytes)
+        self._body_bytes = 0
+        self._finished = True
+        self._drop()

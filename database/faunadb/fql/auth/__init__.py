@@ -1,0 +1,1 @@
+"""Authentication of keys, tokens and JWTs, and selection of the request's database."""

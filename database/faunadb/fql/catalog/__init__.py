@@ -1,0 +1,1 @@
+"""The system collections, such as `Collection` and `Role`, and validation of their definitions."""

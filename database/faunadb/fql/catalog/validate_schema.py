@@ -1,0 +1,259 @@
+"""Does the schema still hold together when a query that changed it ends?
+
+Types may name only collections, roles only what exists. Asked once, at the end, so that one query
+may make definitions that name each other, in any order (schema.md §2, step 14).
+
+Trap: only what this query wrote, or names that it took away, are blamed: an old mistake of a
+schema must not forbid every change.
+"""
+
+from collections.abc import Container, Iterator
+from typing import Any, NamedTuple
+
+from faunadb.fql.documents.field_types import parsed_type
+from faunadb.fql.documents.type_errors import misfits, type_text
+from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, listed
+from faunadb.fql.runtime.budget import ROW_STEPS
+from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
+from faunadb.fql.runtime.program import nodes
+from faunadb.fql.runtime.state import Runtime
+from faunadb.fql.runtime.view import Document
+from faunadb.fql.syntax.nodes import (
+    Chain,
+    Field,
+    Lambda,
+    Literal,
+    This,
+    TypeApplication,
+    TypeFunction,
+    TypeLiteral,
+    TypeName,
+    Variable,
+)
+from faunadb.fql.syntax.parser import parse_expression, parse_type
+from faunadb.fql.syntax.unparse import unparse
+from faunadb.model.field_types import SCALARS
+from faunadb.model.schema import SystemCollection
+
+_PERSISTABLE = frozenset(SCALARS) - {"Never", "UUID", "TransactionTime", "Doc"}
+_APPLICABLE = frozenset({"Array", "Ref"})
+_NAMING = frozenset(
+    {
+        SystemCollection.COLLECTION,
+        SystemCollection.FUNCTION,
+        SystemCollection.ROLE,
+        SystemCollection.ACCESS_PROVIDER,
+    }
+)
+_SECRETS = frozenset({"Key", "Token", "Credential"})
+_LOOK_STEPS = 200  # the types of a definition's fields are walked
+
+
+class Fault(NamedTuple):
+    """A definition, by collection and name, and what is wrong with it.
+
+    `field` is the one whose type it is, or whose `default`.
+    """
+
+    definition: tuple[int, str]
+    text: str
+    field: str = ""
+    default: bool = False
+
+
+Problem = tuple[str, str] | tuple[str, str, str] | tuple[str, str, str, bool]
+"""A name that is not there, or "", and what a `Fault` has behind its definition."""
+
+
+def faults_of_schema(rt: Runtime) -> list[Fault]:
+    """Return what this query left in pieces."""
+    if not any(coll in _NAMING for coll, _ in rt.redefined):
+        return []  # a login costs no look at the schema
+    collections = _definitions(rt, SystemCollection.COLLECTION)
+    types = _names(collections) | _SECRETS
+    functions = _names(_definitions(rt, SystemCollection.FUNCTION))
+    roles = _definitions(rt, SystemCollection.ROLE)
+    providers = _definitions(rt, SystemCollection.ACCESS_PROVIDER)
+    resources = types | SYSTEM_BY_NAME.keys()
+    before = rt.schema.names.keys() | rt.schema.roles.keys()
+    gone = frozenset(before - types - functions - _names(roles))
+    return [
+        *_clashes(rt, collections),
+        *_blamed(rt, collections, gone, types, _type_problems),
+        *_blamed(rt, collections, frozenset(), (rt, types), _default_problems),
+        *_blamed(rt, collections, frozenset(), (rt, types, functions), _index_problems),
+        *_blamed(rt, roles, gone, resources, _members),
+        *_blamed(rt, roles, gone, resources | functions, _privileges),
+        *_blamed(rt, providers, gone, _names(roles), _provider_problems),
+    ]
+
+
+def _definitions(rt: Runtime, coll: int) -> list[Document]:
+    found = list(rt.view.scan(coll))
+    rt.tick(len(found) * ROW_STEPS)
+    return found
+
+
+def _names(definitions: list[Document]) -> frozenset[str]:
+    names = (document.data.get(key) for document in definitions for key in ("name", "alias"))
+    return frozenset(name for name in names if isinstance(name, str))
+
+
+def _blamed(
+    rt: Runtime, definitions: list[Document], gone: frozenset[str], known: Any, find: Any
+) -> Iterator[Fault]:
+    """Yield what is wrong with definitions that were written, or that name what is gone."""
+    for document in definitions:
+        written = (document.coll, document.id) in rt.redefined
+        if written or gone:
+            rt.tick(_LOOK_STEPS)
+            for name, *problem in find(document.data, known):
+                if written or name in gone:
+                    yield Fault((document.coll, str(document.data["name"])), *problem)
+
+
+def _clashes(rt: Runtime, collections: list[Document]) -> Iterator[Fault]:
+    """A collection `C` makes the types `C`, `NullC` and `CCollection`, its alias too."""
+    names = [
+        (document, key, name)
+        for document in collections
+        for key in ("name", "alias")
+        if isinstance(name := document.data.get(key), str)
+    ]
+    owners: dict[str, set[int]] = {}
+    for document, _, name in names:
+        for made in _types_of(name):
+            owners.setdefault(made, set()).add(document.id)
+    for document, key, name in names:
+        known = [made for made in _types_of(name) if owners[made] != {document.id}]
+        if known and (document.coll, document.id) in rt.redefined:
+            yield Fault(
+                (document.coll, str(document.data["name"])),
+                f"The collection {key} `{name}` generates types that conflict with the following "
+                f"existing types: {', '.join(known)}",
+            )
+
+
+def _types_of(name: str) -> tuple[str, str, str]:
+    return name, f"Null{name}", f"{name}Collection"
+
+
+def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Problem]:
+    for name, field in data.get("fields", {}).items():
+        unstorable = f"Field `{name}` in collection {data['name']} is not persistable"
+        for node in nodes(parsed_type(field["signature"])):
+            match node:
+                case TypeFunction():
+                    yield "", unstorable, name
+                case TypeApplication(name=applied) if applied not in _APPLICABLE:
+                    yield "", unstorable, name
+                case TypeName(name=named) if named in SCALARS:
+                    if named not in _PERSISTABLE:
+                        yield "", unstorable, name
+                case TypeName(name=named) if not {named, named.removeprefix("Null")} & known:
+                    yield named.removeprefix("Null"), f"Unknown type `{named}`"
+    for field in data.get("computed_fields", {}).values():
+        for node in nodes(parse_type(field.get("signature", "Any"))):
+            if isinstance(node, TypeName) and node.name not in MODULES and node.name not in SCALARS:
+                plain = node.name.removeprefix("Null").removesuffix("Collection")
+                if not {node.name, plain} & known:
+                    yield plain, f"Unknown type `{node.name}`"
+    if data.get("wildcard", "Any") != "Any":
+        yield "", "Top-level wildcard must have type `Any`", "*"
+
+
+def _default_problems(
+    data: dict[str, Any], known: tuple[Runtime, frozenset[str]]
+) -> Iterator[Problem]:
+    """A default that is written out has the type of its field; others tell when they are made."""
+    rt, types = known
+    if next(_type_problems(data, types), None) is not None:
+        return
+    for name, field in data.get("fields", {}).items():
+        match parse_expression(field.get("default", "{}")):
+            case Literal(value=value) as literal:
+                kind = parsed_type(field["signature"])
+                wide = float(value) if type(value) is int else value  # 1 is a Double, too
+                if misfits(rt, kind, value, ()) and misfits(rt, kind, wide, ()):
+                    given = "Null" if value is None else unparse(literal)
+                    relation = "the value" if isinstance(kind, TypeLiteral) else "a subtype of"
+                    subject = f"`{given}`" if isinstance(kind, TypeLiteral) else f"Type `{given}`"
+                    yield "", f"{subject} is not {relation} `{type_text(kind)}`", name, True
+
+
+def _index_problems(
+    data: dict[str, Any], known: tuple[Runtime, frozenset[str], frozenset[str]]
+) -> Iterator[Problem]:
+    """With type checking on, what an index computes stands on its document alone."""
+    rt, types, functions = known
+    computed = data.get("computed_fields", {})
+    if not (rt.context.typechecked and computed):
+        return
+    for name in sorted(_indexed(data) & computed.keys()):
+        body = parse_expression(computed[name]["body"])
+        for what in sorted(set(_beyond(body, computed.keys(), types, functions))):
+            yield "", f"Computed fields used in indexes or constraints cannot {what}", name
+
+
+def _indexed(data: dict[str, Any]) -> frozenset[str]:
+    """Return the top-level fields that indexes and unique constraints name."""
+    parts: list[Any] = []
+    for index in data.get("indexes", {}).values():
+        parts += [*(index.get("terms") or ()), *(index.get("values") or ())]
+    for constraint in data.get("constraints", ()):
+        parts += constraint.get("unique") or ()
+    paths = (part["field"] if isinstance(part, dict) else part for part in parts)
+    return frozenset(str(path).lstrip(".").split(".")[0] for path in paths)
+
+
+def _beyond(
+    body: Any, computed: Container[str], types: frozenset[str], functions: frozenset[str]
+) -> Iterator[str]:
+    """Yield what a computed field may not do where it is indexed."""
+    own = {each.name for each in body.parameters} if isinstance(body, Lambda) else set()
+    for node in nodes(body):
+        match node:
+            case Variable(name=name) if name in own:
+                pass
+            case Variable(name=name) if name in functions:
+                yield "call UDFs"
+            case Variable(name=name) if name in types or name in SYSTEM_BY_NAME:
+                yield "access collections"
+            case Chain(base=Variable(name=name), links=(Field(name=field), *_)) if name in own:
+                yield from _beyond_field(field, computed)
+            case Chain(base=This(), links=(Field(name=field), *_)):
+                yield from _beyond_field(field, computed)
+
+
+def _beyond_field(name: str, computed: Container[str]) -> Iterator[str]:
+    if name == "ts":
+        yield "use a doc's ts field"
+    elif name in computed:
+        yield "use computed fields"
+
+
+def _members(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
+    return _resource_problems(listed(data.get("membership")), known)
+
+
+def _privileges(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
+    return _resource_problems(listed(data.get("privileges")), known)
+
+
+def _resource_problems(
+    items: list[dict[str, Any]], known: frozenset[str]
+) -> Iterator[tuple[str, str]]:
+    for item in items:
+        resource = str(item.get("resource"))
+        if resource not in known:
+            yield resource, f"Resource `{resource}` does not exist"
+
+
+def _provider_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
+    roles = data.get("roles") or []
+    for item in roles if isinstance(roles, list) else [roles]:
+        role = str(item["role"] if isinstance(item, dict) else item)
+        if role in BUILT_IN_ROLES:
+            yield role, f"Builtin role `{role}` is not allowed"
+        elif role not in known:
+            yield role, f"Role `{role}` does not exist"

@@ -1,0 +1,1 @@
+"""Lowering of the FQL syntax tree to Python closures."""

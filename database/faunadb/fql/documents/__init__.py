@@ -1,0 +1,1 @@
+"""Document writes and the enforcement of field types."""

@@ -1,0 +1,1 @@
+"""Evaluation of sets, index lookups, projections, member access and pagination cursors."""

@@ -1,0 +1,272 @@
+"""How a set and a place in it travel through a client: stateless, sealed, on any member.
+
+A token is base64 of a MessagePack body under AES-SIV (RFC 5297), which hides it and proves whose it
+is. The body holds the set as it is built (`sets.py`), its functions as text with the values that
+they captured, which the client may not be allowed to know, the position, the snapshot and the
+incarnation. What does not verify is `invalid_cursor`.
+
+    [version, kind, scope, incarnation, snapshot or null, page size, position, set]
+
+House rules: nothing is decoded before its seal is right.
+Trap: captured IDs come back as strings (as the original does).
+"""
+
+import base64
+import binascii
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+
+from faunadb.errors import Malformed
+from faunadb.fql.executor.index_lookup import index_method
+from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
+from faunadb.fql.executor.sets import SETS, IndexSet, fixed
+from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
+from faunadb.fql.runtime.errors import invalid_cursor
+from faunadb.fql.runtime.registry import GLOBALS
+from faunadb.fql.runtime.state import (
+    PAGE_SIZE_MAX,
+    BoundMethod,
+    Collection,
+    Cursor,
+    Doc,
+    EventSource,
+    Id,
+    Lambda,
+    Module,
+    Runtime,
+    SetValue,
+    UserFunction,
+)
+from faunadb.model.codec import decode_value, encode_value
+from faunadb.model.schema import Bound
+from faunadb.model.times import parse_time
+from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, resolved, whole
+
+VERSION = 3
+KEY_BYTES = 32
+TOKEN_CHARS_MAX = 8 * 1024 * 1024
+_PLAIN = frozenset(
+    {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
+)
+_DOTTED = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
+
+
+def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cursor:
+    """Return the cursor behind `position` (None: at the start).
+
+    A query that wrote sees its own writes; they have no time yet, so its cursors have no
+    snapshot and the next page fixes one. What was sorted is in them as it was. The client gets
+    the time behind a dot (`tagged`), because the position may be that of an own write.
+    """
+    snapshot = (
+        rt.base_at if rt.base_at is not None else (None if rt.writes else rt.view.snapshot_ts)
+    )
+    if snapshot is None and position is not None:
+        source = fixed(rt, source)
+    text = _seal(rt, "page", snapshot, size, position, source)
+    return Cursor(text, begins_now=snapshot is None)
+
+
+def encode_event_source(rt: Runtime, source: EventSource) -> str:
+    """Return the token of an event source; that of a query that wrote has no start in it."""
+    snapshot = None if rt.writes else rt.view.snapshot_ts
+    return _seal(rt, "events", snapshot, 0, [list(path) for path in source.fields], source.source)
+
+
+def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | None]:
+    """Return a source and its start in microseconds, None for "from now on".
+
+    Raises `invalid_cursor`.
+    """
+    source, fields, _, start = decode_cursor(rt, token, "events")
+    return EventSource(source, tuple(tuple(path) for path in fields)), start
+
+
+def _seal(
+    rt: Runtime, kind: str, snapshot: int | None, size: int, position: Any, source: SetValue
+) -> str:
+    context = rt.context
+    body = encode_value(
+        [VERSION, kind, rt.schema.scope, context.incarnation, snapshot, size,
+         _encode(rt, position), _encode(rt, source)]
+    )  # fmt: skip
+    rt.tick(len(body) >> 5)
+    return base64.b64encode(_cipher(context.cursor_key).encrypt(body, None)).decode()
+
+
+@lru_cache(4)
+def _cipher(key: bytes) -> AESSIV:
+    return AESSIV(key)
+
+
+def decode_cursor(
+    rt: Runtime, text: str, kind: str = "page"
+) -> tuple[SetValue, Any, int, int | None]:
+    """Return (set, position, page size, snapshot); raises `invalid_cursor`.
+
+    The time behind a dot is that of the transaction that wrote: what a page ended with may hold
+    it. Nobody sealed it, so it is no snapshot: it would give rights to the past.
+    """
+    if len(text) > TOKEN_CHARS_MAX:
+        raise invalid_cursor()
+    rt.tick(len(text) >> 5)
+    signed, _, written = text.partition(".")
+    time = parse_time(written)
+    if written and (time is None or time.micros < 0):
+        raise invalid_cursor()
+    try:
+        raw = base64.b64decode(signed, validate=True)
+        body = _cipher(rt.context.cursor_key).decrypt(raw, None)
+    except (binascii.Error, ValueError, InvalidTag):
+        raise invalid_cursor() from None
+    try:
+        decoded: Any = decode_value(body)
+        version, what, scope, incarnation, snapshot, size, position, tree = decoded
+    except (Malformed, ValueError, TypeError):
+        raise invalid_cursor() from None
+    if (version, what, scope, incarnation) != (
+        VERSION, kind, rt.schema.scope, rt.context.incarnation,
+    ):  # fmt: skip
+        raise invalid_cursor()
+    if time is not None:
+        position, tree = resolved(position, time), resolved(tree, time)
+        snapshot = time.micros if kind == "events" else snapshot
+    source = _decode(rt, tree)
+    assert isinstance(source, SetValue)
+    assert isinstance(size, int)
+    assert size <= PAGE_SIZE_MAX
+    assert snapshot is None or isinstance(snapshot, int)
+    return source, _decode(rt, position), size, snapshot
+
+
+# ---------------------------------------------------------------- values
+
+
+def _encode(rt: Runtime, value: Any) -> Any:
+    kind = type(value)
+    if kind is str:
+        return whole(value)
+    if kind in _PLAIN:
+        return value
+    rt.tick(1)
+    match value:
+        case Long():
+            return ["L", int(value)]
+        case list() | tuple():
+            return ["[", *(_encode(rt, item) for item in value)]
+        case dict():
+            return ["{", {whole(key): _encode(rt, item) for key, item in value.items()}]
+        case Id():
+            return str(value.value)
+        case Doc():
+            return ["d", value.coll, value.id, value.name, value.at]
+        case Module():
+            return ["m", value.name]
+        case Collection():
+            return ["c", value.id, value.name]
+        case Cursor():
+            return ["k", value.text]
+        case EventSource():
+            return ["e", _encode(rt, value.source), [list(path) for path in value.fields]]
+        case UserFunction():
+            return ["u", value.definition.name]
+        case BoundMethod():
+            return ["b", _encode(rt, value.this), value.method.name]
+        case Bound():
+            return ["r", list(value.values), value.id, value.exclusive]
+        case Lambda():
+            return _encode_lambda(rt, value)
+        case SetValue():
+            fields = [_encode(rt, getattr(value, name)) for name in _fields(type(value))]
+            return ["s", value.tag, *fields, _index_number(rt, value)]
+    raise AssertionError(f"{kind.__name__} cannot be in a cursor")
+
+
+def _index_number(rt: Runtime, source: SetValue) -> int | None:
+    """Return what tells an index from a later one of its name, where a place means nothing."""
+    index = source.definition(rt) if isinstance(source, IndexSet) else None
+    return None if index is None else index.id
+
+
+def _fields(kind: type) -> tuple[str, ...]:
+    every = kind.__dataclass_fields__  # type: ignore[attr-defined]
+    return tuple(name for name, field in every.items() if field.compare)
+
+
+def _encode_lambda(rt: Runtime, value: Lambda) -> Any:
+    captured = [_encode(rt, item) for item in value.captured]
+    return ["f", value.code.text(), list(value.code.captures), captured]
+
+
+def _decode(rt: Runtime, value: Any) -> Any:
+    if type(value) is not list:
+        return value
+    rt.tick(1)
+    match value:
+        case ["L", number]:
+            return Long(number)
+        case ["[", *items]:
+            return [_decode(rt, item) for item in items]
+        case ["{", fields]:
+            return {key: _decode(rt, item) for key, item in fields.items()}
+        case ["d", coll, doc_id, name, at]:
+            return Doc(coll, doc_id, at, name=name)
+        case ["m", name]:
+            return MODULES.get(name) or _DOTTED[name]
+        case ["c", coll, name]:
+            return Collection(coll, name)
+        case ["k", text]:
+            return Cursor(text)
+        case ["e", source, fields]:
+            return EventSource(_decode(rt, source), tuple(tuple(path) for path in fields))
+        case ["u", name]:
+            return _decode_function(rt, name)
+        case ["b", this, name]:
+            return _decode_method(rt, _decode(rt, this), name)
+        case ["r", values, doc_id, exclusive]:
+            return Bound(tuple(values), doc_id, exclusive)
+        case ["f", text, captures, captured]:
+            code = rt.compiler.closed(text, tuple(captures), "*decoded_set*")
+            return Lambda(code, [_decode(rt, item) for item in captured])
+        case ["s", tag, *fields, index]:
+            source = _decode_set(rt, tag, fields)
+            if _index_number(rt, source) != index:
+                raise invalid_cursor()
+            return source
+    raise invalid_cursor()
+
+
+def _decode_function(rt: Runtime, name: str) -> UserFunction:
+    for definition in rt.schema.functions.values():
+        if definition.name == name:
+            return UserFunction(definition, name)
+    raise invalid_cursor()
+
+
+def _decode_method(rt: Runtime, this: Any, name: str) -> Any:
+    if this is None:
+        method = GLOBALS.get(name)
+    else:
+        method = find_method(this, name)
+        if method is None and isinstance(this, Collection):
+            method = index_method(rt, this.id, name)
+    if method is None:
+        raise invalid_cursor()
+    return method if this is None else BoundMethod(this, method)
+
+
+def _decode_set(rt: Runtime, tag: str, fields: list[Any]) -> SetValue:
+    kind = SETS[tag]
+    decoded = [_decode(rt, item) for item in fields]
+    if tag == "order":
+        decoded[1] = tuple((function, descending) for function, descending in decoded[1])
+    made = kind(*decoded)
+    if isinstance(made, IndexSet):
+        made = replace(made, terms=tuple(made.terms))
+        if made.definition(rt) is None:
+            raise invalid_cursor()
+    return made

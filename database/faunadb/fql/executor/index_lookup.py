@@ -1,0 +1,171 @@
+"""What `Coll.byName(terms.., {from, to})` asks for: terms and a range in the index's order.
+
+Trap: with exactly one value an array as bound is one value that is an array; with several it is
+a prefix of the values (schema.md §3).
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from faunadb.errors import QueryError
+from faunadb.fql.executor.sets import AllSet, IndexSet
+from faunadb.fql.runtime.authorization import may_list
+from faunadb.fql.runtime.documents import collection_name, lookup
+from faunadb.fql.runtime.errors import denied, fail, invalid_argument, wrong_arity
+from faunadb.fql.runtime.registry import MISFIT, coerce_id
+from faunadb.fql.runtime.state import PAGE_SIZE, READ, Doc, Runtime
+from faunadb.fql.runtime.storable import to_stored
+from faunadb.model.schema import Bound, CollectionDefinition, IndexDefinition, IndexStatus
+from faunadb.model.values import LONG_MAX, LONG_MIN
+
+
+def index_call(
+    rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, args: Sequence[Any]
+) -> IndexSet:
+    """Return the set of documents with these terms; nothing is read yet."""
+    wanted = len(index.terms)
+    if len(args) not in (wanted, wanted + 1):
+        raise wrong_arity((wanted, wanted + 1), len(args))
+    rt.need(READ, f"`{index.name}`")
+    permit_list(rt, coll.id)
+    if not index.queryable or index.status is not IndexStatus.COMPLETE:
+        raise fail(
+            "invalid_index_invocation",
+            f"The index `{coll.name}.{index.name}` is not queryable.",
+        )
+    terms = []
+    for number, value in enumerate(args[:wanted], 1):
+        try:
+            terms.append(to_stored(rt, value))
+        except QueryError as error:
+            if error.code != "invalid_type":
+                raise
+            raise invalid_argument(
+                f"term{number}", "Argument cannot be used as lookup term"
+            ) from None
+    lower = upper = None
+    if len(args) > wanted:
+        start, end = range_of(args[wanted])
+        lower = None if start is _OPEN else index_bound(rt, index, "from", start)
+        upper = None if end is _OPEN else index_bound(rt, index, "to", end)
+    return IndexSet(
+        coll.id,
+        index.name,
+        tuple(terms),
+        lower,
+        upper,
+        backward=False,
+        at=rt.own_at,
+        size=PAGE_SIZE,
+    )
+
+
+class IndexMethod:
+    """`Coll.byName` read without a call."""
+
+    __slots__ = ("coll", "index")
+
+    def __init__(self, coll: CollectionDefinition, index: IndexDefinition) -> None:
+        self.coll = coll
+        self.index = index
+
+    @property
+    def name(self) -> str:
+        return self.index.name
+
+    def arity(self) -> tuple[tuple[int, ...], bool]:
+        wanted = len(self.index.terms)
+        return (wanted, wanted + 1), False
+
+    def accepts(self, count: int) -> bool:
+        return count in self.arity()[0]
+
+    def __call__(self, rt: Runtime, _: Any, args: Sequence[Any]) -> IndexSet:
+        rt.tick(1)
+        return index_call(rt, self.coll, self.index, args)
+
+
+def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
+    """Return the index of that name as a function."""
+    coll = rt.schema.collections.get(coll_id)
+    index = None if coll is None else coll.index(name)
+    return None if coll is None or index is None else IndexMethod(coll, index)
+
+
+_OPEN = object()
+
+
+def permit_list(rt: Runtime, coll: int) -> None:
+    """Raise `permission_denied` unless the caller may read something of a collection."""
+    if not may_list(rt, coll):
+        raise denied(collection_name(rt, coll))
+
+
+def range_of(value: Any) -> tuple[Any, Any]:
+    """Take `{from, to}` apart; a missing end is `_OPEN`."""
+    if type(value) is not dict or not value.keys() & {"from", "to"}:
+        raise invalid_argument(
+            "range",
+            "should be an object contining `{ from }`, `{ to }`, or `{ from, to }` fields",
+        )
+    return value.get("from", _OPEN), value.get("to", _OPEN)
+
+
+def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bound | None:
+    """Return one end of an index range; raises `invalid_argument`."""
+    if not index.values:
+        doc_id = document_bound(rt, end, value)
+        return None if doc_id is None else Bound((), doc_id)
+    items = value if type(value) is list else [value]
+    if type(value) is list and len(index.values) == 1:
+        items = [[*value, None] if end == "to" else value]  # null is last: all that begin so
+    if len(items) > len(index.values):
+        raise invalid_argument(
+            "range", f"The field `{end}` can have at most {len(index.values)} values"
+        )
+    converted = []
+    for item, covered in zip(items, index.values, strict=False):
+        if covered.path.parts == ("id",):
+            converted.append(_covered_id(item))
+            continue
+        try:
+            converted.append(to_stored(rt, item))
+        except QueryError as error:
+            if error.code != "invalid_type":
+                raise
+            raise invalid_argument(
+                "range",
+                f"The `{end}` field should be either an indexable value or an array of values",
+            ) from None
+    return Bound(tuple(converted))
+
+
+def _covered_id(value: Any) -> int:
+    """Return the bound of a covered `.id`; null is below all of them, what is no id above."""
+    if value is None:
+        return LONG_MIN
+    found = value.id if type(value) is Doc else coerce_id(value)
+    return LONG_MAX if found is MISFIT else int(found)
+
+
+def document_bound(rt: Runtime, end: str, value: Any) -> int | None:
+    """Return the id that bounds a range over documents."""
+    if type(value) is Doc:
+        if value.name is not None and not value.id:
+            lookup(rt, value)  # a definition has its number from its name
+        return value.id
+    doc_id = coerce_id(value)
+    if doc_id is MISFIT:
+        raise invalid_argument("range", f"The `{end}` field must be a document id.")
+    assert isinstance(doc_id, int)
+    return doc_id
+
+
+def all_documents(rt: Runtime, coll: int, bounds: Any = _OPEN) -> AllSet:
+    """Return `Coll.all()` or `Coll.all({from, to})`."""
+    lower = upper = None
+    if bounds is not _OPEN:
+        start, end = range_of(bounds)
+        lower = None if start is _OPEN else document_bound(rt, "from", start)
+        upper = None if end is _OPEN else document_bound(rt, "to", end)
+    return AllSet(coll, lower, upper, backward=False, at=rt.own_at, size=PAGE_SIZE)

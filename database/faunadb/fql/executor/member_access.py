@@ -1,0 +1,228 @@
+"""What `value.name`, `value.name(..)`, `value[key]` and `f(..)` mean for each kind of value.
+
+Order for a name: built-in methods and fields of the type, then what the value itself holds
+(fields of objects and documents, indexes of collections). A missing field is null, a missing
+method is an error (functions.yaml, missing members).
+
+Trap: objects have no methods at all, so that any key can be used.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from faunadb.errors import QueryError
+from faunadb.fql.executor.index_lookup import index_method
+from faunadb.fql.runtime.calls import is_callable
+from faunadb.fql.runtime.display import type_name
+from faunadb.fql.runtime.documents import MODULES, existing, field, read
+from faunadb.fql.runtime.errors import fail, no_function, null_access, out_of_bounds, wrong_arity
+from faunadb.fql.runtime.registry import (
+    FIELDS,
+    GLOBALS,
+    METHODS,
+    MISFIT,
+    STATIC_FIELDS,
+    STATICS,
+    SYSTEM_METHODS,
+    Method,
+    coerce_int,
+)
+from faunadb.fql.runtime.state import (
+    READ,
+    BoundMethod,
+    Collection,
+    Doc,
+    Module,
+    Runtime,
+    UserFunction,
+)
+from faunadb.model.schema import CollectionDefinition
+
+UNBOUND = object()
+TYPE_MODULES = (
+    "Null", "Boolean", "Number", "Int", "Long", "Double", "Float", "String", "Bytes", "Time",
+    "TransactionTime", "Date", "UUID", "ID", "Array", "Set", "SetCursor", "EventSource",
+    "Object", "Struct", "Doc", "Function", "Math", "Query", "FQL",
+)  # fmt: skip
+MODULES.update({name: Module(name) for name in TYPE_MODULES if name not in MODULES})
+SCHEMA_MODULE = Module("FQL.Schema")
+
+
+def global_value(rt: Runtime, name: str) -> Any:
+    """Look a name up that no binding has: built-ins, collections, functions; or `UNBOUND`."""
+    module = MODULES.get("Credential" if name == "Credentials" else name)
+    if module is not None:
+        return module
+    found = GLOBALS.get(name)
+    if found is not None:
+        return found
+    definition = rt.schema.names.get(name)
+    if definition is None:
+        return UNBOUND
+    if isinstance(definition, CollectionDefinition):
+        return Collection(definition.id, name)
+    return UserFunction(definition, name)
+
+
+def unbound(name: str) -> QueryError:
+    return fail("unbound_variable", f"Unbound variable `{name}`")
+
+
+# ---------------------------------------------------------------- access
+
+
+def find_method(this: Any, name: str) -> Method | None:
+    """Return the built-in method of a value, None when it has none of that name."""
+    kind = type(this)
+    if kind is Module:
+        table = STATICS.get(this.name)
+    elif kind is Doc:
+        found = METHODS[Doc].get(name)
+        if this.coll < 1024:
+            own = SYSTEM_METHODS.get(this.coll)
+            return (
+                own[name]
+                if own is not None and name in own
+                else (None if name in ("updateData", "replaceData") else found)
+            )
+        return found
+    else:
+        table = METHODS.get(kind)
+    return None if table is None else table.get(name)
+
+
+def get_member(rt: Runtime, this: Any, name: str) -> Any:
+    """Return `this.name`; null when there is nothing."""
+    kind = type(this)
+    if kind is dict:
+        return this.get(name)
+    if this is None and name != "toString":
+        raise null_access(name)
+    if kind is Doc:
+        method = find_method(this, name)
+        return field(rt, this, name) if method is None else _of_document(rt, this, method)
+    fields = STATIC_FIELDS.get(this.name) if kind is Module else FIELDS.get(kind)
+    if fields is not None:
+        getter = fields.get(name)
+        if getter is not None:
+            return getter(rt, this)
+    method = find_method(this, name)
+    if method is not None:
+        return BoundMethod(this, method)
+    if kind is Module and this.name == "FQL":
+        found = fql_member(name)
+        return None if found is UNBOUND else found
+    index = index_method(rt, this.id, name) if kind is Collection else None
+    return None if index is None else BoundMethod(this, index)
+
+
+def lacks(rt: Runtime, this: Any, name: str) -> bool:
+    """Return whether `.name?.(…)` finds null where the function should be."""
+    if this is None or find_method(this, name) is not None:
+        return False
+    try:
+        return get_member(rt, this, name) is None
+    except QueryError:
+        return False  # the call itself says it, at the right place
+
+
+def fql_member(name: str) -> Any:
+    """Return a static global by its full name, `FQL.Math`."""
+    if name == "Schema":
+        return SCHEMA_MODULE
+    if name == "FQL":
+        return UNBOUND
+    module = MODULES.get(name)
+    return module if module is not None else GLOBALS.get(name, UNBOUND)
+
+
+def function_of(rt: Runtime, this: Any, name: str) -> Any:
+    """Return what `this.name(…)` calls; it must be there before an argument is looked at."""
+    method = find_method(this, name)
+    kind = type(this)
+    if method is not None:
+        return _of_document(rt, this, method) if kind is Doc else BoundMethod(this, method)
+    if kind is Collection:
+        index = index_method(rt, this.id, name)
+        if index is None:
+            raise no_function(name, this.name)
+        return BoundMethod(this, index)
+    if kind is dict:
+        if name not in this:
+            raise no_function(name, type_name(this))
+        value = this[name]
+    else:
+        value = field(rt, this, name) if kind is Doc else get_member(rt, this, name)
+        if value is None:
+            raise no_function(name, "Doc" if kind is Doc else type_name(this))
+    if is_callable(value):
+        return value
+    raise fail(
+        "invalid_function_invocation",
+        f"`{name}`: Expected a function, found `{type_name(value)}`",
+    )
+
+
+def _of_document(rt: Runtime, this: Doc, method: Method) -> BoundMethod:
+    """Bind a method; a document that is not there for the caller has only `exists`."""
+    if method.name != "exists":
+        rt.need(READ, "Reading a field")
+        existing(rt, this, method.name)
+    return BoundMethod(this, method)
+
+
+INDEXED = frozenset({type(None), list, str, dict, Doc})
+
+
+def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
+    """Return `this[key]`. Errors count the arguments, as those of variadic functions do."""
+    if this is None:
+        raise null_access("[]")
+    kind = type(this)
+    if kind not in INDEXED:
+        raise no_function("[]", type_name(this))
+    if len(args) != 1:
+        raise wrong_arity((1,), len(args))
+    key = args[0]
+    if kind is dict or kind is Doc:
+        if type(key) is not str:
+            raise fail(
+                "invalid_argument",
+                f"expected value for `key0` of type String, received {type_name(key)}",
+            )
+        return get_member(rt, this, key)
+    index = coerce_int(key)
+    if index is MISFIT:
+        raise fail(
+            "invalid_argument",
+            f"expected value for `index0` of type Int, received {type_name(key)}",
+        )
+    if not 0 <= index < len(this):
+        raise out_of_bounds(index, len(this))
+    return this[index]
+
+
+def is_null(rt: Runtime, value: Any) -> bool:
+    """Return whether `??` and `?.` look past a value."""
+    return value is None or (type(value) is Doc and read(rt, value) is None)
+
+
+def has_anyway(value: Doc | None, name: str, *, called: bool) -> bool:
+    """Return whether null, or a document that need not be there, has a member: `?.` goes on."""
+    if value is None:
+        return name == "toString"
+    return name == "exists" or (
+        not called and name in ("coll", "id" if value.name is None else "name")
+    )
+
+
+def has_key_anyway(value: Doc | None, args: Sequence[Any]) -> bool:
+    """Return whether `value?.[key]` gives what a document has that need not be there."""
+    if value is None or len(args) != 1 or type(args[0]) is not str:
+        return False
+    return has_anyway(value, args[0], called=False)
+
+
+def project_base(rt: Runtime, value: Doc) -> bool:
+    """Return whether a projection of a document gives an object (else null)."""
+    return read(rt, value) is not None

@@ -1,1 +1,0 @@
-"""The standard library, one module for each topic (`library` imports them all)."""

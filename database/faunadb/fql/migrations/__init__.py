@@ -1,0 +1,1 @@
+"""Planning and validation of the `migrations` blocks of collections."""

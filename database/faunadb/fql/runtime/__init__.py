@@ -1,0 +1,1 @@
+"""Run-time support for FQL programs: state, calls, operators, errors and authorization."""

@@ -1,0 +1,124 @@
+"""How a function value is applied, whatever kind of function it is.
+
+Trap: callbacks of sets run when the set is read; an error in one began at the call that made the
+set, which the function knows (`LambdaCode.site`).
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_call
+from faunadb.fql.runtime.display import type_name
+from faunadb.fql.runtime.errors import denied, expected_argument, type_mismatch, wrong_arity
+from faunadb.fql.runtime.registry import CONSTRUCTORS, FUNCTION_TYPES, MISFIT, coerce_id, user_code
+from faunadb.fql.runtime.stack_traces import left
+from faunadb.fql.runtime.state import (
+    READ,
+    BoundMethod,
+    Collection,
+    Context,
+    Doc,
+    Lambda,
+    Module,
+    Runtime,
+    UserFunction,
+)
+from faunadb.model.schema import FunctionDefinition
+
+
+def call_value(rt: Runtime, function: Any, args: Sequence[Any]) -> Any:
+    """Return `function(args)`."""
+    kind = type(function)
+    if kind is Lambda:
+        code = function.code
+        if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
+            raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
+        return rt.call(function, args)
+    if kind is BoundMethod:
+        return function.method(rt, function.this, args)
+    if kind is UserFunction:
+        return call_user(rt, function, args)
+    if kind is Collection:
+        if len(args) != 1:
+            raise wrong_arity((1,), len(args))
+        doc_id = coerce_id(args[0])
+        if doc_id is MISFIT:
+            raise expected_argument("id", "ID", type_name(args[0]))
+        return Doc(function.id, doc_id, rt.own_at)
+    if not is_callable(function):
+        raise type_mismatch("Function", type_name(function))
+    return CONSTRUCTORS[function.name](rt, function, args)
+
+
+def is_callable(value: Any) -> bool:
+    """Return whether a value can be called at all, with whatever arguments."""
+    kind = type(value)
+    if kind is Module:
+        return value.name in CONSTRUCTORS
+    return kind in FUNCTION_TYPES or kind is Collection
+
+
+def call_user(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> Any:
+    """Call a function of the schema; it runs with its own role when it has one."""
+    definition = function.definition
+    if rt.computing or not may_call(rt, definition, args):
+        raise denied()
+    code = user_code(rt, function)
+    if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
+        raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
+    context = rt.context
+    if definition.role is not None:
+        rt.context = _as_role(context, definition)
+    try:
+        return rt.call(Lambda(code, []), args)
+    finally:
+        rt.context = context
+
+
+def _as_role(context: Context, definition: FunctionDefinition) -> Context:
+    """Return the context with the rights of a function's role."""
+    assert definition.role is not None
+    if definition.role in BUILT_IN_ROLES:
+        return msgspec.structs.replace(context, role=definition.role, roles=())
+    return msgspec.structs.replace(context, role="", roles=(definition.role,))
+
+
+def apply(rt: Runtime, function: Any, args: Sequence[Any], at: int | None) -> Any:
+    """Call a callback of a set: it may read, as of the time that the set keeps."""
+    limit, place, saved = rt.limit, rt.place, rt.at
+    if limit >= READ:
+        rt.limit, rt.place = READ, "set functions"
+    rt.at = at if at is not None else rt.base_at
+    try:
+        return call_value(rt, function, args)
+    except QueryError as error:
+        raise made_by(error, function) from None
+    finally:
+        rt.limit, rt.place, rt.at = limit, place, saved
+
+
+def made_by(error: QueryError, function: Any) -> QueryError:
+    """Note that an error came out of the callback of a set."""
+    site = function.code.site if type(function) is Lambda else None
+    return error if site is None else left(error, site)
+
+
+def holds(rt: Runtime, predicate: Any, value: Any, at: int | None) -> bool:
+    """Return whether the predicate of a set keeps a value."""
+    found = apply(rt, predicate, (value,), at)
+    try:
+        return truth(found)
+    except QueryError as error:
+        raise made_by(error, predicate) from None
+
+
+def truth(value: Any) -> bool:
+    """Return what a predicate says: null is false, others than Booleans are refused."""
+    if value is True:
+        return True
+    if value is False or value is None:
+        return False
+    raise type_mismatch("Boolean", type_name(value))

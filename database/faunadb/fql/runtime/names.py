@@ -1,0 +1,108 @@
+"""Which names may be given to what (schema.md §1).
+
+Trap: collections and functions share one namespace, aliases included.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from typing import Any
+
+from faunadb.fql.runtime.documents import MODULES, RESERVED, SYSTEM_BY_NAME
+from faunadb.fql.runtime.errors import Failure
+from faunadb.fql.runtime.registry import FIELDS, GLOBALS, METHODS
+from faunadb.fql.runtime.state import Collection, Runtime
+from faunadb.fql.runtime.view import Document
+from faunadb.fql.syntax.lexer import KEYWORDS
+from faunadb.model.schema import SystemCollection
+
+_IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
+_WORDS = frozenset(
+    ("Any", "Never", "struct", "interface", "type", "function", "collection", "FQL", "_",
+     "Credentials")
+)  # fmt: skip
+_DEFINITIONS = frozenset({"Collection", "Database", "Function"})
+_BUILT_IN_ROLES = frozenset({"admin", "server"})
+
+
+def is_identifier(name: str) -> bool:
+    """Return whether a name needs no quotes."""
+    return _IDENTIFIER.fullmatch(name) is not None and name not in KEYWORDS
+
+
+@cache
+def type_names() -> frozenset[str]:
+    """Return the types of the language, beside those that are named like their module."""
+    found = {"Ref", "EmptyRef", "NamedRef", "EmptyNamedRef", "Stream", "UserFunction"}
+    for module in MODULES:
+        if module in SYSTEM_BY_NAME:
+            document = f"{module}Def" if module in _DEFINITIONS else module
+            found |= {document, f"Null{document}", f"{module}Collection"}
+        else:
+            found.add(f"{module}Module")
+    return frozenset(found)
+
+
+def identifier_failure(name: str, path: tuple[str | int, ...]) -> Failure | None:
+    return None if is_identifier(name) and name != "_" else ((path,), "Invalid identifier.")
+
+
+def global_failure(rt: Runtime, name: str, field: str, own: int | None) -> Failure | None:
+    """Check the name or alias of a collection or function; `own` is the definition's number."""
+    if any(name in known for known in (KEYWORDS, _WORDS, MODULES, GLOBALS, type_names())):
+        return (((field,),), f"The identifier `{name}` is reserved.")
+    return identifier_failure(name, (field,)) or taken(rt, name, field, own)
+
+
+def names_failures(
+    rt: Runtime, kind: str, data: dict[str, Any], old: Document | None
+) -> Iterator[Failure]:
+    """Check name and alias of a collection or function; unchanged ones are not asked again."""
+    for field in ("name", "alias"):
+        name = data.get(field)
+        if name is None or (old is not None and old.data.get(field) == name):
+            continue
+        failure = global_failure(rt, name, field, None if old is None else old.id)
+        if failure is not None:
+            yield failure
+    if data.get("alias") == data["name"] and data.get("alias") is not None:
+        yield ((("alias",),), f"A {kind} already exists with the name `{data['name']}`")
+
+
+def taken(rt: Runtime, name: str, field: str, own: int | None) -> Failure | None:
+    """Say who has the name already, own writes of this query included."""
+    for coll, kind in (
+        (SystemCollection.COLLECTION, "Collection"),
+        (SystemCollection.FUNCTION, "Function"),
+    ):
+        for document in rt.view.scan(coll):
+            rt.tick(1)
+            if document.id == own:
+                continue
+            for has in ("name", "alias"):
+                if document.data.get(has) == name:
+                    return (((field,),), f"A {kind} already exists with the {has} `{name}`")
+    return None
+
+
+def role_failure(name: str) -> Failure | None:
+    if name in _BUILT_IN_ROLES:
+        return ((("name",),), f"The identifier `{name}` is reserved.")
+    return identifier_failure(name, ("name",))
+
+
+def field_failure(name: str, where: str) -> Failure | None:
+    """Check the name of a defined or computed field, one of `where`."""
+    return _member_failure(name, where, reserved=name in RESERVED or name == "ttl")
+
+
+def index_failure(name: str) -> Failure | None:
+    """Check the name of an index: it becomes a member of the collection."""
+    reserved = name in METHODS[Collection] or name in FIELDS[Collection] or name == "createAll"
+    return _member_failure(name, "indexes", reserved=reserved)
+
+
+def _member_failure(name: str, where: str, *, reserved: bool) -> Failure | None:
+    if not is_identifier(name):
+        return (((where,),), "Invalid identifier.")
+    return (((where,),), f"The name '{name}' is reserved.") if reserved else None

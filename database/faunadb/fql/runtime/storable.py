@@ -1,0 +1,102 @@
+"""Which values may be kept, and how they are converted to be.
+
+References to documents become `Ref`; ids, sets, functions, modules and definitions are
+refused (`invalid_type`). Null fields of objects are dropped, nulls in arrays stay.
+
+Trap: a patch (`update`) needs its nulls: they remove fields.
+"""
+
+from typing import Any
+
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.display import type_name
+from faunadb.fql.runtime.errors import fail
+from faunadb.fql.runtime.state import Doc, Lambda, Runtime
+from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, whole
+
+_PLAIN = frozenset({type(None), bool, int, float, str, bytes, Time, Date, Uuid, TransactionTime})
+_MAY_BE_OR_HOLD_NULL = frozenset({type(None), dict, list})
+Path = tuple[str | int, ...]
+
+
+def path_text(path: Path) -> str:
+    """Spell a path as `a.b[0].c`."""
+    text = ""
+    for part in path:
+        text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
+    return text
+
+
+def refused(value: Any, path: Path) -> QueryError:
+    if type(value) is Lambda:
+        return fail(
+            "invalid_type",
+            "Anonymous functions cannot be stored. Use a string of FQL instead.",
+        )
+    return fail(
+        "invalid_type",
+        f"Value at `{path_text(path)}` has type {type_name(value)}, which cannot be persisted.",
+    )
+
+
+def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = False) -> Any:
+    """Return the storable value; raises `invalid_type`."""
+    kind = type(value)
+    if kind is str:
+        if len(value) > 64:
+            rt.tick(len(value) >> 6)
+        return whole(value)
+    if kind in _PLAIN:
+        return value
+    if kind is Long:
+        return int(value)
+    if kind is dict:
+        rt.tick(1 + (len(value) >> 2))
+        fields = {}
+        for key, item in value.items():
+            if keep_nulls or item is not None:
+                fields[whole(key)] = to_stored(rt, item, (*path, key), keep_nulls=keep_nulls)
+        return fields
+    if kind is list:
+        rt.tick(1 + (len(value) >> 2))
+        return [
+            to_stored(rt, item, (*path, place), keep_nulls=keep_nulls)
+            for place, item in enumerate(value)
+        ]
+    if kind is Doc and value.name is None:
+        return Ref(value.coll, value.id)
+    raise refused(value, path)
+
+
+def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
+    """Drop null fields of objects at any depth, and nulls of arrays unless `in_arrays`."""
+    if type(value) is dict:
+        if _MAY_BE_OR_HOLD_NULL.isdisjoint(map(type, value.values())):
+            return value.copy()
+        return {
+            key: without_nulls(item, in_arrays=in_arrays)
+            for key, item in value.items()
+            if item is not None
+        }
+    if type(value) is list:
+        return [
+            without_nulls(item, in_arrays=in_arrays)
+            for item in value
+            if in_arrays or item is not None
+        ]
+    return value
+
+
+def patched(old: Any, patch: dict[str, Any]) -> dict[str, Any]:
+    """Merge deeply: objects merge, null removes, others replace (nulls in new arrays go)."""
+    merged = dict(old) if type(old) is dict else {}
+    for key, item in patch.items():
+        if item is None:
+            merged.pop(key, None)
+        elif type(item) is dict:
+            merged[key] = patched(merged.get(key), item)
+        elif type(item) is list:
+            merged[key] = without_nulls(item, in_arrays=False)
+        else:
+            merged[key] = item
+    return merged

@@ -1,0 +1,84 @@
+"""What the summary of an answer says: an error with its trace, and what a query logged.
+
+`log` is one line, `dbg` the long form with its place; entries are joined by an empty line
+(errors.yaml, summary).
+
+Trap: callers without a role of the server see only the places in their own text, not those in
+functions of the schema.
+"""
+
+from collections.abc import Sequence
+
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.state import LogLine
+from faunadb.fql.syntax.diagnostics import Diagnostic
+from faunadb.fql.syntax.error_summary import DRAWN_CHARS_MAX, Frame, Source, draw, log_line, summary
+from faunadb.model.schema import Schema
+from faunadb.model.values import whole
+
+QUERY = "*query*"
+DECODED = "*decoded_set*"
+"""What a cursor carries: the caller's own, but nobody has its text any more."""
+
+
+def explain(error: QueryError, text: str, schema: Schema, *, everything: bool = True) -> str:
+    """Return the summary of an error, with the calls that it left and the lines that it logged.
+
+    `text` is the query's; `everything` shows also what happened in functions of the schema.
+    """
+    sites = [
+        site
+        for site in ((error.source, error.span), *error.frames)
+        if site[0] == QUERY or (everything and site[0] != DECODED)
+    ]
+    places = [Frame(_source(name, text, schema), span) for name, span in sites]
+    own, *frames = places or [Frame(Source(None), (0, 0))]
+    error.span = own.span
+    null = None
+    if error.null is not None and (everything or error.null[0] == QUERY):
+        null = Frame(_source(error.null[0], text, schema), error.null[1])
+    drawn = summary(error, own.source, (), frames, null)
+    said = notes(error.log, text, schema, everything=everything)
+    return whole(f"{drawn}\n\n{said}" if said else drawn)
+
+
+def notes(log: Sequence[LogLine], text: str, schema: Schema, *, everything: bool = True) -> str:
+    """Return the summary of a log; `text` is the query's, `everything` shows functions' too."""
+    if not log:
+        return ""
+    shown, chars = list[str](), 0
+    for line in log:
+        if line.source != QUERY and not everything:
+            continue
+        source = _source(line.source, text, schema)
+        if line.long and chars <= DRAWN_CHARS_MAX:
+            shown.append(draw(Diagnostic(line.text, line.span), source, line.word))
+            chars += len(shown[-1]) - len(line.text)
+        else:
+            shown.append(log_line(line.text, source, line.span))
+    return whole("\n\n".join(shown))
+
+
+def _source(name: str, text: str, schema: Schema) -> Source:
+    """Find the text that a source names; predicates have none that is shown."""
+    if name == QUERY:
+        return Source(text)
+    kind, *names = name.strip("*").split(":")
+    return Source(_stored(kind, names, schema), name)
+
+
+def _stored(kind: str, names: list[str], schema: Schema) -> str | None:
+    found: list[str | None] = []
+    colls = schema.collections.values()
+    match kind, *names:
+        case "udf", name:
+            found = [f.body for f in schema.functions.values() if f.name == name]
+        case "check_constraint", name:
+            found = [check.body for c in colls for check in c.checks if check.name == name]
+        case "computed_field", of, name:
+            found = [
+                f.body for c in colls if c.name == of for f in c.computed_fields if f.name == name
+            ]
+        case "field", of, name:
+            found = [f.default for c in colls if c.name == of for f in c.fields if f.name == name]
+    return found[0] if found else None

@@ -1,0 +1,122 @@
+"""Of which parts is a definition made, as far as people are told when one changes?
+
+Trap: two parts are equal when their definitions mean the same: bodies and predicates are compared
+by their trees written anew, not by their text.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from faunadb.fql.fsl.printer import name_text, paths_written, provider_roles
+from faunadb.fql.fsl.to_definition import Fields
+from faunadb.fql.runtime.authorization import listed
+from faunadb.fql.syntax.nodes import Lambda
+from faunadb.fql.syntax.parser import parse_lambda
+from faunadb.fql.syntax.unparse import quote, unparse
+from faunadb.model.schema import SystemCollection
+
+
+class Part(msgspec.Struct, frozen=True):
+    """One part, known by its label; `group` is the heading of its list, "" for none."""
+
+    label: str
+    group: str = ""
+    value: str = ""  # told when it comes, goes or changes
+    predicate: str = ""
+    body: str = ""  # only told to be another one
+    aspect: str = ""  # what that is called
+    inner: "dict[str, Part]" = {}
+    is_annotation: bool = False
+    is_implied: bool = False  # nobody wrote it: it has its usual value
+
+    @property
+    def shown(self) -> str:
+        """Return how it is called when it comes or goes."""
+        return f"{self.label} set to {self.value}" if self.value else self.label
+
+
+def parts_of(coll: int, fields: Fields) -> dict[str, Part]:
+    """Return the parts of a definition by label."""
+    match coll:
+        case SystemCollection.COLLECTION:
+            found = _collection(fields)
+        case SystemCollection.FUNCTION:
+            found = _function(fields)
+        case SystemCollection.ROLE:
+            found = _role(fields)
+        case _:
+            found = _access_provider(fields)
+    return {part.label: part for part in found}
+
+
+def _collection(fields: Fields) -> Iterator[Part]:
+    if fields.get("alias"):
+        yield _annotation("alias", fields["alias"], "Configuration")
+    for name, field in (fields.get("computed_fields") or {}).items():
+        yield Part(f"computed field `{name}`", "Computed fields", body=_canonical(field["body"]))
+    for name, index in (fields.get("indexes") or {}).items():
+        inner = {
+            word: Part(word, value=paths_written(index[word]))
+            for word in ("terms", "values")
+            if index.get(word)
+        }
+        yield Part(f"index `{name}`", "Indexes", inner=inner)
+    for item in fields.get("constraints") or []:
+        if "check" in item:
+            check = item["check"]
+            label, body = f"check constraint `{check['name']}`", _canonical(check["body"])
+            yield Part(label, "Constraints", body=body, aspect=" body")
+        else:
+            yield Part(f"unique constraint on {paths_written(item['unique'])}", "Constraints")
+    days = fields.get("history_days") or 0
+    yield Part("history_days", "Configuration", value=str(days), is_implied=days == 0)
+    for name in ("ttl_days", "document_ttls"):
+        if fields.get(name) is not None:
+            yield Part(name, "Configuration", value=str(fields[name]).lower())
+
+
+def _function(fields: Fields) -> Iterator[Part]:
+    for name in ("alias", "role"):
+        if fields.get(name):
+            yield _annotation(name, fields[name])
+    names, body = "", fields["body"]
+    code = parse_lambda(body)
+    if isinstance(code, Lambda):
+        names = " ".join([*(one.name for one in code.parameters), str(code.variadic)])
+        body = unparse(code.body)
+    yield Part("signature", body=f"{names} {fields.get('signature')}")
+    yield Part("body", body=body)
+
+
+def _role(fields: Fields) -> Iterator[Part]:
+    for item in listed(fields.get("privileges")):
+        actions = {
+            action: Part(action, predicate="" if allowed is True else _canonical(allowed))
+            for action, allowed in (item.get("actions") or {}).items()
+            if allowed
+        }
+        yield Part(f"privileges on `{item['resource']}`", inner=actions)
+    for item in listed(fields.get("membership")):
+        yield _with_predicate(f"membership on `{item['resource']}`", item)
+
+
+def _access_provider(fields: Fields) -> Iterator[Part]:
+    for name in ("issuer", "jwks_uri"):
+        yield Part(name, value=quote(str(fields.get(name, ""))))
+    for role in provider_roles(fields):
+        yield _with_predicate(f"role `{role['role']}`", role)
+
+
+def _annotation(name: str, value: str, group: str = "") -> Part:
+    return Part(name, group, value=name_text(value), is_annotation=True)
+
+
+def _with_predicate(label: str, item: Any) -> Part:
+    predicate = item.get("predicate")
+    return Part(label, predicate="" if predicate is None else _canonical(predicate))
+
+
+def _canonical(text: str) -> str:
+    return unparse(parse_lambda(text))

@@ -1,0 +1,85 @@
+"""One item of the schema's files: look at it, write it, take it away (schema.md §4, `items/..`).
+
+A snippet takes the place of the item in its file, or stands at the end of `main.fsl`; then the
+files are pushed as always.
+
+Trap: another name in the snippet is another collection for a push, and the documents of this one
+would be gone: so it is renamed first.
+"""
+
+from typing import Any
+
+import msgspec
+
+from faunadb.fql.catalog import system_collections
+from faunadb.fql.executor.materialize import materialize
+from faunadb.fql.fsl.files import MAIN, BadFiles, Files, parse_files
+from faunadb.fql.runtime.state import Doc, Runtime
+from faunadb.fql.wire.tagged import Format, encode_result
+from faunadb.model.schema import SystemCollection
+
+KINDS = {
+    "collections": (SystemCollection.COLLECTION, "a collection"),
+    "functions": (SystemCollection.FUNCTION, "a function"),
+    "roles": (SystemCollection.ROLE, "a role"),
+    "access_providers": (SystemCollection.ACCESS_PROVIDER, "an access provider"),
+}
+SNIPPET = "*fsl*"
+
+
+def item_of(rt: Runtime, files: Files, kind: str, name: str) -> dict[str, Any] | None:
+    """Return where an item stands, its text and its definition; None when there is none."""
+    coll, _ = KINDS[kind]
+    place = parse_files(files).places.get((coll, name))
+    if place is None:
+        return None
+    start, end = place.span
+    definition = materialize(rt, Doc(coll, 0, name=name))
+    return {
+        "filename": place.file,
+        "span": {"start": start, "end": end},
+        "content": files[place.file][start:end],
+        "definition": msgspec.Raw(encode_result(definition, Format.SIMPLE)),
+    }
+
+
+def with_item(files: Files, kind: str, name: str, snippet: str) -> tuple[Files, str] | None:
+    """Return the files with a snippet in them and its name; None when `name` is not there.
+
+    An empty `name` adds an item. Raises `BadFiles` for what is not one item of that kind.
+    """
+    coll, wanted = KINDS[kind]
+    if not snippet.strip():
+        raise BadFiles("No FSL snippet provided")
+    found = list(parse_files({SNIPPET: snippet}).definitions)
+    if len(found) != 1:
+        raise BadFiles(f"Expected a single schema item, got: {len(found)}")
+    ((given, own),) = found
+    if given != coll:
+        raise BadFiles(f"Wrong FSL snippet. Expected {wanted}")
+    if not name:
+        before = files.get(MAIN, "").rstrip("\n")
+        text = f"{before}\n\n{snippet}" if before else snippet
+        return {**files, MAIN: text.rstrip("\n") + "\n"}, own
+    changed = _replaced(files, coll, name, snippet.strip("\n"))
+    return None if changed is None else (changed, own)
+
+
+def rename_item(rt: Runtime, kind: str, name: str, new: str) -> None:
+    """Give an item the name that its snippet has."""
+    system_collections.update(rt, Doc(KINDS[kind][0], 0, name=name), {"name": new}, whole=False)
+
+
+def without_item(files: Files, kind: str, name: str) -> Files | None:
+    """Return the files without an item; None when it is not there."""
+    return _replaced(files, KINDS[kind][0], name, "")
+
+
+def _replaced(files: Files, coll: int, name: str, text: str) -> Files | None:
+    place = parse_files(files).places.get((coll, name))
+    if place is None:
+        return None
+    start, end = place.span
+    file = files[place.file]
+    changed = {**files, place.file: file[:start] + text + file[end:]}
+    return {name: content for name, content in changed.items() if content.strip()}

@@ -1,0 +1,491 @@
+r"""Java's regular expressions, written for Python's engine.
+
+One pass over the pattern. Java's defaults are kept: classes are ASCII, a dot stops at every line
+end, `^` and `$` are the text's ends. Flags are followed here (`m`, `s`, `x`) or become groups of
+their own (`i`), because Java lets them begin anywhere. A class with unions or intersections is
+a lookahead: `[a-z&&[^b]]` is `(?:(?=[a-z])[^b])`. A look-behind has one of its own for each
+alternative, because the engine wants them of one length. `\\G` in front of everything is told to
+the caller (`Translated.goes_on`).
+
+What the engine cannot do is refused with `disabled_feature`, never guessed.
+"""
+
+import re
+import sys
+import unicodedata
+from collections.abc import Callable
+from functools import lru_cache
+
+import msgspec
+
+from faunadb.errors import QueryError
+from faunadb.fql.runtime.errors import not_built
+
+_LINE_END = r"\n\r\u0085\u2028\u2029"
+_ANY = r"[\s\S]"
+_FLAGS = "idmsuxU"
+_POSIX = {
+    "Lower": "a-z", "Upper": "A-Z", "Alpha": "a-zA-Z", "Digit": "0-9", "Alnum": "a-zA-Z0-9",
+    "Punct": r"!-/:-@\[-`{-~", "Graph": "!-~", "Print": " -~", "Blank": r" \t",
+    "XDigit": "0-9a-fA-F", "Space": r" \t\n\x0b\f\r", "ASCII": r"\x00-\x7f",
+    "Cntrl": r"\x00-\x1f\x7f",
+}  # fmt: skip
+_CLASSES = {
+    "d": "0-9",
+    "w": "a-zA-Z_0-9",
+    "s": r" \t\n\x0b\f\r",
+    "h": r" \t\xa0\u1680\u180e\u2000-\u200a\u202f\u205f\u3000",
+    "v": r"\n\x0b\f\r\x85\u2028\u2029",
+}
+_CONTROLS = {"t": 9, "n": 10, "r": 13, "f": 12, "a": 7, "e": 27}
+_ANCHORS = {
+    "A": r"(?:\A)",
+    "z": r"(?:\Z)",
+    "Z": rf"(?=(?:\r\n|[{_LINE_END}])?\Z)",
+    "b": r"(?u:\b)",  # the one place where Java asks for letters of any script
+    "B": r"(?u:\B)",
+    "R": rf"(?:\r\n|[{_LINE_END}\x0b\f])",
+}
+_BINARY: dict[str, Callable[[str], bool]] = {
+    "Alphabetic": str.isalpha,
+    "Letter": str.isalpha,
+    "Digit": str.isdecimal,
+    "Uppercase": str.isupper,
+    "Lowercase": str.islower,
+    "White_Space": str.isspace,
+    "Punctuation": lambda char: unicodedata.category(char)[0] == "P",
+    "javaAlphabetic": str.isalpha,
+    "javaLetter": str.isalpha,
+    "javaDigit": str.isdecimal,
+    "javaLetterOrDigit": lambda char: char.isalpha() or char.isdecimal(),
+    "javaUpperCase": str.isupper,
+    "javaLowerCase": str.islower,
+    "javaTitleCase": lambda char: unicodedata.category(char) == "Lt",
+    "javaSpaceChar": lambda char: unicodedata.category(char)[0] == "Z",
+}
+_SCRIPTS = {"Han": "CJK", "Hangul": "HANGUL"} | {
+    name: name.upper()
+    for name in ("Latin", "Greek", "Cyrillic", "Hebrew", "Arabic", "Hiragana", "Katakana", "Thai",
+                 "Devanagari", "Armenian", "Georgian")
+}  # fmt: skip
+_BLOCKS = {
+    "basiclatin": (0x00, 0x7F), "latin-1supplement": (0x80, 0xFF),
+    "latinextended-a": (0x100, 0x17F), "latinextended-b": (0x180, 0x24F),
+    "ipaextensions": (0x250, 0x2AF), "combiningdiacriticalmarks": (0x300, 0x36F),
+    "greek": (0x370, 0x3FF), "greekandcoptic": (0x370, 0x3FF), "cyrillic": (0x400, 0x4FF),
+    "armenian": (0x530, 0x58F), "hebrew": (0x590, 0x5FF), "arabic": (0x600, 0x6FF),
+    "devanagari": (0x900, 0x97F), "thai": (0xE00, 0xE7F), "georgian": (0x10A0, 0x10FF),
+    "latinextendedadditional": (0x1E00, 0x1EFF), "greekextended": (0x1F00, 0x1FFF),
+    "generalpunctuation": (0x2000, 0x206F), "currencysymbols": (0x20A0, 0x20CF),
+    "arrows": (0x2190, 0x21FF), "mathematicaloperators": (0x2200, 0x22FF),
+    "hiragana": (0x3040, 0x309F), "katakana": (0x30A0, 0x30FF),
+    "cjkunifiedideographs": (0x4E00, 0x9FFF), "hangulsyllables": (0xAC00, 0xD7AF),
+    "emoticons": (0x1F600, 0x1F64F),
+}  # fmt: skip
+_PROPERTY = re.compile(r"\\[pP](?:\{([\w-]+)(?:=(\w+))?\}|(\w))")
+_COUNT = re.compile(r"\{(\d+)(,(\d*))?\}")
+_NAMED = re.compile(r"\\N\{([^}]*)\}")
+_BEHIND = {"(?<=": ")|(?<=", "(?<!": ")(?<!"}  # what stands between alternatives
+_GROUP = re.compile(r"\((?:\?(?:[:=!>]|<[=!]|<([a-zA-Z][a-zA-Z0-9]*)>))?")
+_CODES = {
+    "x": (re.compile(r"\\x(?:([0-9a-fA-F]{2})|\{([0-9a-fA-F]+)\})"), 16, "hexadecimal escape"),
+    "u": (re.compile(r"\\u([0-9a-fA-F]{4})()"), 16, "Unicode escape"),
+    "0": (re.compile(r"\\0([0-3][0-7]{2}|[0-7]{1,2})()"), 8, "octal escape"),
+}
+_INLINE = re.compile(r"\(\?([a-zA-Z]*)(?:-([a-zA-Z]+))?([:)])")
+
+
+def invalid(description: str, at: int) -> QueryError:
+    text = f"Invalid regular expression. {description} at index {max(0, at)}"
+    return QueryError("invalid_regex", text)
+
+
+class Translated(msgspec.Struct, frozen=True):
+    """A pattern for `re` with the flag ASCII.
+
+    `goes_on`: a match begins where the last one ended, and nowhere else.
+    """
+
+    text: str
+    goes_on: bool = False
+
+
+def translate(pattern: str) -> Translated:
+    """Write a pattern for `re`; raises `invalid_regex`."""
+    translator = _Translator(pattern)
+    return Translated(translator.run(), translator.goes_on)
+
+
+class _Group(msgspec.Struct):
+    """An open group: the flags around it, and the groups that flags inside of it have opened."""
+
+    flags: frozenset[str]
+    opened: list[str]
+    start: int = 0  # its place in what is written
+    behind: str = ""  # what opens a look-behind
+    endless: bool = False  # what is in it may have any length
+
+
+class _Translator:
+    def __init__(self, pattern: str) -> None:
+        self.pattern = pattern
+        self.at = 0
+        self.out: list[str] = []
+        self.flags: frozenset[str] = frozenset()
+        self.groups = [_Group(self.flags, [])]
+        self.captures = 0
+        self.names: set[str] = set()
+        self.repeatable = False  # whether a quantifier may follow
+        self.atom = 0  # where in `out` what it repeats begins
+        self.goes_on = False
+
+    def run(self) -> str:
+        while self.at < len(self.pattern):
+            self._step(self.pattern[self.at])
+        if len(self.groups) > 1:
+            raise invalid("Unclosed group", len(self.pattern))
+        return "".join([*self.out, ")" * len(self.groups[0].opened)])
+
+    def _put(self, text: str, width: int, *, repeatable: bool = True) -> None:
+        self.atom = len(self.out)
+        self.out.append(text)
+        self.at += width
+        self.repeatable = repeatable
+
+    def _step(self, char: str) -> None:
+        if "x" in self.flags and (char.isspace() or char == "#"):
+            end = self.pattern.find("\n", self.at) if char == "#" else self.at
+            self.at = len(self.pattern) if end < 0 else end + 1
+        elif char in "*+?":
+            self._quantifier(char, 1)
+        elif char == "{":
+            self._count()
+        elif char == "(":
+            self._open()
+        elif char == ")":
+            self._close()
+        elif char == "|":
+            group = self.groups[-1]
+            if self.goes_on and len(self.groups) == 1:
+                raise not_built("\\G in one alternative of a regular expression")
+            between = _BEHIND.get(group.behind, "|")
+            text = f"{')' * len(group.opened)}{between}{''.join(group.opened)}"
+            self._put(text, 1, repeatable=False)
+        elif char == "\\":
+            self._escape()
+        elif char == "[":
+            self.at += 1
+            self._put(self._class(), 0)
+        else:
+            self._put(self._literal(char), 1)
+
+    def _literal(self, char: str) -> str:
+        many = "m" in self.flags
+        match char:
+            case ".":
+                return _ANY if "s" in self.flags else f"[^{_LINE_END}]"
+            case "^" if many:
+                return r"(?:(?!\Z)(?:\A|(?<=[\n\u0085\u2028\u2029])|(?<=\r)(?!\n)))"
+            case "^":
+                return r"(?:\A)"
+            case "$" if many:
+                return r"(?:(?=[\r\u0085\u2028\u2029])|(?<!\r)(?=\n)|\Z)"
+            case "$":
+                return _ANCHORS["Z"]
+        return re.escape(char)
+
+    # ------------------------------------------------------------ quantifiers and groups
+
+    def _quantifier(self, text: str, width: int) -> None:
+        if not self.repeatable:
+            raise invalid(f"Dangling meta character '{text[0]}'", self.at)
+        if text in ("*", "+") or text.endswith(",}"):
+            self.groups[-1].endless = True
+        suffix = self.pattern[self.at + width : self.at + width + 1]
+        if suffix == "+":  # an atomic group: Python 3.11 gets possessive groups wrong
+            self.out.insert(self.atom, "(?>")
+            text, width = f"{text})", width + 1
+        elif suffix == "?":
+            text, width = f"{text}?", width + 1
+        self._put(text, width, repeatable=False)
+
+    def _count(self) -> None:
+        found = _COUNT.match(self.pattern, self.at)
+        if found is None:
+            digits = self.pattern[self.at + 1 : self.at + 2].isdigit()
+            if digits:
+                raise invalid("Unclosed counted closure", len(self.pattern))
+            raise invalid("Illegal repetition", self.at + 1)
+        counts = [int(count) for count in (found[1], found[3]) if count]
+        if max(counts) >= 2**31 or counts[-1] < counts[0]:
+            raise invalid("Illegal repetition range", found.end() - 1)
+        if not self.repeatable:  # it repeats the nothing behind the last quantifier
+            suffix = self.pattern[found.end() : found.end() + 1]
+            self._put("", len(found[0]) + (suffix in ("?", "+")), repeatable=False)
+            return
+        self._quantifier(found[0], len(found[0]))
+
+    def _open(self) -> None:
+        found = _INLINE.match(self.pattern, self.at)
+        if found is not None and (found[1] or found[2]):
+            self._inline(found)
+            return
+        group = _GROUP.match(self.pattern, self.at)
+        assert group is not None, "a group begins with a parenthesis"
+        text = group[0]
+        if text == "(" and self.pattern.startswith("(?", self.at):
+            raise self._bad_group()
+        if text == "(" or group[1]:
+            self.captures += 1
+        if group[1] in self.names:
+            raise invalid(f"Named capturing group <{group[1]}> is already defined", group.end() - 1)
+        self.names.update(filter(None, (group[1],)))
+        behind = text if text in _BEHIND else ""
+        self.groups.append(_Group(self.flags, [], len(self.out), behind))
+        name = f"(?P<{group[1]}>" if group[1] else f"(?:{text}" if behind else text
+        self._put(name, len(text), repeatable=False)
+
+    def _bad_group(self) -> QueryError:
+        """Say what is wrong behind `(?`."""
+        rest = self.pattern[self.at + 2 :]
+        if not rest.startswith("<"):
+            known = len(rest) - len(rest.lstrip(_FLAGS + "-"))
+            return invalid("Unknown inline modifier", self.at + 2 + known)
+        if not rest[1:2].isalpha():
+            text = "capturing group name does not start with a Latin letter"
+            return invalid(text, self.at + 3)
+        text = "named capturing group is missing trailing '>'"
+        return invalid(text, min(len(self.pattern), self.at + 4))
+
+    def _inline(self, found: re.Match[str]) -> None:
+        added, removed = set(found[1]), set(found[2] or "")
+        if (added | removed) - set(_FLAGS):
+            raise self._bad_group()
+        before, after = self.flags, (self.flags | added) - removed
+        if "U" in added:
+            raise not_built("The flag U of a regular expression")
+        change = "-i" if "i" not in after else "iu" if "u" in after else "i"
+        opening = "(?:" if before & {"i", "u"} == after & {"i", "u"} else f"(?{change}:"
+        if found[3] == ":":
+            self.groups.append(_Group(before, [], len(self.out)))
+        else:
+            self.groups[-1].opened.append(opening)
+        self.flags = frozenset(after)
+        self._put(opening, len(found[0]), repeatable=False)
+
+    def _close(self) -> None:
+        if len(self.groups) == 1:
+            raise invalid("Unmatched closing ')'", self.at - 1)
+        group = self.groups.pop()
+        if group.behind and group.endless:
+            text = "Look-behind group does not have an obvious maximum length"
+            raise invalid(text, self.at - 1)
+        self.groups[-1].endless |= group.endless
+        self.flags = group.flags
+        self._put(")" * (len(group.opened) + 1 + bool(group.behind)), 1)
+        self.atom = group.start
+
+    # ------------------------------------------------------------ escapes
+
+    def _escape(self) -> None:
+        following = self.pattern[self.at + 1 : self.at + 2]
+        if not following:
+            raise invalid("Unexpected internal error", self.at + 1)
+        if following == "Q":
+            end = self.pattern.find("\\E", self.at + 2)
+            end = len(self.pattern) if end < 0 else end
+            self._put(re.escape(self.pattern[self.at + 2 : end]), end + 2 - self.at)
+        elif following in _ANCHORS:
+            self._put(_ANCHORS[following], 2)
+        elif following == "G" and not self.out:
+            self.goes_on = True
+            self._put("", 2, repeatable=False)
+        elif following == "k":
+            self.groups[-1].endless = True
+            found = re.compile(r"\\k<(\w+)>").match(self.pattern, self.at)
+            if found is None:
+                raise invalid("\\k is not followed by '<' for named capturing group", self.at + 2)
+            if found[1] not in self.names:
+                text = f"named capturing group <{found[1]}> does not exist"
+                raise invalid(text, found.end() - 1)
+            self._put(f"(?P={found[1]})", len(found[0]))
+        elif following in "123456789":
+            self._reference()
+        else:
+            inside, width, _ = self._character()
+            self._put(inside if inside.startswith("(") else f"[{inside}]", width)
+
+    def _reference(self) -> None:
+        """A group by number: as many digits as there are groups."""
+        self.groups[-1].endless = True
+        end = self.at + 2
+        while self.pattern[end : end + 1].isdigit() and (
+            int(self.pattern[self.at + 1 : end + 1]) <= self.captures
+        ):
+            end += 1
+        number = int(self.pattern[self.at + 1 : end])
+        known = number <= self.captures
+        self._put(f"(?:\\{number})" if known else "(?!)", end - self.at)
+
+    def _character(self) -> tuple[str, int, int | None]:
+        """Return what an escape is inside of brackets, its width, and its code if it is one
+        character. A negated class stands in parentheses of its own."""
+        letter = self.pattern[self.at + 1 : self.at + 2]
+        if letter in _CLASSES:
+            return _CLASSES[letter], 2, None
+        if letter.lower() in _CLASSES:
+            return f"(?:[^{_CLASSES[letter.lower()]}])", 2, None
+        if letter in ("p", "P"):
+            return *self._property(), None
+        if letter == "N":
+            return self._named()
+        if letter in ("X", "G"):
+            raise not_built(f"\\{letter} in a regular expression")
+        code, width = self._code(letter)
+        return re.escape(chr(code)), width, code
+
+    def _named(self) -> tuple[str, int, int]:
+        """Read a character by its name in Unicode."""
+        found = _NAMED.match(self.pattern, self.at)
+        if found is None:
+            if self.pattern[self.at + 2 : self.at + 3] == "{":
+                raise invalid("Unclosed character name escape sequence", len(self.pattern))
+            raise invalid("Illegal character name escape sequence", self.at + 1)
+        try:
+            code = ord(unicodedata.lookup(found[1].strip()))
+        except (KeyError, TypeError):
+            raise invalid(f"Unknown character name [{found[1]}]", found.end() - 1) from None
+        return re.escape(chr(code)), len(found[0]), code
+
+    def _code(self, letter: str) -> tuple[int, int]:
+        if letter in _CONTROLS:
+            return _CONTROLS[letter], 2
+        if letter in _CODES:
+            form, radix, name = _CODES[letter]
+            found = form.match(self.pattern, self.at)
+            if found is None:
+                digits = re.compile("[0-9a-fA-F]*").match(self.pattern, self.at + 2)
+                end = self.at + 2 if radix == 8 or digits is None else digits.end()
+                raise invalid(f"Illegal {name} sequence", end)
+            code = int(found[1] or found[2], radix)
+            if code > sys.maxunicode:
+                raise invalid("Hexadecimal codepoint is too big", found.end() - 1)
+            return code, len(found[0])
+        control = self.pattern[self.at + 2 : self.at + 3]
+        if letter == "c" and control:
+            return ord(control) ^ 64, 3
+        if letter == "c" or not letter:
+            raise invalid("Illegal control escape sequence", self.at + 1)
+        if letter.isascii() and letter.isalnum():
+            raise invalid("Illegal/unsupported escape sequence", self.at + 1)
+        return ord(letter), 2
+
+    def _property(self) -> tuple[str, int]:
+        found = _PROPERTY.match(self.pattern, self.at)
+        if found is None:
+            raise invalid("Unclosed character family", len(self.pattern))
+        name = found[3] or found[2] or found[1]
+        inside = _POSIX.get(name) or _unicode(name.removeprefix("Is"))
+        if inside is None:
+            raise invalid(f"Unknown character property name {{{name}}}", found.end() - 1)
+        if self.pattern[self.at + 1] == "P":
+            return f"(?:[^{inside}])", len(found[0])
+        return inside, len(found[0])
+
+    # ------------------------------------------------------------ classes
+
+    def _class(self) -> str:
+        """Read a class behind its `[`: what matches one character of it."""
+        negated = self.pattern.startswith("^", self.at)
+        self.at += negated
+        parts: list[str] = []  # of the intersection
+        plain, first = "", True
+        others: list[str] = []
+        while True:
+            char = self.pattern[self.at : self.at + 1]
+            if not char:
+                raise invalid("Unclosed character class", len(self.pattern) - 1)
+            if char == "]" and not first:
+                self.at += 1
+                parts += _either(plain, others)
+                if not parts:
+                    raise invalid("Bad class syntax", self.at - 2)
+                return _all_of(parts, negated=negated)
+            first = False
+            if self.pattern.startswith("&&", self.at):
+                self.at += 2
+                parts += _either(plain, others)
+                plain, others = "", []
+            elif char == "[":
+                self.at += 1
+                others.append(self._class())
+            elif "x" in self.flags and char.isspace():
+                self.at += 1
+            elif self.pattern.startswith("\\Q", self.at):
+                end = self.pattern.find("\\E", self.at)
+                end = len(self.pattern) if end < 0 else end
+                plain += re.escape(self.pattern[self.at + 2 : end])
+                self.at = end + 2
+            else:
+                one = self._range()
+                if one.startswith("("):
+                    others.append(one)
+                else:
+                    plain += one
+
+    def _range(self) -> str:
+        """Read a character, a class or `a-z` inside of brackets."""
+        low, low_code = self._member()
+        following = self.pattern[self.at + 1 : self.at + 2]
+        if low_code is None or self.pattern[self.at : self.at + 1] != "-" or following in "[]":
+            return low
+        self.at += 1
+        high, high_code = self._member()
+        if high_code is None or high_code < low_code:
+            raise invalid("Illegal character range", self.at - 1)
+        return f"{low}-{high}"
+
+    def _member(self) -> tuple[str, int | None]:
+        char = self.pattern[self.at]
+        inside, width, code = self._character() if char == "\\" else (re.escape(char), 1, ord(char))
+        self.at += width
+        return inside, code
+
+
+def _either(plain: str, others: list[str]) -> list[str]:
+    """Return the union as a pattern of one character, nothing for an empty one."""
+    every = ([f"[{plain}]"] if plain else []) + others
+    if not every:
+        return []
+    return [every[0] if len(every) == 1 else f"(?:{'|'.join(every)})"]
+
+
+def _all_of(parts: list[str], *, negated: bool) -> str:
+    *first, last = parts
+    if negated and not first and last.startswith("[") and not last.startswith("[^"):
+        return f"[^{last[1:]}"
+    found = "".join([*(f"(?={part})" for part in first), last])
+    return f"(?:(?!{found}){_ANY})" if negated else f"(?:{found})" if first else found
+
+
+@lru_cache(64)
+def _unicode(name: str) -> str | None:
+    """Return the ranges of a category, a script, a block or a property; None when unknown."""
+    block = _BLOCKS.get(name[2:].replace("_", "").lower()) if name.startswith("In") else None
+    if block is not None:
+        return f"\\U{block[0]:08x}-\\U{block[1]:08x}"
+    test = _BINARY.get(name)
+    if test is None and name in _SCRIPTS:
+        prefix = _SCRIPTS[name]
+        test = lambda char: unicodedata.name(char, "").startswith(prefix)  # noqa: E731
+    if test is None:
+        if not re.fullmatch("[CLMNPSZ][a-z]?", name):
+            return None
+        test = lambda char: unicodedata.category(char).startswith(name)  # noqa: E731
+    ranges: list[list[int]] = []
+    for code in filter(lambda code: test(chr(code)), range(sys.maxunicode + 1)):
+        if ranges and ranges[-1][1] == code - 1:
+            ranges[-1][1] = code
+        else:
+            ranges.append([code, code])
+    return "".join(f"\\U{low:08x}-\\U{high:08x}" for low, high in ranges) or None

@@ -1,0 +1,154 @@
+"""Functions of strings that take a regular expression (functions.yaml, String#).
+
+The dialect is Java's, the engine Python's: see `javaregex`.
+
+Trap: a pattern can take exponential time and cannot be interrupted, so a match is never run on
+the event loop: it costs more steps than a query gets there, and a worker can be killed.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+
+from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
+from faunadb.fql.runtime.display import sized
+from faunadb.fql.runtime.errors import invalid_argument, not_built, out_of_bounds, too_large
+from faunadb.fql.runtime.registry import method
+from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
+from faunadb.fql.stdlib.java_regex import invalid, translate
+from faunadb.fql.stdlib.strings import cut_units
+
+S = "String#"
+PATTERN_CHARS_MAX = 4096
+
+
+class Pattern:
+    """A compiled pattern; one that begins with `\\G` matches only where the search begins."""
+
+    __slots__ = ("search",)
+
+    def __init__(self, compiled: re.Pattern[str], *, goes_on: bool) -> None:
+        self.search = compiled.match if goes_on else compiled.search
+
+
+@lru_cache(512)
+def compiled(pattern: str) -> Pattern:
+    """Translate and compile; raises `invalid_regex`."""
+    if len(pattern) > PATTERN_CHARS_MAX:
+        raise invalid_argument("regex", f"longer than {PATTERN_CHARS_MAX} characters")
+    translated = translate(pattern)
+    try:
+        return Pattern(re.compile(translated.text, re.ASCII), goes_on=translated.goes_on)
+    except (re.error, RecursionError, OverflowError) as error:
+        text = str(getattr(error, "msg", "Pattern too complex"))
+        if text.startswith("look-behind"):
+            raise not_built("A look-behind of changing width") from None
+        raise invalid(text[:1].upper() + text[1:], len(pattern)) from None
+
+
+def found_in(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
+    """Yield all matches as Java does: behind an empty one the search goes on a character later."""
+    at = 0
+    while at <= len(text) and (found := pattern.search(text, at)) is not None:
+        yield found
+        at = found.end() + (found.end() == found.start())
+
+
+def search_cost(rt: Runtime, text: str) -> None:
+    """Pay enough that no match runs on the event loop."""
+    rt.tick(STEPS_OFF_LOOP + len(text))
+
+
+def next_cost(rt: Runtime, text: str) -> None:
+    """Pay for one more search and for cutting the text that is left: a worker has it by now."""
+    rt.tick(8 + (len(text) >> 10))
+
+
+@method(S, "includesRegex", "(regex: String)")
+def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
+    search_cost(rt, this)
+    return compiled(regex).search(this) is not None
+
+
+@method(S, "indexOfRegex", "(regex: String)", "(regex: String, start: Int)")
+def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None) -> int | None:
+    search_cost(rt, this)
+    if start is not None and not 0 <= start < len(this):
+        raise out_of_bounds(start, len(this))
+    found = compiled(regex).search(this[start or 0 :])
+    return None if found is None else found.start() + (start or 0)
+
+
+@method(S, "matches", "(regex: String)")
+def matches(rt: Runtime, this: str, regex: str) -> list[str]:
+    search_cost(rt, this)
+    return [found[0] for found in found_in(compiled(regex), this)]
+
+
+@method(S, "matchIndexes", "(regex: String)")
+def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
+    search_cost(rt, this)
+    return [[found.start(), found[0]] for found in found_in(compiled(regex), this)]
+
+
+@method(S, "replaceRegex", "(regex: String, replacement: String)",
+        "(regex: String, replacement: String, amount: Int)")  # fmt: skip
+def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: int = 1) -> str:
+    if amount < 1:
+        raise invalid_argument("count", "must be greater than or equal to 1")
+    return _replaced(rt, this, regex, replacement, amount)
+
+
+@method(S, "replaceAllRegex", "(pattern: String, replacement: String)")
+def replace_all_regex(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
+    return _replaced(rt, this, pattern, replacement, None)
+
+
+def _replaced(rt: Runtime, text: str, regex: str, replacement: str, amount: int | None) -> str:
+    """Each match is searched in the text that is left; one of no length does not advance."""
+    done: list[str] = []
+    size = 0
+    search_cost(rt, text)
+    while amount is None or amount > 0:
+        next_cost(rt, text)
+        found = compiled(regex).search(text)
+        if found is None:
+            break
+        part = text[: found.start()] + replacement
+        if not found[0] and not found.start():
+            if amount is None:
+                if not replacement:
+                    raise invalid_argument("pattern", "an empty match never stops matching")
+                raise too_large(
+                    f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}"
+                )
+            if size + len(replacement) * amount > STRING_UNITS_MAX:
+                raise too_large(f"string size {size} exceeds limit {STRING_UNITS_MAX}")
+        done.append(part)
+        size += len(part)
+        text = text[found.end() :]
+        amount = None if amount is None else amount - 1
+    return sized(rt, "".join([*done, text]))
+
+
+@method(S, "splitRegex", "(regex: String)")
+def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
+    search_cost(rt, this)
+    pattern = compiled(regex)
+    parts: list[str] = []
+    text = this
+    while text:
+        next_cost(rt, text)
+        found = pattern.search(text)
+        if found is None:
+            break
+        if found[0]:
+            parts.append(text[: found.start()])
+            text = text[found.end() :]
+            continue
+        first, *rest = cut_units(text[0])  # a match of no length cuts one unit off
+        parts.append(first)
+        text = "".join(rest) + text[1:]
+        if len(text) == 1 and text <= "\uffff":
+            break  # and leaves the last one alone
+    return [*parts, text]

@@ -1,0 +1,1 @@
+"""The FQL lexer, parser, syntax tree, name resolution and syntax error reporting."""

@@ -1,0 +1,1 @@
+"""The Fauna v10 wire formats: request bodies, tagged and decorated values, and event cursors."""

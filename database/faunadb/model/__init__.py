@@ -1,0 +1,1 @@
+"""The data model shared by FQL and the store: values, schema definitions and their encoding."""

@@ -1,0 +1,48 @@
+"""Formatting and parsing of doubles in Java's notation, which the Fauna protocol uses."""
+
+import math
+import re
+
+_DOUBLE = re.compile(r"[+-]?(NaN|Infinity|((\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?)[fFdD]?)\Z", re.ASCII)
+_HEX_DOUBLE = re.compile(
+    r"[+-]?0[xX]([0-9a-fA-F]+\.?|[0-9a-fA-F]*\.[0-9a-fA-F]+)[pP][+-]?\d+[fFdD]?\Z", re.ASCII
+)
+
+
+def java_double(value: float) -> str:
+    """Write a double as Java's `Double.toString`, with the shortest digits that read back.
+
+    >>> java_double(2.0), java_double(1e10), java_double(1.5e-5), java_double(1234567.5)
+    ('2.0', '1.0E10', '1.5E-5', '1234567.5')
+    """
+    if math.isnan(value):
+        return "NaN"
+    if math.isinf(value):
+        return "Infinity" if value > 0 else "-Infinity"
+    magnitude = abs(value)
+    if value == 0 or 1e-3 <= magnitude < 1e7:
+        return repr(value)  # Python changes to exponents only outside of this range
+    mantissa, _, exponent = repr(magnitude).partition("e")
+    whole, _, fraction = mantissa.partition(".")
+    digits = whole + ("" if fraction == "0" else fraction)
+    power = len(whole) - 1 + int(exponent or 0)
+    stripped = digits.lstrip("0")
+    power -= len(digits) - len(stripped)
+    digits = stripped.rstrip("0") or "0"
+    sign = "-" if value < 0 else ""
+    return f"{sign}{digits[0]}.{digits[1:] or '0'}E{power}"
+
+
+def parse_double(text: str) -> float | None:
+    """Read a double as Java does."""
+    text = text.strip("".join(map(chr, range(33))))
+    if _HEX_DOUBLE.match(text):
+        try:
+            return float.fromhex(text.rstrip("fFdD"))
+        except OverflowError:
+            return -math.inf if text[0] == "-" else math.inf
+    if not _DOUBLE.match(text):
+        return None
+    if text.endswith(("NaN", "Infinity")):
+        return float(text)
+    return float(text.rstrip("fFdD"))

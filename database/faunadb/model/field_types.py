@@ -1,0 +1,166 @@
+"""Which stored values does a type admit, and which types does it contain?
+
+A `Kind` is a type as data: collections stand in it with their numbers, because it is kept with
+the migrations that it decides about, long after names have changed.
+
+Trap: a missing field is null, and null fields of objects are never stored.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import msgspec
+
+from faunadb.model.values import (
+    INT_MAX,
+    INT_MIN,
+    Date,
+    Long,
+    Ref,
+    Time,
+    TransactionTime,
+    Uuid,
+    Value,
+)
+
+SCALARS: Mapping[str, Callable[[Any], bool]] = {
+    "Any": lambda _: True,
+    "Null": lambda value: value is None,
+    "Boolean": lambda value: type(value) is bool,
+    "Int": lambda value: type(value) in (int, Long) and INT_MIN <= value <= INT_MAX,
+    "Long": lambda value: type(value) in (int, Long),
+    "Double": lambda value: type(value) is float,
+    "Float": lambda value: type(value) is float,
+    "Number": lambda value: type(value) in (int, Long, float),
+    "String": lambda value: type(value) is str,
+    "Bytes": lambda value: type(value) is bytes,
+    "Time": lambda value: type(value) in (Time, TransactionTime),
+    "TransactionTime": lambda value: type(value) is TransactionTime,
+    "Date": lambda value: type(value) is Date,
+    "UUID": lambda value: type(value) is Uuid,
+    "Doc": lambda value: type(value) is Ref,
+    "Never": lambda _: False,
+}
+_WIDER: Mapping[str, frozenset[str]] = {
+    "Int": frozenset({"Long", "Number"}),
+    "Long": frozenset({"Number"}),
+    "Double": frozenset({"Float", "Number"}),
+    "Float": frozenset({"Double", "Number"}),
+    "TransactionTime": frozenset({"Time"}),
+}
+
+
+class Scalar(msgspec.Struct, frozen=True, tag="scalar"):
+    """One of `SCALARS`."""
+
+    name: str
+
+
+class Exactly(msgspec.Struct, frozen=True, tag="exactly"):
+    value: bool | int | float | str
+
+
+class ReferenceTo(msgspec.Struct, frozen=True, tag="reference"):
+    """A reference to a document of collection number `coll`; 0 is one that nothing refers to."""
+
+    coll: int
+
+
+class ArrayOf(msgspec.Struct, frozen=True, tag="array"):
+    item: "Kind"
+
+
+class TupleOf(msgspec.Struct, frozen=True, tag="tuple"):
+    items: "tuple[Kind, ...]"
+
+
+class ObjectOf(msgspec.Struct, frozen=True, tag="object"):
+    """Fields by name; `rest` is what others may be, None when there are none."""
+
+    fields: "dict[str, Kind]"
+    rest: "Kind | None" = None
+
+
+class OneOf(msgspec.Struct, frozen=True, tag="one"):
+    members: "tuple[Kind, ...]"
+
+
+class AllOf(msgspec.Struct, frozen=True, tag="all"):
+    members: "tuple[Kind, ...]"
+
+
+Kind = Scalar | Exactly | ReferenceTo | ArrayOf | TupleOf | ObjectOf | OneOf | AllOf
+ANY, NULL = Scalar("Any"), Scalar("Null")
+
+
+def admits(kind: Kind, value: Value) -> bool:
+    """Return whether a stored value, None for a missing one, is of that type."""
+    match kind:
+        case Scalar(name=name):
+            return SCALARS[name](value)
+        case Exactly(value=wanted):
+            return type(wanted) is type(value) and wanted == value
+        case ReferenceTo(coll=coll):
+            return isinstance(value, Ref) and value.coll == coll
+        case ArrayOf(item=item):
+            return isinstance(value, list) and all(admits(item, one) for one in value)
+        case TupleOf(items=items):
+            if not isinstance(value, list) or len(value) != len(items):
+                return False
+            return all(map(admits, items, value))
+        case ObjectOf(fields=fields, rest=rest):
+            if not isinstance(value, dict):
+                return False
+            known = all(admits(field, value.get(name)) for name, field in fields.items())
+            others = [item for name, item in value.items() if name not in fields]
+            return known and all(rest is not None and admits(rest, item) for item in others)
+        case OneOf(members=members):
+            return any(admits(member, value) for member in members)
+        case AllOf(members=members):
+            return all(admits(member, value) for member in members)
+
+
+def contains(wide: Kind, narrow: Kind) -> bool:
+    """Return whether every value of `narrow` is surely one of `wide`."""
+    if wide in (narrow, ANY):
+        return True
+    match wide, narrow:
+        case _, OneOf(members=members):
+            return all(contains(wide, member) for member in members)
+        case AllOf(members=members), _:
+            return all(contains(member, narrow) for member in members)
+        case OneOf(members=members), _:
+            return any(contains(member, narrow) for member in members)
+        case _, AllOf(members=members):
+            return any(contains(wide, member) for member in members)
+        case Scalar(name=name), Scalar(name=other):
+            return other == "Never" or name in _WIDER.get(other, ())
+        case Scalar(name=name), Exactly(value=value):
+            return SCALARS[name](value)
+        case Scalar(name="Doc"), ReferenceTo():
+            return True
+        case ArrayOf(item=item), ArrayOf(item=other_item):
+            return contains(item, other_item)
+        case ArrayOf(item=item), TupleOf(items=items):
+            return all(contains(item, one) for one in items)
+        case TupleOf(items=items), TupleOf(items=others):
+            return len(items) == len(others) and all(map(contains, items, others))
+        case ObjectOf(), ObjectOf():
+            return _contains_object(wide, narrow)
+    return False
+
+
+def _contains_object(wide: ObjectOf, narrow: ObjectOf) -> bool:
+    absent = NULL if narrow.rest is None else OneOf((narrow.rest, NULL))
+    for name, field in wide.fields.items():
+        if not contains(field, narrow.fields.get(name, absent)):
+            return False
+    beyond = [field for name, field in narrow.fields.items() if name not in wide.fields]
+    if narrow.rest is not None:
+        beyond.append(narrow.rest)
+    return all(_may_follow(wide.rest, field) for field in beyond)
+
+
+def _may_follow(rest: Kind | None, field: Kind) -> bool:
+    """Return whether a wildcard takes what a field holds; its null is no value at all."""
+    return contains(NULL if rest is None else OneOf((rest, NULL)), field)

@@ -1,0 +1,1 @@
+"""Administrative operations on a member and the status models that they return."""

@@ -1,0 +1,334 @@
+"""The applied state of a member and the language over it.
+
+    apply       committed entries, in one transaction of the store
+    tip         what a new leader evaluates against
+    read_at     a read-only program at a timestamp, in a worker when it is long
+
+What was applied lies in the log, so the store may have it later: `settle` puts what waits into it
+in one transaction. It runs before a query looks into the store, and with every tick. A client that
+writes alone does not wait for a commit of the store, and many writes share one.
+
+Trap: after a snapshot is installed the store is another one; everything that was derived from
+the old one (machine, schemas) is made anew by `reopen`.
+"""
+
+from collections.abc import Callable
+from functools import partial
+
+from faunadb.errors import DeadlineExceeded, InvalidRequest, Unauthorized
+from faunadb.fql.auth.database_scope import enter
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.fql.wire.request_body import refuse_deep
+from faunadb.model.codec import (
+    FEATURE_LEVEL,
+    Answer,
+    Payload,
+    RaiseCeiling,
+    Transaction,
+    decode_payload,
+)
+from faunadb.model.schema import ROOT, Schema
+from faunadb.node.leader import Tip
+from faunadb.node.query.engine import At, Language, fill
+from faunadb.node.query.internal_error import BROKEN, BUGS
+from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query
+from faunadb.node.query.subscriptions import Followers
+from faunadb.node.tip import LeaderTip, Workers
+from faunadb.ports import Clock
+from faunadb.raft.entries import (
+    Configuration,
+    Entry,
+    EntryKind,
+    Index,
+    Term,
+    decode_configuration,
+)
+from faunadb.state_machine import Applied, Hashed, Machine
+from faunadb.store.change_cache import Recent
+from faunadb.store.changes import Change, Place, Stretch
+from faunadb.store.effects import changes_schema
+from faunadb.store.keyspace.ids import IdSource
+from faunadb.store.keyspace.ports import KeyValue, Reader
+from faunadb.store.metadata import Bookkeeping, Lease
+from faunadb.store.overlay import Overlay
+from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
+from faunadb.store.transaction import QueryView
+
+HASHES_KEPT_MAX = 64
+WAITING_ENTRIES_MAX = 256  # for the store: some 5 ms of the event loop
+
+
+class AppliedState:
+    """Implements `member.State`."""
+
+    def __init__(
+        self,
+        kv: KeyValue,
+        language: Language,
+        workers: Workers,
+        clock: Clock,
+        process: bytes,
+        *,
+        understands: int = FEATURE_LEVEL,
+    ) -> None:
+        self.understands = understands
+        self._language, self._workers = language, workers
+        self._clock, self._process = clock, process
+        self._hashes: dict[Index, bytes] = {}
+        self._new_hashes: list[tuple[Index, bytes]] = []
+        self._ids: IdSource | None = None
+        self._waiting: list[Entry] = []
+        self.followers = Followers()
+        self._recent = Recent()
+        self.reopen(kv)
+
+    def reopen(self, kv: KeyValue) -> None:
+        """Go on with another store: a snapshot was installed."""
+        self._kv = kv
+        self._machine = Machine(kv, self.understands)
+        self._applied = Index(self._machine.record.applied[1])
+        assert not self._waiting, "settled before the store is replaced"
+        self._schemas = SchemaCache()
+        self._newest: dict[int, Schema] = {}  # by database, as of what is applied
+        self.followers.swapped()
+        self._recent.forget()
+
+    @property
+    def applied(self) -> Index:
+        return self._applied
+
+    @property
+    def is_open(self) -> bool:
+        return self._record.open_for_clients
+
+    @property
+    def feature_level(self) -> int:
+        return self._record.feature_level
+
+    @property
+    def last_ts(self) -> int:
+        return self._record.last_ts
+
+    @property
+    def ceiling_us(self) -> int:
+        return self._record.ceiling
+
+    @property
+    def _record(self) -> Bookkeeping:
+        """Return what the state says of itself as of `applied`."""
+        self.settle()
+        return self._machine.record
+
+    def apply(self, entries: tuple[Entry, ...]) -> None:
+        self._waiting.extend(entries)
+        self._applied = entries[-1].index
+        if len(self._waiting) >= WAITING_ENTRIES_MAX or self.followers:
+            self.settle()
+
+    def settle(self) -> None:
+        if not self._waiting:
+            return
+        outcomes = self._machine.apply(self._waiting)  # what fails here is fatal: all still waits
+        self._waiting = []
+        for outcome in outcomes:
+            if isinstance(outcome, Applied):
+                ts, writes = outcome.transaction.ts, outcome.transaction.writes
+                if changes_schema(writes):
+                    self._newest.clear()
+                self.followers.applied(ts, writes)
+                self._recent.applied(ts, writes)
+            elif isinstance(outcome, Hashed):
+                self._hashes[Index(outcome.index)] = outcome.state_hash
+                self._new_hashes.append((Index(outcome.index), outcome.state_hash))
+                if len(self._hashes) > HASHES_KEPT_MAX:
+                    del self._hashes[next(iter(self._hashes))]
+
+    def tip(self, term: Term, tail: tuple[Entry, ...]) -> Tip:
+        overlay = Overlay(self._record)
+        overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
+        return LeaderTip(
+            term=term,
+            kv=self._kv,
+            overlay=overlay,
+            language=self._language,
+            workers=self._workers,
+            clock=self._clock,
+            settle=self.settle,
+            draw_id=self._draw_id,
+        )
+
+    def highest_us(self, tail: tuple[Entry, ...]) -> int:
+        record = self._record
+        highest = max(record.last_ts, record.ceiling)
+        for entry in tail:
+            match _payload(entry):
+                case Transaction(ts=ts, ceiling=ceiling):
+                    highest = max(highest, ts, ceiling)
+                case RaiseCeiling(ceiling=ceiling):
+                    highest = max(highest, ceiling)
+        return highest
+
+    def has_lease(self, process: bytes) -> bool:
+        return self._lease(process) is not None
+
+    @property
+    def configuration(self) -> Configuration | None:
+        """Return the applied configuration."""
+        raw = self._record.configuration
+        return decode_configuration(raw) if raw else None
+
+    @property
+    def worker_number(self) -> int:
+        """Return the leased number of this process, 0 while it draws no ids."""
+        lease = self._lease(self._process)
+        return lease.worker if lease is not None else 0
+
+    def is_read_only(self, query: Query) -> bool:
+        schema = self._schema_for(query.caller)
+        if schema is None:
+            return True  # a wrong secret costs no compilation; `read_at` knows for certain
+        if query.feed is not None:
+            return True
+        if query.schema is not None:
+            return not query.schema.writes
+        if self._language.is_large(query):
+            refuse_deep(query.body)
+            return False
+        try:
+            prepared = self._language.prepare(query, schema)
+        except OverBudget:
+            return False  # as for a large one
+        return isinstance(prepared, Answer) or prepared.program.read_only
+
+    def read_at(
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: Callable[[Outcome | NotReadOnly], None],
+    ) -> None:
+        if self._clock.monotonic_s() >= deadline_s:
+            done(DeadlineExceeded("The deadline passed before the query began."))
+            return
+        try:
+            outcome = self._read(query, ts)
+        except OverBudget:
+            self._workers.read(query, ts, deadline_s, done)
+        except InvalidRequest as error:
+            done(error)
+        else:
+            done(outcome)
+
+    def read_here(self, query: Query, done: Callable[[Outcome], None]) -> None:
+        """Answer a query for events as of the last transaction that is applied here."""
+        assert query.feed is not None, "a program needs a read point"
+
+        def came(outcome: Outcome | NotReadOnly) -> None:
+            assert not isinstance(outcome, NotReadOnly)
+            done(outcome)
+
+        self.read_at(query, self.last_ts, self._clock.monotonic_s() + query.timeout_ms / 1000, came)
+
+    def take_hashes(self) -> list[tuple[Index, bytes]]:
+        """Hand over the state hashes that were computed since the last call."""
+        hashes, self._new_hashes = self._new_hashes, []
+        return hashes
+
+    def hash_at(self, index: Index) -> bytes | None:
+        self.settle()
+        return self._hashes.get(index)
+
+    def _read(self, query: Query, ts: int) -> Outcome | NotReadOnly:
+        self.settle()
+        with self._kv.read() as reader:
+            schema_of = partial(self._schema, reader, ts)
+            if query.feed is not None:
+                at = At(ts, Budget(STEPS_ON_LOOP), _never_late, _id_of_worker, self._latest)
+                return self._language.feed(query, schema_of, reader, at)
+            try:
+                answer = self._answer(query, self._language.view(reader, schema_of, ts, _no_id))
+            except NotReadOnly as found:
+                return found
+            except BUGS as error:
+                self._language.broke(error)
+                return fill(BROKEN, ts)
+            return fill(answer, ts) if isinstance(answer, Answer) else answer
+
+    def _answer(self, query: Query, root: QueryView) -> Answer | NotReadOnly:
+        budget = Budget(STEPS_ON_LOOP)
+        entered = self._language.enter(query, root, budget)
+        if isinstance(entered, Answer):
+            return entered
+        view, context = entered
+        if self._language.is_large(query) or (query.schema and query.schema.writes):
+            return NotReadOnly()
+        if query.schema is not None:
+            return self._language.schema(query.schema, view, budget, context)
+        prepared = self._language.prepare(query, view.schema, typechecked=context.typechecked)
+        if isinstance(prepared, Answer):
+            return prepared
+        if not prepared.program.read_only:
+            return NotReadOnly()
+        return self._language.evaluate(prepared, view, budget, context)
+
+    def _latest(
+        self, stretch: Stretch, after: Place, through_ts: int, tick: Callable[[int], None]
+    ) -> tuple[list[Change], bool] | None:
+        return self._recent.changes(stretch, after, self.last_ts, through_ts, tick)
+
+    def _schema_for(self, caller: Caller) -> Schema | None:
+        """Return the schema of the database that a caller acts in; None when he is refused."""
+        if caller.claim is None and not caller.path and ROOT in self._newest:
+            return self._newest[ROOT]
+        self.settle()
+        with self._kv.read() as reader:
+            schema_of = partial(self._schema, reader, self.last_ts)
+            root = self._language.view(reader, schema_of, self.last_ts, _no_id)
+            try:
+                return enter(root, caller.claim, caller.path)[0].schema
+            except Unauthorized:
+                return None
+            except BUGS as error:
+                self._language.broke(error)
+                return None
+
+    def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
+        """Return the schema of a database at `ts`, by habit the newest that is applied."""
+        found = self._newest.get(scope)
+        if found is None:
+            if len(self._newest) >= SCHEMAS_CACHED_MAX:
+                self._newest.clear()
+            found = self._newest[scope] = self._schemas.at(reader, scope, self.last_ts)
+        return found if found.version <= ts else self._schemas.at(reader, scope, ts)
+
+    def _lease(self, process: bytes) -> Lease | None:
+        for lease in self._record.leases:
+            if lease.process == process:
+                return lease
+        return None
+
+    def _draw_id(self, now_us: int) -> int:
+        if self._ids is None:
+            lease = self._lease(self._process)
+            assert lease is not None, "a leader evaluates only once it holds a worker number"
+            self._ids = IdSource(lease.worker)
+        return self._ids.draw(now_us)
+
+
+def _never_late() -> bool:
+    """What fits into a turn of the loop takes no time."""
+    return False
+
+
+def _payload(entry: Entry) -> Payload | None:
+    return decode_payload(entry.payload) if entry.kind is EntryKind.DATA else None
+
+
+def _no_id(_: int) -> int:
+    """Leave it to the leader, who may draw ids: a cursor or a computed field can want one."""
+    raise NotReadOnly
+
+
+def _id_of_worker(_: int) -> int:
+    """Leave it to a worker: an event has no leader to ask."""
+    raise OverBudget

@@ -1,0 +1,1 @@
+"""Execution of queries and event feeds against a member's state."""

@@ -1,0 +1,36 @@
+"""What becomes of a query on which the language itself breaks?
+
+It is refused, with status 500, and the member lives: evaluation changes nothing but the view of
+this one query, which is thrown away. Otherwise whoever sends such a query again and again would
+end one member after the other.
+
+Trap: only what a mistake in our code raises is caught. What a disk, the store's checksums or its
+engine say ends the member as before (SAFETY 18).
+"""
+
+import struct
+
+import msgspec
+
+from faunadb.model.codec import Answer
+
+BUGS = (
+    ArithmeticError,
+    AssertionError,
+    AttributeError,
+    LookupError,
+    NameError,
+    RuntimeError,
+    TypeError,
+    ValueError,
+    struct.error,  # a number that does not fit its place in a key
+)
+_SAID = msgspec.json.encode(
+    {
+        "code": "internal_error",
+        "message": "The database failed on this query by a fault of its own. Nothing of the query"
+        " was applied; the log of the member says where it failed.",
+    }
+)
+BROKEN = Answer(500, _SAID, "", 0, 0)
+"""The answer to such a query."""

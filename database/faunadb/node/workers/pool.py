@@ -1,0 +1,281 @@
+"""Processes that evaluate what is too long for the event loop, so that no heartbeat waits.
+
+A worker opens the same LMDB file (LMDB is made for that), takes one job at a time, and is
+killed when the job's deadline passes or its memory limit is reached. It is spawned, never
+forked, and dies with this process.
+
+It runs in the scheduler's class for what is idle: whatever else wakes up takes its processor at
+once. Mere niceness lets it finish its slice of 3 ms (EEVDF), twice in each fdatasync; measured
+beside four of them: 0.2 ms instead of 5.9. Where others leave nothing for a second, the job begins
+anew with a fair share, as do all of the next minute (nobody may leave the idle class by himself).
+And one processor is never a worker's: where workers keep all of them busy the kernel no longer
+looks for a free one when somebody wakes up, and who wakes waits behind the slice of another.
+
+It is started by `subprocess` on a thread. The event loop's own way copies the page tables of the
+member first and lets nothing else happen: 15 ms with 150 MiB, a tenth of that here.
+
+Trap: a killed worker has done nothing: effects count only once the leader has accepted them.
+But it leaves its reader behind, and LMDB keeps every page for it: `ended` must free the slot.
+And it dies with the *thread* that started it, so that thread lives as long as the pool.
+"""
+
+import asyncio
+import contextlib
+import math
+import os
+import socket
+import subprocess
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
+from faunadb.model.codec import Answer
+from faunadb.node.leader import Evaluated
+from faunadb.node.query.engine import fill
+from faunadb.node.query.request import Query
+from faunadb.node.routing.error_codec import decode_fault
+from faunadb.node.workers.protocol import (
+    JOB_BYTES_MAX,
+    LENGTH,
+    Job,
+    JobDone,
+    decode_done,
+    encode_frame,
+)
+from faunadb.ports import Clock
+
+WORKERS_COUNT = 2
+JOBS_WAITING_MAX = 512
+LOOK_EVERY_S = 1.0
+LEAST_SHARE = 0.05  # of a processor; six workers of three members on one have three times that
+CROWDED_S = 60.0
+T = TypeVar("T")
+_TOO_LATE = "The query did not finish before its deadline. Nothing was applied."
+_GONE = "The worker process ended while it evaluated the query; it may need too much memory."
+
+
+def processors_of_workers(processors: set[int]) -> set[int]:
+    """Return where workers may run: all `processors` of the member but the first, if it has two."""
+    return processors - {min(processors)} if len(processors) > 1 else processors
+
+
+class _Task(msgspec.Struct):
+    query: Query
+    ts: int
+    term: int
+    deadline_s: float
+    done: Callable[[JobDone | FaunaError], None]
+
+
+class WorkerPool:
+    """Implements `tip.Workers` on the running loop; `run` is to be a task of its owner."""
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        cursor_key: bytes,
+        where: Callable[[], tuple[str, int]],
+        clock: Clock,
+        act: Callable[[Callable[[], None]], None],
+        *,
+        ended: Callable[[], object],
+    ) -> None:
+        """A worker is sent `cursor_key` first: whoever may list processes reads their commands.
+
+        `where` names the state directory and this process's worker number for ids;
+        `act` lets something happen to the member within a turn, `ended` frees what a worker held.
+        """
+        self._command, self._where, self._clock, self._act = command, where, clock, act
+        self._cursor_key, self._ended = cursor_key, ended
+        self._waiting: asyncio.Queue[_Task] = asyncio.Queue(JOBS_WAITING_MAX)
+        self._crowded_until_s = 0.0
+        self._starter = ThreadPoolExecutor(1, "worker-starter")
+
+    def write(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: Callable[[Evaluated | FaunaError], None],
+    ) -> None:
+        def came(outcome: JobDone | FaunaError) -> None:
+            if isinstance(outcome, FaunaError):
+                done(outcome)
+            else:
+                assert outcome.answer is not None
+                assert outcome.effects is not None
+                done(Evaluated(outcome.answer, outcome.effects))
+
+        self._queue(query, ts, term, deadline_s, came)
+
+    def read(
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: Callable[[Answer | FaunaError], None],
+    ) -> None:
+        def came(outcome: JobDone | FaunaError) -> None:
+            if isinstance(outcome, FaunaError):
+                done(outcome)
+            else:
+                assert outcome.answer is not None
+                done(fill(outcome.answer, ts))
+
+        self._queue(query, ts, 0, deadline_s, came)
+
+    async def run(self) -> None:
+        """Keep the workers going until cancelled."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                for share in range(1, WORKERS_COUNT + 1):
+                    group.create_task(self._serve(share))
+        finally:
+            self._starter.shutdown()
+
+    def _queue(
+        self,
+        query: Query,
+        ts: int,
+        term: int,
+        deadline_s: float,
+        done: Callable[[JobDone | FaunaError], None],
+    ) -> None:
+        task = _Task(query, ts, term, deadline_s, done)
+        try:
+            self._waiting.put_nowait(task)
+        except asyncio.QueueFull:
+            done(TooManyPending("Too many long queries are waiting.", retry_after_s=1))
+
+    async def _serve(self, share: int) -> None:
+        """One worker after the other, each for as many jobs as it survives."""
+        worker: _Worker | None = None
+        task: _Task | None = None
+        try:
+            while True:
+                task = task or await self._waiting.get()
+                if worker is not None and self._is_unfit(worker):
+                    await self._end(worker)
+                    worker = None
+                outcome: JobDone | FaunaError | None = DeadlineExceeded(_TOO_LATE)
+                if self._clock.monotonic_s() < task.deadline_s:
+                    try:
+                        worker = worker or await self._spawn()
+                    except OSError as problem:
+                        outcome = TooManyPending(f"No worker can be started: {problem}")
+                    else:
+                        outcome = await self._work(worker, task, share)
+                        if worker.is_spent:
+                            await self._end(worker)
+                            worker = None
+                if outcome is not None:
+                    self._tell(task, outcome)
+                    task = None
+        finally:
+            if worker is not None:
+                await self._end(worker)
+
+    def _is_crowded(self) -> bool:
+        return self._clock.monotonic_s() < self._crowded_until_s
+
+    def _is_unfit(self, worker: "_Worker") -> bool:
+        """Return whether it has ended, or has a share that it does not need any more."""
+        return worker.process.poll() is not None or not (worker.is_idle or self._is_crowded())
+
+    async def _spawn(self) -> "_Worker":
+        ours, theirs = socket.socketpair()
+        try:
+            with theirs:
+                process = await self._on_thread(partial(self._start, theirs))
+            source, sink = await asyncio.open_unix_connection(sock=ours, limit=JOB_BYTES_MAX)
+        except BaseException:
+            ours.close()  # a worker that was started reads the end
+            raise
+        sink.write(self._cursor_key)
+        is_idle = not self._is_crowded()
+        with contextlib.suppress(OSError):  # it may have ended already, or may not be told
+            os.sched_setaffinity(process.pid, processors_of_workers(os.sched_getaffinity(0)))
+            if is_idle:
+                os.sched_setscheduler(process.pid, os.SCHED_IDLE, os.sched_param(0))
+        return _Worker(process, source, sink, is_idle)
+
+    def _start(self, pipe: socket.socket) -> subprocess.Popen[bytes]:
+        end = pipe.fileno()
+        return subprocess.Popen(self._command, stdin=end, stdout=end)  # noqa: S603 - our own program
+
+    async def _end(self, worker: "_Worker") -> None:
+        worker.sink.close()
+        worker.process.kill()
+        await self._on_thread(worker.process.wait)
+        self._ended()
+
+    def _on_thread(self, work: Callable[[], T]) -> "asyncio.Future[T]":
+        return asyncio.get_running_loop().run_in_executor(self._starter, work)
+
+    async def _work(
+        self, worker: "_Worker", task: _Task, share: int
+    ) -> JobDone | FaunaError | None:
+        """Return what came of a task; None when it is to begin anew with a fair share."""
+        source, sink = worker.source, worker.sink
+        left_ms = max(1, int((task.deadline_s - self._clock.monotonic_s()) * 1000))
+        query = msgspec.structs.replace(task.query, timeout_ms=left_ms)
+        job = Job(query, task.ts, task.term, *self._where(), share)
+        worker.is_spent = True  # until it has answered
+        try:
+            async with asyncio.timeout(task.deadline_s - self._clock.monotonic_s()):
+                sink.write(encode_frame(job))  # a worker that gets no time does not read it, either
+                header = await _header(source, worker)
+                if header is None:
+                    self._crowded_until_s = self._clock.monotonic_s() + CROWDED_S
+                    return None
+                (length,) = LENGTH.unpack(header)
+                if length > JOB_BYTES_MAX:
+                    return TooManyPending(_GONE)
+                done = decode_done(await source.readexactly(length))
+                outcome = decode_fault(done.refused) if done.answer is None else done
+                worker.is_spent = done.is_spent
+                return outcome
+        except TimeoutError:
+            return DeadlineExceeded(_TOO_LATE)
+        except (asyncio.IncompleteReadError, OSError, Malformed):
+            return TooManyPending(_GONE)
+
+    def _tell(self, task: _Task, outcome: JobDone | FaunaError) -> None:
+        self._act(lambda: task.done(outcome))
+
+
+class _Worker(msgspec.Struct):
+    process: subprocess.Popen[bytes]
+    source: asyncio.StreamReader
+    sink: asyncio.StreamWriter
+    is_idle: bool  # in the class for what is idle
+    is_spent: bool = False  # fit for no further job
+
+
+async def _header(source: asyncio.StreamReader, worker: _Worker) -> bytes | None:
+    """Wait for an answer; None when others leave an idle worker next to nothing."""
+    while True:
+        had_s = _processor_s(worker.process.pid)
+        try:
+            async with asyncio.timeout(LOOK_EVERY_S):
+                return await source.readexactly(LENGTH.size)
+        except TimeoutError:
+            got_s = _processor_s(worker.process.pid) - had_s
+            if worker.is_idle and got_s < LEAST_SHARE * LOOK_EVERY_S:
+                return None
+
+
+def _processor_s(pid: int) -> float:
+    """Return how long all threads of a process have run; infinite where nobody can tell."""
+    try:
+        stat = Path(f"/proc/{pid}/stat").read_text()
+    except OSError:
+        return math.inf
+    user, system = stat.rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")

@@ -1,0 +1,160 @@
+"""The worker process: evaluates one long query after the other on the state's file.
+
+Started by `node/workers/pool.py` with a pipe on standard input and output. It has a deep stack for
+deep recursion, a limit of memory, and dies with the member that started it.
+
+Where all workers share one processor, a quarter of each one's time is left to others: beside a
+processor that is never free the kernel looks for no other one when somebody wakes up (its bound is
+85 % of all), and the p99 of other clients doubles. Measured by `bench.bad_clients`: 1.2 instead
+of 2.0.
+
+Trap: standard output carries frames; nothing else may ever be printed there.
+"""
+
+import ctypes
+import os
+import resource
+import signal
+import sys
+import threading
+import time
+from functools import partial
+from pathlib import Path
+
+from faunadb.disk.lmdb_engine import LmdbEngine
+from faunadb.disk.ports import DATA_NAME
+from faunadb.errors import FaunaError, InvalidRequest, TooManyPending
+from faunadb.fql.executor.cursors import KEY_BYTES
+from faunadb.fql.runtime.budget import (
+    RECURSION_LIMIT_DEEP,
+    STACK_BYTES_DEEP,
+    STEPS_IN_WORKER,
+    Budget,
+    OverBudget,
+)
+from faunadb.model.codec import Answer
+from faunadb.node.query.engine import At, Language
+from faunadb.node.query.feeds import DEADLINE_SHARE
+from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
+from faunadb.node.routing.error_codec import encode_fault
+from faunadb.node.workers.protocol import LENGTH, Job, JobDone, decode_job, encode_frame
+from faunadb.server.log import FaultLog, Logger
+from faunadb.server.memory import worker_bytes_max
+from faunadb.server.system import SystemChance, SystemClock
+from faunadb.store.keyspace.ids import IdSource
+from faunadb.store.schema import SchemaCache
+from faunadb.store.transaction import SchemaOf
+
+_PR_SET_PDEATHSIG = 1
+_COMPUTES_S = 0.015  # between two rests
+_REST_SHARE = 1 / 3  # of the time computed
+_REST_S_MAX = 0.01
+
+
+def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
+    """Serve until standard input ends; it begins with the cluster's key of cursors."""
+    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != parent:
+        return
+    data_bytes_max = STACK_BYTES_DEEP + worker_bytes_max()
+    resource.setrlimit(resource.RLIMIT_DATA, (data_bytes_max, data_bytes_max))
+    sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
+    threading.stack_size(STACK_BYTES_DEEP)
+    cursor_key = sys.stdin.buffer.read(KEY_BYTES)
+    language = Language(cursor_key, incarnation, SystemChance().bytes, FaultLog(logger))
+    worker = _Worker(data_dir, language)
+    thread = threading.Thread(target=worker.serve)
+    thread.start()
+    _watch(worker, thread)
+
+
+def _watch(worker: "_Worker", thread: threading.Thread) -> None:
+    """Let nothing be held for long by a query that computes: neither a state nor a processor."""
+    usleep = ctypes.PyDLL(None).usleep  # it keeps the interpreter's lock, so that all threads rest
+    used_s = rested_s = time.process_time()
+    while thread.is_alive():
+        worker.give_back_if_old()
+        before_s, used_s = used_s, time.process_time()
+        thread.join(SLICE_S / 2 if used_s == before_s else _COMPUTES_S)
+        if worker.is_evaluating and len(os.sched_getaffinity(0)) == 1:
+            owed_s = (time.process_time() - rested_s) * _REST_SHARE
+            usleep(round(min(owed_s, _REST_S_MAX) * 1e6))
+            rested_s = time.process_time()
+
+
+class _Worker:
+    def __init__(self, data_dir: Path, language: Language) -> None:
+        self._data_dir, self._language = data_dir, language
+        self._engine: LmdbEngine | None = None
+        self._schemas = SchemaCache()
+        self._ids: dict[int, IdSource] = {}
+        self._reader: SlicedReader | None = None
+
+    @property
+    def is_evaluating(self) -> bool:
+        return self._reader is not None
+
+    def give_back_if_old(self) -> None:
+        """Let no state be held while a query computes; called from another thread."""
+        reader = self._reader
+        if reader is not None:
+            reader.give_back_if_old()
+
+    def serve(self) -> None:
+        source, sink = sys.stdin.buffer, sys.stdout.buffer
+        while len(head := source.read(LENGTH.size)) == LENGTH.size:
+            job = decode_job(source.read(LENGTH.unpack(head)[0]))
+            try:
+                done = self._evaluate(job)
+            except OverBudget as over:
+                done = _refused(InvalidRequest(f"The query is {over}: it would take too long."))
+            except MemoryError:
+                fault = InvalidRequest("The query needs more memory than it may have.")
+                done = _refused(fault, is_spent=True)
+            except FaunaError as error:
+                done = _refused(error)
+            sink.write(encode_frame(done))
+            sink.flush()
+
+    def _evaluate(self, job: Job) -> JobDone:
+        reader = self._reader = SlicedReader(self._open(job.state), SystemClock())
+        schema_of = partial(self._schemas.at, reader, ts=job.ts)
+        ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
+        try:
+            if job.query.feed is not None:
+                return JobDone(self._feed(job, schema_of, reader, ids))
+            budget = Budget(STEPS_IN_WORKER, deep=True)
+            if job.term:
+                at = At(job.ts, budget, lambda: False, ids.draw)
+                found = self._language.write_on_state(
+                    job.query, self._schemas, reader, at, job.term
+                )
+                return JobDone(*found)
+            root = self._language.view(reader, schema_of, job.ts, ids.draw)
+            return JobDone(self._language.answer(job.query, root, budget)[0])
+        finally:
+            self._reader = None
+            reader.close()
+
+    def _feed(self, job: Job, schema_of: SchemaOf, reader: SlicedReader, ids: IdSource) -> Answer:
+        """Return a page; it ends a little before the time that is left for it."""
+        clock = SystemClock()
+        end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_SHARE
+        budget = Budget(STEPS_IN_WORKER, deep=True)
+        at = At(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.draw)
+        return self._language.feed(job.query, schema_of, reader, at)
+
+    def _open(self, state: str) -> LmdbEngine:
+        if self._engine is None or self._engine.path != state:
+            if self._engine is not None:
+                self._engine.close()
+                self._engine = None
+            if not (self._data_dir / state / DATA_NAME).exists():
+                raise TooManyPending("The state was replaced by a snapshot; send the query again.")
+            self._engine = LmdbEngine(self._data_dir, state)
+            self._schemas.clear()
+        return self._engine
+
+
+def _refused(fault: FaunaError, *, is_spent: bool = False) -> JobDone:
+    return JobDone(refused=encode_fault(fault), is_spent=is_spent)

@@ -1,0 +1,127 @@
+"""Which indexes stand behind a collection's definition, when it changes?
+
+An index is kept when its entries would be the same: its shape was there before, or is there
+under the names from before a migration that only moved fields. One that was built for the
+staged schema is taken over with the migration that it was built for. All others are new.
+
+Trap: a unique constraint protects only what its index holds. One that was complete must not be
+replaced by one that is still to be built, except in a staged schema, where nobody relies on it.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from faunadb.errors import QueryError
+from faunadb.model.migration_steps import Step, is_alike, origin, steps_of, stored_steps
+from faunadb.model.schema import IndexStatus, IndexValue, Path
+from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
+from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
+
+Backing = dict[str, Any]  # an item of $backing
+
+
+def backing_of(data: Fields) -> list[Backing]:
+    """Return the indexes of a collection's definition."""
+    items = data.get(BACKING)
+    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
+
+
+def staged_of(data: Fields) -> Fields:
+    """Return the staged definition, {} when there is none."""
+    staged = data.get(STAGED)
+    return staged if isinstance(staged, dict) else {}
+
+
+class Kept:
+    """What a changed definition may take over from the one before."""
+
+    def __init__(self, before: Fields, after: Fields, steps: Sequence[Step]) -> None:
+        staged = staged_of(before)
+        pending = _pending(staged)
+        self.is_staged = bool(staged) and is_alike(pending, steps)
+        self.steps = pending if self.is_staged else tuple(steps)
+        self._staged = _by_shape(backing_of(staged)) if self.is_staged else {}
+        self._before = _by_shape(backing_of(before))
+        self._former_definition = before
+        computed = after.get("computed_fields")
+        self._computed = computed if isinstance(computed, dict) else {}
+
+    def find(self, shape: Shape) -> Backing | None:
+        """Return the index that has all entries of `shape`."""
+        found = self._staged.get(shape.key)
+        if found is None:
+            key = self._former_key(shape) if self.steps else shape.key
+            found = None if key is None else self._before.get(key)
+        return None if found is None else {**found, "shape": shape.key}
+
+    def check_protection(self, wanted: Sequence[Shape], kept: Mapping[bytes, Backing]) -> None:
+        """Refuse a migration that leaves a unique constraint to an index that is still to be built.
+
+        `kept` are the indexes of the new definition by the keys of the shapes that it wants.
+        """
+        numbers = {item["id"] for item in kept.values()}
+        lost = any(
+            shape.unique
+            and (item := self._before.get(shape.key)) is not None
+            and item["status"] == IndexStatus.COMPLETE
+            and item["id"] not in numbers
+            for shape in shapes(self._former_definition)
+        )
+        for shape in wanted:
+            if lost and shape.unique and kept[shape.key]["status"] == IndexStatus.BUILDING:
+                paths = ", ".join("." + ".".join(map(str, path.parts)) for path in shape.terms)
+                raise QueryError(
+                    "invalid_schema",
+                    f"The unique constraint on [{paths}] covers fields that the migrations "
+                    "change, and its index has to be built before. Push this schema with "
+                    "`staged=true`, and commit it when it is ready.",
+                )
+
+    def _former_key(self, shape: Shape) -> bytes | None:
+        """Return the shape's key before the steps, None when they may change its entries."""
+        terms, values = [], []
+        for path in shape.terms:
+            former = self._former(path)
+            if former is None:
+                return None
+            terms.append(former)
+        for value in shape.values:
+            former = self._former(value.path)
+            if former is None:
+                return None
+            values.append(IndexValue(former, value.descending))
+        return shape_key(tuple(terms), tuple(values), {})
+
+    def _former(self, path: Path) -> Path | None:
+        first = path.parts[0]
+        if first in self._computed:
+            return None  # its value may depend on any field
+        if first in ("id", "ts", "ttl", "coll"):
+            return path
+        head, parts = (path.parts[:1], path.parts[1:]) if first == "data" else ((), path.parts)
+        found = origin(parts, self.steps) if parts else None
+        return None if found is None else msgspec.structs.replace(path, parts=(*head, *found))
+
+
+def _by_shape(items: Sequence[Backing]) -> Mapping[bytes, Backing]:
+    return {bytes(item["shape"]): item for item in items}
+
+
+def _pending(staged: Fields) -> tuple[Step, ...]:
+    """Return the steps that wait for the staged schema to be committed."""
+    items = staged.get(STEPS)
+    last = items[-1] if isinstance(items, list) and items else None
+    if isinstance(last, dict) and not isinstance(last["before"], Time):
+        return steps_of(last["steps"])
+    return ()
+
+
+def with_steps(before: Fields, steps: Sequence[Step]) -> list[Value]:
+    """Return `$steps` after a change; new steps count from this transaction on."""
+    known = before.get(STEPS)
+    kept = known if isinstance(known, list) else []
+    if not steps:
+        return kept
+    return [*kept, {"before": TRANSACTION_TIME, "steps": stored_steps(steps)}]

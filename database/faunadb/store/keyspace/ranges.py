@@ -1,0 +1,125 @@
+"""Which stretch of keys does a range of a set mean? (schema.md, section 3, "Range")
+
+Both ends are inclusive, in index direction, and a prefix of the values is enough: positions
+that are missing are open. An array as the upper end of an index with one value is a prefix of
+arrays. Keys hold values up to `keys.VALUES_PREFIX_BYTES`; what differs only behind that is put in
+order when it is read.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import groupby
+from operator import itemgetter
+from typing import NamedTuple
+
+from faunadb.model.schema import Bound, IndexDefinition
+from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.key_encoding import array_prefix, order_keys
+from faunadb.store.keyspace.mvcc import Version
+
+_LAST = b"\xff"  # behind every position
+
+
+def collection_range(
+    scope: int, coll: int, lower: Bound | None, upper: Bound | None
+) -> tuple[bytes, bytes]:
+    """Return [start, end) of a collection's documents between ids."""
+    lower, upper = _from_zero(lower, upper)
+    head = keys.collection_prefix(scope, coll)
+    start, end = head, keys.successor(head)
+    if lower is not None and lower.id is not None:
+        first = keys.document_prefix(scope, coll, lower.id)
+        start = keys.after(first) if lower.exclusive else first
+    if upper is not None and upper.id is not None:
+        last = keys.document_prefix(scope, coll, upper.id)
+        end = last if upper.exclusive else keys.after(last)
+    return start, end
+
+
+class Stretch(NamedTuple):
+    """A range of an index: [start, end) in the store, and [first, last) by position.
+
+    A position is the order keys of all values, uncut, and the document's number.
+    """
+
+    start: bytes
+    end: bytes
+    first: bytes
+    last: bytes
+
+
+def index_range(
+    head: bytes, index: IndexDefinition, lower: Bound | None, upper: Bound | None
+) -> Stretch:
+    """Return the range of the entries behind `head` (index and terms)."""
+    lower, upper = _from_zero(lower, upper)
+    start, end, first, last = head, keys.successor(head), b"", _LAST
+    if lower is not None and (lower.values or lower.id is not None):
+        key, first = _position(index, lower, upper=False, beyond=lower.exclusive)
+        start = head + (key[: keys.VALUES_PREFIX_BYTES] if _is_cut(key) else first)
+    if upper is not None and (upper.values or upper.id is not None):
+        key, last = _position(index, upper, upper=True, beyond=not upper.exclusive)
+        end = head + last
+        if _is_cut(key):
+            end = keys.successor(head + key[: keys.VALUES_PREFIX_BYTES])
+    return Stretch(start, end, first, last)
+
+
+def in_order(
+    entries: Iterable[Version],
+    stretch: Stretch,
+    position_of: Callable[[Version], bytes],
+    head_bytes: int,
+    *,
+    reverse: bool,
+) -> Iterator[Version]:
+    """Put entries whose keys were cut where their values belong; leave out what is outside.
+
+    Those that agree up to the cut stand together in the store, in the order of a hash: they are
+    all read before the first of them is told, and so is a page that begins among them.
+    """
+    cut = head_bytes + keys.VALUES_PREFIX_BYTES
+    whole_bytes_max = cut + keys.ID_BYTES
+
+    def shared(found: Version) -> bytes:
+        return found.prefix[:cut] if len(found.prefix) > whole_bytes_max else b""
+
+    for beginning, some in groupby(entries, shared):
+        if not beginning:
+            yield from some
+            continue
+        placed = [(position_of(found), found) for found in some]
+        placed.sort(key=itemgetter(0), reverse=reverse)
+        for position, found in placed:
+            if stretch.first <= position < stretch.last:
+                yield found
+
+
+def _from_zero(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, Bound | None]:
+    """Move ends below zero, where a query may put them, to the first id of a document."""
+    if lower is not None and lower.id is not None and lower.id < 0:
+        lower = Bound(lower.values, 0)
+    if upper is not None and upper.id is not None and upper.id < 0:
+        upper = Bound(upper.values, 0, exclusive=True)
+    return lower, upper
+
+
+def _position(
+    index: IndexDefinition, bound: Bound, *, upper: bool, beyond: bool
+) -> tuple[bytes, bytes]:
+    """Return the order keys of a bound's values, and the position at it or right `beyond` it."""
+    assert len(bound.values) <= len(index.values), "a bound has at most as many as values"
+    descending = [item.descending for item in index.values]
+    if bound.id is not None and len(bound.values) == len(index.values):
+        key = order_keys(bound.values, descending)
+        exact = keys.entry_prefix(b"", key, bound.id)
+        return key, keys.after(exact) if beyond else exact
+    only = bound.values[0]
+    if upper and not bound.exclusive and len(index.values) == 1 and isinstance(only, list):
+        key = array_prefix(only, descending=descending[0])
+    else:
+        key = order_keys(bound.values, descending)
+    return key, keys.successor(key) if beyond else key
+
+
+def _is_cut(key: bytes) -> bool:
+    return len(key) > keys.VALUES_PREFIX_BYTES

@@ -1,0 +1,1 @@
+"""Clients for the Kubernetes API and for the admin API of members."""

@@ -1,0 +1,1 @@
+"""The controllers, one package for each resource that the operator reconciles."""

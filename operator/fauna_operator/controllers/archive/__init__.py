@@ -1,0 +1,1 @@
+"""The controller for a cluster's log archiver and backup client certificate."""

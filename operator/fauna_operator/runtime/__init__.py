@@ -1,0 +1,1 @@
+"""Infrastructure shared by the controllers: work queues, change tracking, events and metrics."""

@@ -1,0 +1,1 @@
+"""Fuzzers for the decoders of untrusted bytes and for FQL programs."""

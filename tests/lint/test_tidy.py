@@ -1,0 +1,74 @@
+"""Properties of the tree that no linter checks. See tidy.zig for the idea."""
+
+import ast
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+SOURCES = sorted([*ROOT.glob("operator/**/*.py"), *ROOT.glob("database/**/*.py")])
+FUNCTION_LINES_MAX = 70
+MODULE_LINES_MAX = 800
+TASK = r"(create_task|ensure_future)\b"
+BANNED = {
+    r"\bdatetime\.(now|utcnow)\(": "node.ports.Clock: time is an input",
+    r"\brandom\.random\(": "the seeded generator from node.ports",
+    rf"\basyncio\.{TASK}|loop(\(\))?\.{TASK}|from asyncio import .*\b{TASK}": (
+        "asyncio.TaskGroup and its own create_task: no task outlives its owner"
+    ),
+    r"\bFIXME\b": "finishing it before it is merged",
+}
+
+
+def test_top_level_folders_are_not_packages() -> None:
+    """`operator/__init__.py` would hide the standard library's `operator`."""
+    assert [] == [p for p in ("operator", "database") if (ROOT / p / "__init__.py").exists()]
+
+
+@pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))
+def test_source_file(path: Path) -> None:
+    """A module fits in the head, a function on the screen, and neither uses what is banned."""
+    text = path.read_text()
+
+    assert text.count("\n") <= MODULE_LINES_MAX
+    assert [] == list(banned(text))
+    assert [] == [name for name, lines in functions(text) if lines > FUNCTION_LINES_MAX]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "asyncio.create_task(run())",
+        "asyncio.ensure_future(run())",
+        "self._loop.create_task(run())",
+        "asyncio.get_running_loop().create_task(run())",
+        "from asyncio import Queue, create_task",
+        "opened = datetime.now(UTC)",
+        "# FIXME",
+    ],
+)
+def test_what_is_banned_is_seen(line: str) -> None:
+    """Each way around the ban is in the list."""
+    assert [line] == [found for found, _ in banned(line)]
+
+
+@pytest.mark.parametrize("line", ["group.create_task(run())", "self._group.create_task(run())"])
+def test_a_task_group_may_create_tasks(line: str) -> None:
+    """The remedy is not banned by its own name."""
+    assert [] == list(banned(line))
+
+
+def banned(text: str) -> Iterator[tuple[str, str]]:
+    for line in text.splitlines():
+        for pattern, use in BANNED.items():
+            if re.search(pattern, line):
+                yield line.strip(), f"use {use}"
+
+
+def functions(text: str) -> Iterator[tuple[str, int]]:
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            assert node.end_lineno is not None
+            yield node.name, node.end_lineno - node.lineno + 1

@@ -1,0 +1,1 @@
+"""Helpers that run a member's storage on a simulated or real disk."""

@@ -1,0 +1,1 @@
+"""Fake Kubernetes clusters and a standalone API server for operator tests."""

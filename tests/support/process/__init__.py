@@ -1,0 +1,1 @@
+"""Helpers that run members as real processes and inject faults into them."""

@@ -1,0 +1,143 @@
+"""The check of the machine's requirements before `make run`."""
+
+import os
+import platform
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from devcluster import __main__, requirements
+from devcluster.paths import REPOSITORY
+from devcluster.providers import lifecycle
+from devcluster.requirements import GIB, Disk, Memory
+from devcluster.select_provider import CHOSEN, NAMED, Provider
+
+
+@pytest.fixture
+def machine(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
+    """Simulate root on a large Linux machine without Docker."""
+    monkeypatch.delenv(NAMED, raising=False)
+    monkeypatch.setenv(CHOSEN, "local")
+    monkeypatch.setattr(platform, "system", lambda: "Linux")
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(requirements, "docker_answers", lambda: False)
+    monkeypatch.setattr(requirements, "can_create_containers", lambda: True)
+    monkeypatch.setattr(requirements, "disks", lambda _: [Disk(Path("/data"), GIB, GIB)])
+    monkeypatch.setattr(requirements, "memory", lambda: Memory(8 * GIB))
+    return monkeypatch
+
+
+@pytest.mark.usefixtures("machine")
+def test_sufficient_machine_passes_silently(capsys: pytest.CaptureFixture[str]) -> None:
+    """The check adds nothing to the output of `make run`."""
+    assert 0 == __main__.main(["check"])
+    assert ("", "") == capsys.readouterr()
+
+
+@pytest.mark.parametrize("command", ["check", "up"])
+def test_missing_requirements_are_one_sentence(
+    machine: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], command: str
+) -> None:
+    """`up` stops before it starts a cluster."""
+    machine.setattr(lifecycle, "up", lambda *_: pytest.fail("a cluster was started"))
+    machine.setattr(requirements, "disks", lambda _: [Disk(Path("/data"), 3 * GIB - 1, 3 * GIB)])
+    machine.setattr(requirements, "memory", lambda: Memory(2 * GIB, is_cgroup_limit=True))
+
+    assert 69 == __main__.main([command])
+    assert capsys.readouterr().err == (
+        "The development cluster needs 3 GiB of free disk space for /data (only 2.9 GiB is free)"
+        " and 3 GiB of memory (the cgroup limit is 2 GiB).\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("function", "result", "expected"),
+    [
+        ("os.geteuid", 1000, "root or Docker"),
+        ("platform.system", "Darwin", "Docker on Darwin"),
+        ("devcluster.requirements.can_create_containers", False, "permission to create"),
+    ],
+)
+def test_local_cluster_needs_unrestricted_root_on_linux(
+    machine: pytest.MonkeyPatch, function: str, result: object, expected: str
+) -> None:
+    """The message names the cause."""
+    machine.setattr(function, lambda: result)
+
+    (missing,) = requirements.missing_access(Provider.LOCAL)
+
+    assert missing.startswith(expected)
+
+
+@pytest.mark.parametrize("chosen", [Provider.KIND, Provider.NAMED])
+def test_other_providers_need_docker_or_a_kubeconfig_but_not_root(
+    machine: pytest.MonkeyPatch, tmp_path: Path, chosen: Provider
+) -> None:
+    """A provider selected by an environment variable is checked too."""
+    machine.setattr(os, "geteuid", lambda: 1000)
+    machine.setenv(NAMED, str(tmp_path / "kubeconfig"))
+    assert 1 == len(list(requirements.missing_access(chosen)))
+
+    (tmp_path / "kubeconfig").touch()
+    machine.setattr(requirements, "docker_answers", lambda: True)
+    assert [] == list(requirements.missing_access(chosen))
+
+
+def test_directories_on_one_file_system_share_its_space(tmp_path: Path) -> None:
+    """The directories are not created."""
+    (disk,) = requirements.disks({tmp_path / "a/b": 2, tmp_path / "c": 3})
+
+    assert 5 == disk.required_bytes
+    assert [] == list(tmp_path.iterdir())
+
+
+def test_source_build_needs_more_space(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """Without micromamba the tools are compiled."""
+    monkeypatch.setenv("FAUNA_TOOLS", str(tmp_path))
+    monkeypatch.setattr(shutil, "which", lambda _: "/bin/micromamba")
+    prebuilt = requirements.required_space(Provider.LOCAL)[tmp_path]
+    monkeypatch.setattr(shutil, "which", lambda _: None)
+
+    assert requirements.required_space(Provider.LOCAL)[tmp_path] > prebuilt
+
+
+@pytest.mark.parametrize(
+    ("membership", "root", "kind", "file"),
+    [
+        ("0::/parent/own", "/", "cgroup2", "memory.max"),
+        ("4:memory:/parent/own", "/", "cgroup", "memory.limit_in_bytes"),
+        ("4:memory:/docker/1/parent/own", "/docker/1", "cgroup", "memory.limit_in_bytes"),
+    ],
+)
+def test_memory_limit_of_a_parent_cgroup_applies(
+    tmp_path: Path, membership: str, root: str, kind: str, file: str
+) -> None:
+    """Both cgroup versions are read, also where only a subtree is mounted."""
+    assert not requirements.memory(tmp_path).is_cgroup_limit
+    (tmp_path / "self").mkdir()
+    (tmp_path / "self/cgroup").write_text(f"1:cpu:/\n{membership}\n")
+    (tmp_path / "self/mountinfo").write_text(f"4 3 0:3 {root} {tmp_path} rw - {kind} cgroup rw\n")
+    (tmp_path / "parent/own").mkdir(parents=True)
+    (tmp_path / "parent/own" / file).write_text("max\n")
+    (tmp_path / "parent" / file).write_text("1048576\n")
+
+    assert Memory(1048576, is_cgroup_limit=True) == requirements.memory(tmp_path)
+
+
+def test_check_runs_without_installed_packages_and_writes_nothing(tmp_path: Path) -> None:
+    """`make` calls it before the virtual environment exists."""
+    places = {"FAUNA_TOOLS": str(tmp_path / "tools"), "FAUNA_RUN": str(tmp_path / "run")}
+    done = subprocess.run(
+        [sys.executable, "-S", "-B", "-m", "devcluster", "check"],
+        env={"PYTHONPATH": str(REPOSITORY / "tools"), NAMED: str(tmp_path / "absent"), **places},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert (69, 1) == (done.returncode, len(done.stderr.splitlines())), done.stderr
+    assert "a readable kubeconfig" in done.stderr
+    assert [] == list(tmp_path.iterdir())

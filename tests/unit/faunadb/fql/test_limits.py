@@ -1,0 +1,162 @@
+"""No query holds the event loop, eats the memory or breaks the process (issue of hostile input)."""
+
+from typing import Any
+
+import pytest
+
+from faunadb.errors import QueryError
+from faunadb.fql.compile import compile_query
+from faunadb.fql.evaluate import Evaluated, run
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.fql.runtime.state import Context
+from faunadb.fql.runtime.summary import notes
+from faunadb.fql.syntax.error_summary import Source, summary
+from faunadb.model.schema import EMPTY_SCHEMA
+from support.fql.memory_view import MemoryDatabase
+from support.fql.real_store import RealStore
+
+
+def evaluate(text: str, steps: int = STEPS_ON_LOOP) -> Evaluated:
+    view: Any = MemoryDatabase().view()
+    return run(compile_query(text, view.schema), [], view, Context(), Budget(steps))
+
+
+LONG = """let twice = (f, s, n) => if (n == 0) s else f(f, s + s, n - 1)
+let long = twice(twice, "0123456789abcdef", 10)
+"""
+ENDLESS = [
+    "Set.sequence(0, 2147483647).count()",
+    "Set.sequence(0, 2147483647).fold(0, (a, b) => a + b)",
+    "Set.sequence(0, 2147483647).where(x => x < 0).first()",
+    "Set.sequence(0, 2147483647).drop(2000000000).first()",
+    "Set.sequence(0, 2147483647).any(x => false)",
+    "Set.sequence(0, 2147483647).includes(-1)",
+    "Set.sequence(0, 16000).order(desc(x => x)).first()",
+    "Set.sequence(0, 16000).distinct().first()",
+    "Array.sequence(0, 16000).order()",
+    "Array.sequence(0, 16000).map(x => x)",
+    "Array.sequence(0, 16000).indexOf(-1)",
+    'let f = (f, s, n) => if (n == 0) s else f(f, s + s, n - 1)\nf(f, "0123456789abcdef", 18)',
+    "let f = (f, s, n) => if (n == 0) s else f(f, s.concat(s), n - 1)\nf(f, [1, 2], 19).length",
+    (
+        'let s = "0123456789abcdef"\nlet f = (f, s, n) => if (n == 0) s else f(f, s + s, n - 1)\n'
+        'f(f, s, 12).replaceAll("0", s + s + s)'
+    ),
+    "let f = (f, n) => if (n > 0) { f(f, n - 1); f(f, n - 1) } else 0\nf(f, 40)",
+    '"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!".matches("(a+)+$")',
+    "Array.sequence(0, 15000).forEach(x => log(x))",
+    f"{LONG}Array.sequence(0, 500).map(x => long)",
+    f"{LONG}Array.sequence(0, 500).forEach(x => dbg(long))",
+    "Array.sequence(0, 3000).distinct().toString()",
+    "Object.fromEntries(Array.sequence(0, 15000).map(x => [x.toString(), x]))",
+    "Array.sequence(0, 3000).flatMap(x => [x, [x]]) == Array.sequence(0, 3000)",
+]
+
+
+@pytest.mark.parametrize("text", ENDLESS)
+def test_long_work_is_over_budget(text: str) -> None:
+    """What takes longer than a turn of the event loop is abandoned."""
+    with pytest.raises(OverBudget):
+        evaluate(text)
+
+
+def test_deep_recursion_asks_for_a_deep_stack() -> None:
+    """Recursion that Python's usual stack cannot hold is over budget, not an error."""
+    with pytest.raises(OverBudget) as caught:
+        evaluate("let f = (f, n) => 1 + f(f, n + 1)\nf(f, 0)", 1_000_000)
+    assert "stack" == caught.value.what
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "[" * 5000 + "]" * 5000,
+        "(" * 5000 + "1" + ")" * 5000,
+        "1" + " + 1" * 5000,
+        "!" * 5000 + "true",
+        "{ a: " * 3000 + "1" + " }" * 3000,
+        "x => " * 3000 + "1",
+        "if (true) " * 3000 + "1",
+        "a" + ".b" * 100_000,
+        "a" + "?.b" * 5000,
+        '"#{' * 2000 + "1" + '}"' * 2000,
+    ],
+    ids=lambda text: text[:12],
+)
+def test_deep_text_is_an_error(text: str) -> None:
+    """However deep a query nests, its author is told; nothing is raised that is not an answer."""
+    with pytest.raises((QueryError, OverBudget)):
+        evaluate(text, 1_000_000)
+
+
+def test_what_is_drawn_has_an_end() -> None:
+    """Thousands of places in one long line would each show it whole: gigabytes for 60 KB."""
+    text = "{" + "a: 1, " * 2000 + "}"
+    with pytest.raises(QueryError) as caught:
+        evaluate(text)
+    assert len(summary(caught.value, Source(text))) < 100_000
+
+    text = "[" + "dbg(1), " * 1000 + "2]"
+    drawn = notes(evaluate(text, 100_000).log, text, EMPTY_SCHEMA)
+    assert 1000 == drawn.count("info")
+    assert len(drawn) < 150_000
+
+
+def test_deep_data_does_not_break_python() -> None:
+    """Values that nest deeper than the stack are over budget wherever they are walked."""
+    build = "let deep = Array.sequence(0, 5000).fold([], (a, x) => [a])\n"
+    for use in ("deep == [deep]", "deep", '"" + deep', "deep.toString()", "[deep, deep].order()",
+                "[deep, deep].distinct()", "[[deep]].includes(deep)"):  # fmt: skip
+        with pytest.raises(OverBudget):
+            evaluate(build + use, 1_000_000)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Array.sequence(0, 90).forEach(n => A(1)!.s)",
+        "Array.sequence(0, 90).forEach(n => A(2)!.update({ n: n }))",
+        "A(1)!.deep",
+        "A(2)!",
+        "B.create(A(2)!.many)",
+        "C.create({ tags: Array.sequence(0, 900) })",
+    ],
+)
+def test_a_large_document_is_paid_for(text: str) -> None:
+    """Reading it, changing it, and saying what is wrong with it take their time."""
+    store = RealStore()
+    store.data('Collection.create({ name: "A" })')
+    store.data('Collection.create({ name: "B", fields: { b: { signature: "Int" } } })')
+    tags = '{ terms: [{ field: "tags", mva: true }] }'
+    store.data(f'Collection.create({{ name: "C", indexes: {{ byTag: {tags} }} }})')
+    store.data(
+        """let twice = (f, s, n) => if (n == 0) s else f(f, s + s, n - 1)
+        let many = Array.sequence(0, 16000)
+        A.create({ id: 1, s: twice(twice, "0123456789abcdef", 14), deep: many.map(n => [n]) })
+        A.create({ id: 2, many: Object.fromEntries(many.map(n => [n.toString(), n])) })"""
+    )
+    view: Any = store.view()
+    with pytest.raises(OverBudget):
+        run(compile_query(text, view.schema), [], view, Context(role="admin"), Budget())
+
+
+def test_what_was_spent_is_known() -> None:
+    """The budget says afterwards what was used, also by a query that failed."""
+    view: Any = MemoryDatabase().view()
+    budget = Budget(1000)
+    with pytest.raises(QueryError):
+        run(compile_query("[1, 2].map(x => abort(x))", view.schema), [], view, Context(), budget)
+    assert 0 < budget.spent < 100
+
+
+def test_a_schema_write_pays_for_the_whole_schema() -> None:
+    """What a change of the schema compares with is as large as the schema, and is counted."""
+    database = MemoryDatabase()
+    view: Any = database.view()
+    text = 'Array.sequence(0, 200).forEach(n => Function.create({ name: "F#{n}", body: "x => 1" }))'
+    run(compile_query(text, view.schema), [], view, Context(role="admin"), Budget(1_000_000))
+    view.commit()
+    later: Any = database.view()
+    program = compile_query('Collection.create({ name: "C" })', later.schema)
+    with pytest.raises(OverBudget):
+        run(program, [], later, Context(role="admin"), Budget())

@@ -1,0 +1,255 @@
+"""A collection whose fields changed is like one that never had others."""
+
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from faunadb.errors import QueryError
+from support.fql.real_store import RealStore
+
+Documents = dict[int, dict[str, Any]]
+TYPES = {"i": "Int", "s": "String?", "m": "Int | String"}
+VALUES = {
+    "i": st.integers(0, 2),
+    "s": st.sampled_from(["x", "y", None]),
+    "m": st.sampled_from([0, 1, "x", "y"]),
+}
+
+
+class Story:
+    """A collection that is migrated and written in turn, and what its documents must be."""
+
+    def __init__(self, draw: Any) -> None:
+        self.draw = draw
+        self.store = RealStore()
+        self.fields = {"a": "i", "b": "s", "c": "m"}
+        self.documents: Documents = {}
+        self.names = iter("defghijklmnopqrstuvwxyz")
+        self.migrations: list[str] = []
+        self.pushed = self.text("C")
+        self.store.schema("update", self.pushed)
+
+    def text(self, name: str, migrations: str = "") -> str:
+        """Return the collection with an index on each field."""
+        fields = "".join(f"  {field}: {TYPES[kind]}\n" for field, kind in self.fields.items())
+        indexes = "".join(
+            f"  index by_{field} {{ terms [.{field}]; values [.{next(iter(self.fields))}] }}\n"
+            for field in self.fields
+        )
+        return f"collection {name} {{\n{fields}{indexes}{migrations}}}\n"
+
+    def write(self) -> None:
+        doc_id = self.draw(st.integers(1, 6))
+        values = {field: self.draw(VALUES[kind]) for field, kind in self.fields.items()}
+        known = doc_id in self.documents
+        self.documents[doc_id] = values
+        given = ", ".join(f"{field}: {literal(value)}" for field, value in values.items())
+        verb = f"C({doc_id})!.replace({{" if known else f"C.create({{ id: {doc_id}, "
+        self.store.data(f"{verb}{given} }}).id")
+
+    def migrate(self) -> None:
+        """Push one to three steps, each on a field of its own."""
+        count = min(self.draw(st.integers(1, 3)), len(self.fields))
+        fields = self.draw(st.permutations(sorted(self.fields)))[:count]
+        steps = [step for field in fields for step in self.step(field)]
+        if self.draw(st.booleans()):  # those that were done may stay
+            self.migrations.extend(steps)
+        else:
+            self.migrations = steps
+        block = "  migrations {\n" + "".join(f"    {s}\n" for s in self.migrations) + "  }\n"
+        staged = self.draw(st.booleans())
+        self.pushed = self.text("C", block)
+        self.store.schema("update", self.pushed, staged=staged)
+        if staged:
+            self.store.schema("commit")
+
+    def step(self, field: str) -> list[str]:
+        new, kind = next(self.names), self.fields[field]
+        does = self.draw(st.sampled_from(["add", "move", "split" if kind == "m" else "drop"]))
+        if does == "add":
+            self.fields[new] = "i"
+            for document in self.documents.values():
+                document[new] = 7
+            return [f"add .{new}", f"backfill .{new} = 3 + 4"]
+        if does == "split":
+            self.fields |= {field: "i", new: "s"}
+            for document in self.documents.values():
+                value = document[field]
+                document[new] = value if isinstance(value, str) else None
+                document[field] = 9 if isinstance(value, str) else value
+            return [f"split .{field} -> .{field}, .{new}", f"backfill .{field} = 9"]
+        if does == "drop" and len(self.fields) > 1:
+            del self.fields[field]
+            for document in self.documents.values():
+                del document[field]
+            return [f"drop .{field}"]
+        self.fields[new] = self.fields.pop(field)
+        for document in self.documents.values():
+            document[new] = document.pop(field)
+        return [f"move .{field} -> .{new}"]
+
+    def seen(self, name: str) -> list[Any]:
+        """Return what a collection shows: documents, and the answers of all its indexes."""
+        shown = ", ".join(self.fields)
+        found = [self.store.data(f"{name}.all().map(d => [d.id, d {{ {shown} }}]).toArray()")]
+        for field in self.fields:
+            for value in (0, 1, 2, 7, 9, "x", "y"):
+                query = f"{name}.by_{field}({literal(value)}).map(.id).toArray()"
+                found.append(self.store.data(query))
+        return found
+
+
+def literal(value: Any) -> str:
+    return "null" if value is None else repr(value)
+
+
+@settings(max_examples=25, deadline=None)
+@given(st.data())
+def test_a_migrated_collection_is_like_a_new_one(data: st.DataObject) -> None:
+    """Documents and indexes are those of a collection that was made and filled as it is now."""
+    story = Story(data.draw)
+    for _ in range(data.draw(st.integers(1, 4))):
+        for _ in range(data.draw(st.integers(0, 3))):
+            story.write()
+        story.migrate()
+    story.store.schema("update", story.pushed + story.text("New"))
+    for doc_id, document in sorted(story.documents.items()):
+        given = ", ".join(f"{field}: {literal(value)}" for field, value in document.items())
+        story.store.data(f"New.create({{ id: {doc_id}, {given} }}).id")
+    assert story.seen("New") == story.seen("C")
+
+
+MANY = 300  # more than are built within a transaction
+OLD = """collection C {
+  a: Int | String
+  b: Int
+  index byA { terms [.a] }
+  index byB { terms [.b] }
+  unique [.a, .b]
+}
+"""
+NEW = """collection C {
+  a: Int
+  s: String?
+  c: Int
+  index byA { terms [.a] }
+  index byC { terms [.c] }
+  unique [.a, .c]
+  migrations {
+    split .a -> .a, .s
+    backfill .a = -1
+    move .b -> .c
+  }
+}
+"""
+
+
+@pytest.fixture
+def large() -> RealStore:
+    store = RealStore()
+    store.schema("update", OLD)
+    store.data(f"Set.sequence(0, {MANY}).forEach(i => C.create({{ a: i, b: i }}))")
+    store.data('C.create({ a: "text", b: 1000 }).id')
+    assert 0 == store.build()
+    return store
+
+
+def test_a_unique_constraint_is_never_without_its_index(large: RealStore) -> None:
+    """A push that had to build it anew is refused, and says how it can be done."""
+    with pytest.raises(QueryError, match="Push this schema with `staged=true`"):
+        large.schema("update", NEW)
+    large.schema("update", NEW.replace("  unique [.a, .c]\n", ""))
+    assert 1 == large.data("C.byC(1000).count()"), "only moved, so never away"
+    with pytest.raises(QueryError, match="byA"):
+        large.data("C.byA(-1).count()")
+    large.build()
+    assert ["text"] == large.data("C.byA(-1).map(.s).toArray()")
+
+
+def test_a_staged_schema_changes_nothing_until_it_is_committed(large: RealStore) -> None:
+    """Its indexes are built and follow every write; a commit finds them whole."""
+    large.schema("update", NEW, staged=True)
+    told = large.schema("status", diff="summary").body
+    assert "pending" == told["status"]
+    waiting = "  ~ index byA: building\n  ~ unique constraint on [.a, .c]: building\n"
+    assert f"* Collection C:\n{waiting}" == told["pending_summary"]
+    with pytest.raises(QueryError, match="before it is in the `ready` state"):
+        large.schema("commit")
+    large.data('C.create({ a: "late", b: 2000 }).id')
+    large.data("C.byA(5).first()!.update({ a: 5000 }).a")
+    large.data("C.byA(6).first()!.delete()")
+    assert large.build() > 0
+    assert "ready" == large.schema("status").body["status"]
+    large.data('C.create({ a: "later", b: 2001 }).id')
+    large.data("C.byA(7).first()!.update({ a: 7000 }).a")
+    assert ["text"] == large.data('C.byA("text").map(.a).toArray()'), "the old shape counts"
+    large.schema("commit")
+    assert 0 == large.build()
+    assert ["text", "late", "later"] == large.data("C.byA(-1).map(.s).toArray()")
+    assert [0, 0, 0, 1, 1] == [
+        large.data(f"C.byA({value}).count()") for value in (5, 6, 7, 5000, 7000)
+    ]
+    with pytest.raises(QueryError, match="Failed unique constraint"):
+        large.data("C.create({ a: 8, c: 8 })")
+
+
+def test_the_past_is_read_in_the_shape_of_today(large: RealStore) -> None:
+    """`at` shows old versions as they would be now."""
+    before = large.data("C.byB(3).first()!.ts")
+    large.data("C.byB(3).first()!.update({ b: 33 }).b")
+    large.schema("update", NEW.replace("  unique [.a, .c]\n", ""))
+    query = f'at (Time("{before}")) C.where(.a == 3).map(.c).toArray()'
+    assert [[33], [3]] == [large.data("C.where(.a == 3).map(.c).toArray()"), large.data(query)]
+
+
+def test_an_index_that_is_new_knows_the_past() -> None:
+    """From the documents of that time; of a large collection it refuses to tell."""
+    store = RealStore()
+    store.schema("update", "collection C { a: Int | String }")
+    store.data("C.create({ id: 1, a: 5 }).id")
+    store.data('C.create({ id: 2, a: "x" }).id')
+    before = store.data("C(2)!.ts")
+    store.data("C(1)!.update({ a: 6 }).id")
+    store.schema(
+        "update",
+        NEW.replace("  c: Int\n", "")
+        .replace("  index byC { terms [.c] }\n", "")
+        .replace("  unique [.a, .c]\n", "")
+        .replace("    move .b -> .c\n", ""),
+    )
+    past = f'at (Time("{before}")) '
+    assert [[], ["1"]] == [store.data(f"{at}C.byA(5).map(.id).toArray()") for at in ("", past)]
+    assert ["2"] == store.data(f"{past}C.byA(-1).map(.id).toArray()")
+    store.data("Set.sequence(0, 1000).forEach(i => C.create({ a: i }))")
+    with pytest.raises(QueryError, match="The index `byA` of `C` knows nothing before"):
+        store.data(f"{past}C.byA(5).count()")
+
+
+def test_what_a_query_changes_meanwhile_is_not_undone(large: RealStore) -> None:
+    """A commit would take it away, so the schema has to be staged again."""
+    large.schema("update", OLD + "collection Next {}", staged=True)
+    large.data('Collection.create({ name: "Other" }).name')
+    told = large.schema("status", diff="summary").body
+    assert "failed" == told["status"]
+    assert told["pending_summary"].endswith(" Push this one again.\n")
+    with pytest.raises(QueryError, match="in the `failed` state"):
+        large.schema("commit")
+    large.schema("update", OLD + "collection Next {}; collection Other {}", staged=True)
+    large.schema("commit")
+    assert ["C", "Next", "Other"] == sorted(large.data("Collection.all().map(.name).toArray()"))
+
+
+def test_an_abandoned_schema_leaves_nothing(large: RealStore) -> None:
+    """Neither files nor indexes; a push that is not staged ends the staging too."""
+    for end in ("abandon", "update"):
+        large.schema("update", NEW, staged=True)
+        assert NEW == large.schema("file", name="main.fsl", staged=True).body["content"]
+        large.schema(end, OLD if end == "update" else None)
+        assert "none" == large.schema("status").body["status"]
+        assert OLD == large.schema("file", name="main.fsl", staged=True).body["content"]
+        assert [None] == [coll.staged for coll in large.view().schema.collections.values()]
+        assert large.build() <= 2, "nothing is read for indexes that nobody wants"
+    with pytest.raises(QueryError, match="There is no staged schema to abandon"):
+        large.schema("abandon")

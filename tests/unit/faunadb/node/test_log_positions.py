@@ -1,0 +1,90 @@
+"""A client hears of the commit of its own write, whatever else the log takes in the same moment."""
+
+from collections import deque
+
+import pytest
+
+from faunadb.model.codec import Answer, Transaction, encode_payload
+from faunadb.node.query.request import Outcome
+from faunadb.raft.entries import ENTRY_BYTES_MAX, MemberId, Peer, split_entries
+from faunadb.raft.events import ChangeAsked, ChangeOp
+from faunadb.raft.log import READY_ENTRIES_MAX
+from faunadb.raft.messages import AppendEntries, AppendResponse
+from faunadb.store.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
+from support.node import Cluster
+from support.node.cluster import query
+
+
+def test_a_write_that_follows_from_an_answer_is_known_by_its_own_place() -> None:
+    """An operator changes the configuration while more commits than the machine takes at once.
+
+    Answers lead to further writes (a request with a JWT is such a one), the core appends its entry
+    between them, and only what lies before that reaches the others.
+    """
+    cluster = Cluster(3)
+    leader = cluster.elect()
+    others = cluster.others(leader)
+    for host in cluster.hosts:
+        cluster.cut_links.add(frozenset((host.id, MemberId(4))))  # the new one is not up yet
+    leader.data('Collection.create({name: "A"})')
+    cluster.tick(100)
+    member, answers = leader.member, list[Outcome]()
+    count = 3 * READY_ENTRIES_MAX + 400
+
+    def then(number: int) -> None:
+        told = answers.append if number == count - 100 else lambda _: None
+        if number in (count - 100, count - 1000):
+            member.submit(query(f"A.create({{id: {9000 + number}}})"), told)
+
+    for number in range(count):
+        text = f"A.create({{id: {1000 + number}}})"
+        member.submit(query(text), lambda _, n=number: then(n))  # type: ignore[misc]
+    member.end_of_turn()
+    leader.sync()
+    for other in others:
+        other.deliver()
+        other.sync()
+
+    inbox, leader.inbox = leader.inbox, deque()
+    sender, message = [each for each in inbox if isinstance(each[1], AppendResponse)][-1]
+    assert isinstance(message, AppendResponse)
+    member.received(cluster.nonce(sender), message)
+    member.submit(query("A.create({id: 2})"), lambda _: None)
+    at, _ = member.core.committed_configuration
+    fourth = Peer(MemberId(4), "m4", b"4" * 16)
+    member.change(lambda t: ChangeAsked(t, ChangeOp.ADD_LEARNER, fourth, at), lambda _: None)
+    changed, _ = member.core.configuration
+    member.end_of_turn()
+    for other in others:
+        arrived = [each for each in other.inbox if _last_of(each[1]) <= changed.index]
+        other.inbox = deque(arrived)
+        other.deliver()
+        other.sync()
+        other.member.end_of_turn()
+    leader.sync()
+    leader.deliver()
+    member.end_of_turn()
+    leader.inbox.clear()
+    cluster.isolate(leader)
+
+    told = [answer for answer in answers if isinstance(answer, Answer)]
+    kept = cluster.elect(after=leader).data(f"A.byId({9000 + count - 100}).exists()")
+    assert not told or kept is True
+
+
+def _last_of(message: object) -> int:
+    found = split_entries(message.block) if isinstance(message, AppendEntries) else ()
+    return found[-1].index if found else 0
+
+
+@pytest.mark.parametrize("value_bytes", [0, 1, 200, 300, 70_000])
+@pytest.mark.parametrize("prefix_bytes", [12, 250, 300])
+def test_what_a_transaction_may_write_fits_an_entry(prefix_bytes: int, value_bytes: int) -> None:
+    """A leader that cannot encode what it let in would die of it, and so would the next one."""
+    pairs = 50
+    writes = tuple((bytes(prefix_bytes + 8), bytes(value_bytes)) for _ in range(pairs))
+    bare = len(encode_payload(Transaction(ts=1 << 50, ceiling=1 << 50, writes=())))
+    logged = len(encode_payload(Transaction(ts=1 << 50, ceiling=1 << 50, writes=writes)))
+
+    assert logged - bare <= pairs * (prefix_bytes + value_bytes + PAIR_BYTES) + 4
+    assert TRANSACTION_BYTES_MAX + (1 << 20) <= ENTRY_BYTES_MAX

@@ -1,0 +1,59 @@
+"""Which of Debian's own packages are missing, and may they be installed?
+
+House rules: nothing is asked of the network when nothing is missing; nothing is removed for what is
+installed. The trap: Docker's own packages and Debian's containerd and runc exclude each other, so
+that a willing apt-get would take away the Docker of whoever runs the tests.
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+from devcluster.builders import BUILD_SECONDS_MAX, environment
+from devcluster.commands import run
+from devcluster.failures import CommandFailed, Unavailable
+from devcluster.progress import stage
+from devcluster.tool_versions import LOCAL_PACKAGES, TEST_PACKAGES
+
+EVERYTHING = {**TEST_PACKAGES, **LOCAL_PACKAGES}
+INSTALL = ("install", "--no-install-recommends", "--no-remove")
+
+
+def missing_packages(packages: Mapping[str, str]) -> list[str]:
+    """The packages whose telling file is not there."""
+    return sorted({name for path, name in packages.items() if not Path(path).exists()})
+
+
+def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
+    """Install what is missing; raise `Unavailable` with the command where that cannot be done."""
+    missing = missing_packages(packages)
+    if not missing:
+        return
+    command = " ".join(("apt-get", *INSTALL, *missing))
+    if os.geteuid() != 0:
+        raise Unavailable(f"Debian packages are missing: run `{command}` as root, then again.")
+    if not Path("/usr/bin/apt-get").exists():
+        raise Unavailable(
+            f"These programs are missing and there is no apt-get: install {', '.join(missing)}."
+        )
+    try:
+        with stage("updating the Debian package index"):
+            _apt("update")
+        with stage(f"installing Debian packages: {' '.join(missing)}"):
+            _apt(*INSTALL, "--yes", *missing)
+    except CommandFailed as failed:
+        raise Unavailable(f"`{command}` failed; run it by hand and see why.\n{failed}") from failed
+    if still := missing_packages(packages):
+        raise Unavailable(f"apt-get left {', '.join(still)} missing: install them by hand.")
+
+
+def _apt(*arguments: str) -> None:
+    run(
+        "apt-get",
+        "--quiet",
+        "-o",
+        "DPkg::Lock::Timeout=600",
+        *arguments,
+        environment=environment(),
+        seconds_max=BUILD_SECONDS_MAX,
+    )

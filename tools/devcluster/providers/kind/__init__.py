@@ -1,0 +1,1 @@
+"""A Kubernetes cluster in Docker, created with kind."""
