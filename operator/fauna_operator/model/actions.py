@@ -150,9 +150,10 @@ class Remember(msgspec.Struct, frozen=True, tag=True):
 
     manifest: Manifest
     why: str
+    failed: bool = False  # True if it records a failed template, False for a good one
 
     def __str__(self) -> str:
-        return f"remember {self.why}"
+        return f"remember that {self.why}" if self.failed else f"remember {self.why}"
 
 
 Change = Literal["add_learner", "promote", "remove", "swap"]
@@ -221,6 +222,9 @@ class Plan(msgspec.Struct, frozen=True):
     actions: tuple[Action, ...] = ()
     rule: str = ""  # the rule that decided; "" when all is as it should be
     blocked: tuple[Blocked, ...] = ()
+    operation_type: str = ""  # the `status.operation.type` that the actions belong to, if any
+    progress_reason: str = ""  # the Progressing reason for the actions; "" for routine maintenance
+    waiting: bool = False  # blocked by something that may end at any moment, so poll for it
 
     def __str__(self) -> str:
         lines = [f"{self.rule}: {action}" for action in self.actions]

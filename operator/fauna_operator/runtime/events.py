@@ -62,13 +62,13 @@ def of_deed(desired: Desired, action: Action) -> Note | None:
         case Transfer():
             who = f"{desired.member(action.leader)} to {desired.member(action.to)}"
             return Note("LeaderTransferred", f"from {who}: {action.why}")
-        case Annotate(why="quarantined"):
+        case Annotate() if names.DELETE_AFTER in action.annotations:
             until = iso(float(action.annotations.get(names.DELETE_AFTER) or 0))
             return Note("VolumeQuarantined", f"{action.name} is kept until {until}")
         case Delete(kind="PersistentVolumeClaim"):
             return Note("VolumeDeleted", f"{action.name}: {action.why}")
-        case Remember() if "did not" in action.why:
-            return Note("RolloutPaused", action.why.removeprefix("that "), warning=True)
+        case Remember(failed=True):
+            return Note("RolloutPaused", action.why, warning=True)
     return None
 
 

@@ -181,14 +181,9 @@ class Cluster:
         self._last = decided
         if decided.actions:  # the same again and again changes nothing: do not burn the API
             return 0.0 if self._repeats == 0 else BACKOFF_S[min(self._repeats, len(BACKOFF_S)) - 1]
-        waiting = any(blocked.final for blocked in decided.blocked) and decided.rule not in (
-            "stop_when_deleted",
-            "stop_when_paused",
-            "settle_identity",
-        )
         # an event tells of a pod that has found its node
         unready = any(not pod.ready and not pod.unschedulable for pod in observed.lists.pods)
-        return WAITING_S if waiting or unready else IDLE_S
+        return WAITING_S if decided.waiting or unready else IDLE_S
 
 
 def _same_but_seen(one: Object, other: Object) -> bool:

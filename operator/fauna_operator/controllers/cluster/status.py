@@ -19,8 +19,10 @@ from fauna_operator.model import (
     ChangeMembership,
     Delete,
     Desired,
+    Initialize,
     Latch,
     Observed,
+    Open,
     Plan,
     Seen,
     Transfer,
@@ -55,28 +57,6 @@ PROGRESS = {
     "RestoreFailed": "Stalled",
 }
 STANDING = ("Stalled", "Unschedulable")  # of these nothing moves by itself
-WORK = {
-    "replace_lost": "Replacing",
-    "drop_lost_learner": "Replacing",
-    "drop_spare_learner": "Scaling",
-    "reach_voters": "Scaling",
-    "reach_replicas": "Scaling",
-    "roll_out": "Updating",
-    "recover": "Restoring",
-    "settle_beginning": "Restoring",
-    "fill_seed": "Restoring",
-}
-TYPES = {  # of an operation, by the rule that acts for it
-    "bootstrap": "Bootstrap",
-    "open_to_clients": "Bootstrap",
-    "replace_lost": "ReplaceMember",
-    "drop_lost_learner": "ReplaceMember",
-    "drop_spare_learner": "RemoveMember",
-    "retire_members": "RemoveMember",
-    "reach_voters": "AddMember",
-    "reach_replicas": "AddMember",
-    "roll_out": "Rollout",
-}
 CHANGES = {
     "add_learner": "AddLearner",
     "promote": "Promote",
@@ -161,29 +141,34 @@ def _operation(desired: Desired, observed: Observed, decided: Plan, now: float) 
 
 
 def _doing(desired: Desired, decided: Plan) -> Status | None:
-    kind = TYPES.get(decided.rule)
-    if kind is None or not decided.actions:
+    kind = decided.operation_type
+    if not kind or not decided.actions:
         return None
     action = decided.actions[-1]  # before it stand those that only make way for it
     step, member = _step(desired, action)
+    if not step:
+        return None
     if kind == "AddMember" and (step in ("Remove", "Transfer")):
         kind = "RemoveMember"
-    if step in ("DeleteVolume", "Remember"):  # nobody waits for these
-        return None
     return {"type": kind, "step": step, **({"member": member} if member else {})}
 
 
 def _step(desired: Desired, action: Action) -> tuple[str, str]:
-    found = type(action).__name__, ""
+    """Return the step and the member name for an action; "" if it is not reported as a step."""
+    found = "", ""
     match action:
+        case Initialize():
+            found = "Initialize", ""
+        case Open():
+            found = "Open", ""
         case ChangeMembership():
             found = CHANGES[action.op], desired.member(action.serial)
         case Transfer():
             found = "Transfer", desired.member(action.leader)
         case WriteLatch():
             found = "TakeSerial", desired.member(action.latch.next_member_serial - 1)
-        case Delete():
-            found = "StopPod" if action.kind == "Pod" else "DeleteVolume", action.name
+        case Delete(kind="Pod"):
+            found = "StopPod", action.name
         case Annotate():
             found = "QuarantineVolume", action.name.removeprefix("data-")
     return found
@@ -403,8 +388,8 @@ def _progressing(decided: Plan, blocked: Iterable[Blocked], observed: Observed) 
     for reason, message in found:
         if reason not in STANDING:
             return "True", reason, message
-    if decided.actions and decided.rule in WORK:  # round what stands still
-        return "True", WORK[decided.rule], "; ".join(str(action) for action in decided.actions)
+    if decided.actions and decided.progress_reason:  # round what stands still
+        return "True", decided.progress_reason, "; ".join(str(action) for action in decided.actions)
     for reason, message in found:
         return "False", reason, message
     lost = [pod for pod in observed.lists.pods if pod.unschedulable]

@@ -46,7 +46,7 @@ def judge_template(view: View) -> Outcome:
             "last template. Correct the spec",
         )
     failed = msgspec.structs.replace(known, failed=view.asked_hash)
-    return Outcome((Remember(template_map(view.desired, failed), f"that {why}"),))
+    return Outcome((Remember(template_map(view.desired, failed), why, failed=True),))
 
 
 def _fault(view: View) -> str:

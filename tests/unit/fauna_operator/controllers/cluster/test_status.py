@@ -5,6 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from fauna_operator.controllers.cluster.plan import RULES
 from fauna_operator.controllers.cluster.status import status
 from fauna_operator.model import (
     Action,
@@ -77,6 +78,11 @@ def leaderless(answering: int, **more: Any) -> Observed:
 def condition(found: dict[str, Any], kind: str) -> tuple[str, str]:
     entry = next(entry for entry in found["conditions"] if entry["type"] == kind)
     return entry["status"], entry["reason"]
+
+
+def planned_by(name: str, actions: tuple[Action, ...], blocked: tuple[Blocked, ...] = ()) -> Plan:
+    """Return a plan attributed to the rule called `name`."""
+    return next(rule for rule in RULES if rule.name == name).to_plan(actions, blocked)
 
 
 NOTHING = Plan()
@@ -271,12 +277,15 @@ PROMOTE = ChangeMembership("promote", 1, 4, ConfigurationId(1, 6, 987), nonce="n
 
 def test_an_operation_is_told_from_beginning_to_end() -> None:
     """Type, step, member, and when it began; absent when nothing is being done."""
-    catching = Plan((), "reach_voters", (Blocked("CatchingUp", "4 is behind", final=True),))
+    catching = planned_by("reach_voters", (), (Blocked("CatchingUp", "4 is behind", final=True),))
     steps = [
-        (Plan((ADD,), "reach_voters"), "AddLearner"),
-        (Plan((Annotate("Pod", "orders-4", "u", "1", why="learner"),), "keep_marks"), "AddLearner"),
+        (planned_by("reach_voters", (ADD,)), "AddLearner"),
+        (
+            planned_by("keep_marks", (Annotate("Pod", "orders-4", "u", "1", why="learner"),)),
+            "AddLearner",
+        ),
         (catching, "CatchUp"),
-        (Plan((PROMOTE,), "reach_voters"), "Promote"),
+        (planned_by("reach_voters", (PROMOTE,)), "Promote"),
     ]
     found: dict[str, Any] = {}
     for at, (decided, step) in enumerate(steps):
@@ -292,8 +301,8 @@ def test_an_operation_is_told_from_beginning_to_end() -> None:
 
 def test_an_election_does_not_end_an_operation() -> None:
     """While nobody leads, what was being done is still being done."""
-    before = told(observed(), Plan((Transfer(1, 2, "why"),), "roll_out"))
-    waits = Plan((), "know_configuration", (Blocked("NoLeader", "an election", final=True),))
+    before = told(observed(), planned_by("roll_out", (Transfer(1, 2, "why"),)))
+    waits = planned_by("know_configuration", (), (Blocked("NoLeader", "an election", final=True),))
 
     found = status(desired(), leaderless(3, before=before), waits, now=NOW + 1)
 
@@ -320,7 +329,7 @@ def test_an_election_does_not_end_an_operation() -> None:
 )
 def test_operations(rule: str, action: Action, expected: tuple[str, str, str]) -> None:
     """What the plan does has a name."""
-    found = told(observed(), Plan((action,), rule))["operation"]
+    found = told(observed(), planned_by(rule, (action,)))["operation"]
     assert expected == (found["type"], found["step"], found["member"])
 
 
@@ -334,7 +343,7 @@ def test_an_operation_says_what_blocks_it() -> None:
 def test_a_beginning_is_no_trouble() -> None:
     """While the first pod starts nothing is blocked, so that no warning is told."""
     waits = Blocked("Bootstrapping", "waiting for member 1: its pod is Pending", final=True)
-    found = told(observed(), Plan((), "bootstrap", (waits,)))["operation"]
+    found = told(observed(), planned_by("bootstrap", (), (waits,)))["operation"]
     assert ("Bootstrap", "FirstMember", None) == (
         found["type"],
         found["step"],
