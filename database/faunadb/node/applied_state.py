@@ -4,7 +4,7 @@
     tip         what a new leader evaluates against
     read_at     a read-only program at a timestamp, in a worker when it is long
 
-What was applied lies in the log, so the store may have it later: `settle` puts what waits into it
+What was applied lies in the log, so the store may have it later: `flush` puts what waits into it
 in one transaction. It runs before a query looks into the store, and with every tick. A client that
 writes alone does not wait for a commit of the store, and many writes share one.
 
@@ -21,18 +21,18 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.wire.request_body import refuse_deep
 from faunadb.model.codec import (
     FEATURE_LEVEL,
-    Answer,
     Payload,
+    QueryResponse,
     RaiseCeiling,
     Transaction,
     decode_payload,
 )
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.leader import Tip
-from faunadb.node.query.engine import At, Language, fill
-from faunadb.node.query.internal_error import BROKEN, BUGS
+from faunadb.node.query.engine import EvaluationParams, QueryEngine, fill_txn_time
+from faunadb.node.query.internal_error import INTERNAL_ERROR_ANSWER, INTERNAL_ERRORS
 from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query
-from faunadb.node.query.subscriptions import Followers
+from faunadb.node.query.subscriptions import Subscriptions
 from faunadb.node.tip import LeaderTip, Workers
 from faunadb.ports import Clock
 from faunadb.raft.entries import (
@@ -43,19 +43,19 @@ from faunadb.raft.entries import (
     Term,
     decode_configuration,
 )
-from faunadb.state_machine import Applied, Hashed, Machine
-from faunadb.store.change_cache import Recent
-from faunadb.store.changes import Change, Place, Stretch
+from faunadb.state_machine import Applied, Hashed, StateMachine
+from faunadb.store.change_cache import ChangeCache
+from faunadb.store.changes import Change, EventPosition, KeyRange
 from faunadb.store.effects import changes_schema
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import KeyValue, Reader
-from faunadb.store.metadata import Bookkeeping, Lease
+from faunadb.store.metadata import Lease, StateMetadata
 from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
 HASHES_KEPT_MAX = 64
-WAITING_ENTRIES_MAX = 256  # for the store: some 5 ms of the event loop
+UNFLUSHED_ENTRIES_MAX = 256  # for the store: some 5 ms of the event loop
 
 
 class AppliedState:
@@ -64,34 +64,34 @@ class AppliedState:
     def __init__(
         self,
         kv: KeyValue,
-        language: Language,
+        engine: QueryEngine,
         workers: Workers,
         clock: Clock,
         process: bytes,
         *,
-        understands: int = FEATURE_LEVEL,
+        supported_feature_level: int = FEATURE_LEVEL,
     ) -> None:
-        self.understands = understands
-        self._language, self._workers = language, workers
+        self.supported_feature_level = supported_feature_level
+        self._engine, self._workers = engine, workers
         self._clock, self._process = clock, process
         self._hashes: dict[Index, bytes] = {}
         self._new_hashes: list[tuple[Index, bytes]] = []
         self._ids: IdSource | None = None
-        self._waiting: list[Entry] = []
-        self.followers = Followers()
-        self._recent = Recent()
+        self._unflushed: list[Entry] = []
+        self.subscriptions = Subscriptions()
+        self._change_cache = ChangeCache()
         self.reopen(kv)
 
     def reopen(self, kv: KeyValue) -> None:
         """Go on with another store: a snapshot was installed."""
         self._kv = kv
-        self._machine = Machine(kv, self.understands)
+        self._machine = StateMachine(kv, self.supported_feature_level)
         self._applied = Index(self._machine.record.applied[1])
-        assert not self._waiting, "settled before the store is replaced"
+        assert not self._unflushed, "settled before the store is replaced"
         self._schemas = SchemaCache()
-        self._newest: dict[int, Schema] = {}  # by database, as of what is applied
-        self.followers.swapped()
-        self._recent.forget()
+        self._latest_schemas: dict[int, Schema] = {}  # by database, as of what is applied
+        self.subscriptions.state_replaced()
+        self._change_cache.forget()
 
     @property
     def applied(self) -> Index:
@@ -99,44 +99,44 @@ class AppliedState:
 
     @property
     def is_open(self) -> bool:
-        return self._record.open_for_clients
+        return self._metadata.open_for_clients
 
     @property
     def feature_level(self) -> int:
-        return self._record.feature_level
+        return self._metadata.feature_level
 
     @property
     def last_ts(self) -> int:
-        return self._record.last_ts
+        return self._metadata.last_ts
 
     @property
     def ceiling_us(self) -> int:
-        return self._record.ceiling
+        return self._metadata.ceiling
 
     @property
-    def _record(self) -> Bookkeeping:
+    def _metadata(self) -> StateMetadata:
         """Return what the state says of itself as of `applied`."""
-        self.settle()
+        self.flush()
         return self._machine.record
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
-        self._waiting.extend(entries)
+        self._unflushed.extend(entries)
         self._applied = entries[-1].index
-        if len(self._waiting) >= WAITING_ENTRIES_MAX or self.followers:
-            self.settle()
+        if len(self._unflushed) >= UNFLUSHED_ENTRIES_MAX or self.subscriptions:
+            self.flush()
 
-    def settle(self) -> None:
-        if not self._waiting:
+    def flush(self) -> None:
+        if not self._unflushed:
             return
-        outcomes = self._machine.apply(self._waiting)  # what fails here is fatal: all still waits
-        self._waiting = []
+        outcomes = self._machine.apply(self._unflushed)  # what fails here is fatal: all still waits
+        self._unflushed = []
         for outcome in outcomes:
             if isinstance(outcome, Applied):
                 ts, writes = outcome.transaction.ts, outcome.transaction.writes
                 if changes_schema(writes):
-                    self._newest.clear()
-                self.followers.applied(ts, writes)
-                self._recent.applied(ts, writes)
+                    self._latest_schemas.clear()
+                self.subscriptions.applied(ts, writes)
+                self._change_cache.applied(ts, writes)
             elif isinstance(outcome, Hashed):
                 self._hashes[Index(outcome.index)] = outcome.state_hash
                 self._new_hashes.append((Index(outcome.index), outcome.state_hash))
@@ -144,21 +144,21 @@ class AppliedState:
                     del self._hashes[next(iter(self._hashes))]
 
     def tip(self, term: Term, tail: tuple[Entry, ...]) -> Tip:
-        overlay = Overlay(self._record)
+        overlay = Overlay(self._metadata)
         overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
         return LeaderTip(
             term=term,
             kv=self._kv,
             overlay=overlay,
-            language=self._language,
+            engine=self._engine,
             workers=self._workers,
             clock=self._clock,
-            settle=self.settle,
-            draw_id=self._draw_id,
+            flush=self.flush,
+            generate_id=self._generate_id,
         )
 
     def highest_us(self, tail: tuple[Entry, ...]) -> int:
-        record = self._record
+        record = self._metadata
         highest = max(record.last_ts, record.ceiling)
         for entry in tail:
             match _payload(entry):
@@ -174,7 +174,7 @@ class AppliedState:
     @property
     def configuration(self) -> Configuration | None:
         """Return the applied configuration."""
-        raw = self._record.configuration
+        raw = self._metadata.configuration
         return decode_configuration(raw) if raw else None
 
     @property
@@ -191,14 +191,14 @@ class AppliedState:
             return True
         if query.schema is not None:
             return not query.schema.writes
-        if self._language.is_large(query):
+        if self._engine.is_large(query):
             refuse_deep(query.body)
             return False
         try:
-            prepared = self._language.prepare(query, schema)
+            prepared = self._engine.prepare(query, schema)
         except OverBudget:
             return False  # as for a large one
-        return isinstance(prepared, Answer) or prepared.program.read_only
+        return isinstance(prepared, QueryResponse) or prepared.program.read_only
 
     def read_at(
         self,
@@ -223,11 +223,13 @@ class AppliedState:
         """Answer a query for events as of the last transaction that is applied here."""
         assert query.feed is not None, "a program needs a read point"
 
-        def came(outcome: Outcome | NotReadOnly) -> None:
+        def on_outcome(outcome: Outcome | NotReadOnly) -> None:
             assert not isinstance(outcome, NotReadOnly)
             done(outcome)
 
-        self.read_at(query, self.last_ts, self._clock.monotonic_s() + query.timeout_ms / 1000, came)
+        self.read_at(
+            query, self.last_ts, self._clock.monotonic_s() + query.timeout_ms / 1000, on_outcome
+        )
 
     def take_hashes(self) -> list[tuple[Index, bytes]]:
         """Hand over the state hashes that were computed since the last call."""
@@ -235,84 +237,92 @@ class AppliedState:
         return hashes
 
     def hash_at(self, index: Index) -> bytes | None:
-        self.settle()
+        self.flush()
         return self._hashes.get(index)
 
     def _read(self, query: Query, ts: int) -> Outcome | NotReadOnly:
-        self.settle()
+        self.flush()
         with self._kv.read() as reader:
             schema_of = partial(self._schema, reader, ts)
             if query.feed is not None:
-                at = At(ts, Budget(STEPS_ON_LOOP), _never_late, _id_of_worker, self._latest)
-                return self._language.feed(query, schema_of, reader, at)
+                params = EvaluationParams(
+                    ts,
+                    Budget(STEPS_ON_LOOP),
+                    _never_late,
+                    _defer_id_to_worker,
+                    self._cached_changes,
+                )
+                return self._engine.feed(query, schema_of, reader, params)
             try:
-                answer = self._answer(query, self._language.view(reader, schema_of, ts, _no_id))
-            except NotReadOnly as found:
-                return found
-            except BUGS as error:
-                self._language.broke(error)
-                return fill(BROKEN, ts)
-            return fill(answer, ts) if isinstance(answer, Answer) else answer
+                answer = self._answer(
+                    query, self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
+                )
+            except NotReadOnly as not_read_only:
+                return not_read_only
+            except INTERNAL_ERRORS as error:
+                self._engine.on_internal_error(error)
+                return fill_txn_time(INTERNAL_ERROR_ANSWER, ts)
+            return fill_txn_time(answer, ts) if isinstance(answer, QueryResponse) else answer
 
-    def _answer(self, query: Query, root: QueryView) -> Answer | NotReadOnly:
+    def _answer(self, query: Query, root: QueryView) -> QueryResponse | NotReadOnly:
         budget = Budget(STEPS_ON_LOOP)
-        entered = self._language.enter(query, root, budget)
-        if isinstance(entered, Answer):
+        entered = self._engine.enter(query, root, budget)
+        if isinstance(entered, QueryResponse):
             return entered
         view, context = entered
-        if self._language.is_large(query) or (query.schema and query.schema.writes):
+        if self._engine.is_large(query) or (query.schema and query.schema.writes):
             return NotReadOnly()
         if query.schema is not None:
-            return self._language.schema(query.schema, view, budget, context)
-        prepared = self._language.prepare(query, view.schema, typechecked=context.typechecked)
-        if isinstance(prepared, Answer):
+            return self._engine.schema(query.schema, view, budget, context)
+        prepared = self._engine.prepare(query, view.schema, typechecked=context.typechecked)
+        if isinstance(prepared, QueryResponse):
             return prepared
         if not prepared.program.read_only:
             return NotReadOnly()
-        return self._language.evaluate(prepared, view, budget, context)
+        return self._engine.evaluate(prepared, view, budget, context)
 
-    def _latest(
-        self, stretch: Stretch, after: Place, through_ts: int, tick: Callable[[int], None]
+    def _cached_changes(
+        self, stretch: KeyRange, after: EventPosition, through_ts: int, tick: Callable[[int], None]
     ) -> tuple[list[Change], bool] | None:
-        return self._recent.changes(stretch, after, self.last_ts, through_ts, tick)
+        return self._change_cache.changes(stretch, after, self.last_ts, through_ts, tick)
 
     def _schema_for(self, caller: Caller) -> Schema | None:
         """Return the schema of the database that a caller acts in; None when he is refused."""
-        if caller.claim is None and not caller.path and ROOT in self._newest:
-            return self._newest[ROOT]
-        self.settle()
+        if caller.claim is None and not caller.path and ROOT in self._latest_schemas:
+            return self._latest_schemas[ROOT]
+        self.flush()
         with self._kv.read() as reader:
             schema_of = partial(self._schema, reader, self.last_ts)
-            root = self._language.view(reader, schema_of, self.last_ts, _no_id)
+            root = self._engine.view(reader, schema_of, self.last_ts, _defer_id_to_leader)
             try:
                 return enter(root, caller.claim, caller.path)[0].schema
             except Unauthorized:
                 return None
-            except BUGS as error:
-                self._language.broke(error)
+            except INTERNAL_ERRORS as error:
+                self._engine.on_internal_error(error)
                 return None
 
     def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
         """Return the schema of a database at `ts`, by habit the newest that is applied."""
-        found = self._newest.get(scope)
-        if found is None:
-            if len(self._newest) >= SCHEMAS_CACHED_MAX:
-                self._newest.clear()
-            found = self._newest[scope] = self._schemas.at(reader, scope, self.last_ts)
-        return found if found.version <= ts else self._schemas.at(reader, scope, ts)
+        schema = self._latest_schemas.get(scope)
+        if schema is None:
+            if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
+                self._latest_schemas.clear()
+            schema = self._latest_schemas[scope] = self._schemas.at(reader, scope, self.last_ts)
+        return schema if schema.version <= ts else self._schemas.at(reader, scope, ts)
 
     def _lease(self, process: bytes) -> Lease | None:
-        for lease in self._record.leases:
+        for lease in self._metadata.leases:
             if lease.process == process:
                 return lease
         return None
 
-    def _draw_id(self, now_us: int) -> int:
+    def _generate_id(self, now_us: int) -> int:
         if self._ids is None:
             lease = self._lease(self._process)
             assert lease is not None, "a leader evaluates only once it holds a worker number"
             self._ids = IdSource(lease.worker)
-        return self._ids.draw(now_us)
+        return self._ids.generate(now_us)
 
 
 def _never_late() -> bool:
@@ -324,11 +334,11 @@ def _payload(entry: Entry) -> Payload | None:
     return decode_payload(entry.payload) if entry.kind is EntryKind.DATA else None
 
 
-def _no_id(_: int) -> int:
+def _defer_id_to_leader(_: int) -> int:
     """Leave it to the leader, who may draw ids: a cursor or a computed field can want one."""
     raise NotReadOnly
 
 
-def _id_of_worker(_: int) -> int:
+def _defer_id_to_worker(_: int) -> int:
     """Leave it to a worker: an event has no leader to ask."""
     raise OverBudget

@@ -23,10 +23,10 @@ from faunadb.raft.messages import Message
 
 Arguments = TypeVarTuple("Arguments")
 
-TICKS_AT_ONCE_MAX = 5  # a loop that was blocked does not make up for all of the time it lost
+CATCH_UP_TICKS_MAX = 5  # a loop that was blocked does not make up for all of the time it lost
 
 
-class Node:
+class MemberDriver:
     """Carries events to `member` on the running loop; `fatal` ends the process."""
 
     def __init__(
@@ -35,7 +35,7 @@ class Node:
         self.member = member
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
-        self._turn_scheduled = False
+        self._flush_scheduled = False
         self._stopped = False
         self.heartbeat_s = clock.monotonic_s()  # when the loop last ticked: liveness
         self.delays = Histogram()  # of ticks
@@ -73,19 +73,19 @@ class Node:
         except Exception as error:  # noqa: BLE001 - whatever it is, it is fatal
             self._crash(error)
             return
-        if not self._turn_scheduled:
-            self._turn_scheduled = True
-            self._loop.call_soon(self._end_of_turn)
+        if not self._flush_scheduled:
+            self._flush_scheduled = True
+            self._loop.call_soon(self._flush_batch)
 
     # ------------------------------------------------------------ time
 
-    async def tick_for_ever(self) -> None:
+    async def run_ticker(self) -> None:
         """Tick every `TICK_S`; a loop that was blocked catches up by a few ticks only."""
         due_s = self.heartbeat_s = self._clock.monotonic_s()
         while not self._stopped:
             now_s = self._clock.monotonic_s()
             self.delays.add(max(0.0, now_s - self.heartbeat_s - TICK_S))
-            ticks = min(int((now_s - due_s) / TICK_S), TICKS_AT_ONCE_MAX)
+            ticks = min(int((now_s - due_s) / TICK_S), CATCH_UP_TICKS_MAX)
             for _ in range(ticks):
                 self.act(self.member.tick)
             due_s = max(due_s + ticks * TICK_S, now_s - TICK_S)
@@ -95,14 +95,14 @@ class Node:
     def stop(self) -> None:
         """Take no more events, and answer all who wait."""
         self._stopped = True
-        self.member.gateway.close()
+        self.member.router.close()
 
-    def _end_of_turn(self) -> None:
-        self._turn_scheduled = False
+    def _flush_batch(self) -> None:
+        self._flush_scheduled = False
         if self._stopped:
             return
         try:
-            self.member.end_of_turn()
+            self.member.flush_batch()
         except Exception as error:  # noqa: BLE001 - whatever it is, it is fatal
             self._crash(error)
 

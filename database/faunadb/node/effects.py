@@ -19,7 +19,7 @@ from faunadb.raft.entries import Configuration, Entry, SnapshotMeta
 from faunadb.raft.events import (
     EMPTY,
     Applied,
-    ChangeAnswer,
+    ChangeResult,
     Event,
     Outgoing,
     Persisted,
@@ -35,7 +35,7 @@ from faunadb.raft.events import (
 EVENTS_WAITING_MAX = 100_000  # far more than one turn can cause; beyond it something loops
 
 
-class Host(Protocol):
+class EffectHandler(Protocol):
     """What the core's decisions mean to the member around it."""
 
     def take_payloads(self) -> list[bytes]:
@@ -48,28 +48,28 @@ class Host(Protocol):
 
     def install_snapshot(self, meta: SnapshotMeta) -> None: ...
 
-    def send_snapshot(self, wanted: SendSnapshot) -> None: ...
+    def send_snapshot(self, request: SendSnapshot) -> None: ...
 
-    def read_log(self, wanted: ReadLog) -> None: ...
+    def read_log(self, request: ReadLog) -> None: ...
 
     def role_changed(self, change: RoleChange) -> None: ...
 
     def configuration_changed(self, configuration: Configuration) -> None: ...
 
-    def change_answered(self, answer: ChangeAnswer) -> None: ...
+    def change_answered(self, answer: ChangeResult) -> None: ...
 
     def proposals_refused(self) -> None: ...
 
 
-class Performer:
+class EffectRunner:
     """Steps the core and acts."""
 
-    def __init__(self, core: Core, log: Log, peers: Peers, host: Host) -> None:
-        self._core, self._log, self._peers, self._host = core, log, peers, host
+    def __init__(self, core: Core, log: Log, peers: Peers, handler: EffectHandler) -> None:
+        self._core, self._log, self._peers, self._handler = core, log, peers, handler
         self._events: deque[Event] = deque()
         self._running = False
         self._submitted: Token | None = None  # the newest write that is not synced yet
-        self._held: deque[tuple[Token, tuple[Outgoing, ...]]] = deque()
+        self._awaiting_sync: deque[tuple[Token, tuple[Outgoing, ...]]] = deque()
         self._applied: Applied | None = None
 
     def step(self, event: Event) -> None:
@@ -86,7 +86,7 @@ class Performer:
             while self._events:
                 event = self._events.popleft()
                 self._propose()
-                self._act(self._core.step(event))
+                self._run_update(self._core.step(event))
         finally:
             self._running = False
 
@@ -107,34 +107,34 @@ class Performer:
         The leader knows its writes by their place in the log, and the next event may be one to
         which the core appends an entry of its own.
         """
-        while payloads := self._host.take_payloads():
-            self._act(self._core.step(Proposed(payloads)))
+        while payloads := self._handler.take_payloads():
+            self._run_update(self._core.step(Proposed(payloads)))
 
     def persisted(self, token: Token) -> None:
         """A write, and with it all before it, is synced."""
         if self._submitted is not None and token.sequence >= self._submitted.sequence:
             self._submitted = None
-        while self._held and self._held[0][0].sequence <= token.sequence:
-            self._send(self._held.popleft()[1])
+        while self._awaiting_sync and self._awaiting_sync[0][0].sequence <= token.sequence:
+            self._send(self._awaiting_sync.popleft()[1])
         self.step(Persisted(token))
 
-    def _act(self, update: Update) -> None:
+    def _run_update(self, update: Update) -> None:
         if update is EMPTY:
             return
         self._write_and_send(update)
-        host = self._host
+        handler = self._handler
         if update.committed:
-            host.apply(update.committed)
+            handler.apply(update.committed)
             self._applied = Applied(update.committed[-1].index)
         for ready in update.reads_ready:
-            host.read_ready(ready)
+            handler.read_ready(ready)
         if update.install_snapshot is not None:
-            host.install_snapshot(update.install_snapshot)
-        for wanted in update.send_snapshot:
-            host.send_snapshot(wanted)
-        for asked in update.read_log:
-            host.read_log(asked)
-        self._tell(update)
+            handler.install_snapshot(update.install_snapshot)
+        for snapshot_request in update.send_snapshot:
+            handler.send_snapshot(snapshot_request)
+        for log_request in update.read_log:
+            handler.read_log(log_request)
+        self._notify(update)
 
     def _write_and_send(self, update: Update) -> None:
         if update.write is not None:
@@ -145,18 +145,18 @@ class Performer:
             if self._submitted is None:
                 self._send(update.messages_after_sync)
             else:
-                self._held.append((self._submitted, update.messages_after_sync))
+                self._awaiting_sync.append((self._submitted, update.messages_after_sync))
 
-    def _tell(self, update: Update) -> None:
-        host = self._host
+    def _notify(self, update: Update) -> None:
+        handler = self._handler
         if update.role is not None:
-            host.role_changed(update.role)
+            handler.role_changed(update.role)
         if update.configuration is not None:
-            host.configuration_changed(update.configuration[1])
+            handler.configuration_changed(update.configuration[1])
         for answer in update.changes:
-            host.change_answered(answer)
-        if update.refused:
-            host.proposals_refused()
+            handler.change_answered(answer)
+        if update.proposal_dropped:
+            handler.proposals_refused()
 
     def _send(self, messages: tuple[Outgoing, ...]) -> None:
         for outgoing in messages:

@@ -30,23 +30,23 @@ from faunadb.errors import (
 )
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
-    Answer,
     LeaseWorker,
     Payload,
+    QueryResponse,
     RaiseCeiling,
     RemoveVersions,
     RequestId,
     Transaction,
     encode_payload,
 )
-from faunadb.node.cluster.clock import CEILING_AHEAD_US, Counter
-from faunadb.node.cluster.read_index import Rounds
+from faunadb.node.cluster.clock import CEILING_AHEAD_US, TimestampCounter
+from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.node.query.request import Query
 from faunadb.node.routing.router import Done, NotLeader
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects
-from faunadb.store.idempotency import REQUEST_HORIZON_US, answer_to_keep, may_be_known
+from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
 
 PROPOSALS_PENDING_MAX = 8192
 ANSWER_BYTES_MAX = 16 * 1024 * 1024  # it travels in one message, if another member was asked
@@ -65,7 +65,7 @@ NO_SPACE_LEFT = (
 class Evaluated(msgspec.Struct, frozen=True):
     """What an evaluation came to. `answer.txn_ts` is 0 and its transaction time a placeholder."""
 
-    answer: Answer
+    answer: QueryResponse
     effects: Effects
 
     @property
@@ -74,10 +74,10 @@ class Evaluated(msgspec.Struct, frozen=True):
         return self.answer.http_status == 200 and not self.effects.read_only
 
 
-class Known(msgspec.Struct, frozen=True):
+class KnownRequest(msgspec.Struct, frozen=True):
     """A request id that was seen before, with the answer if it was kept."""
 
-    answer: Answer | None
+    answer: QueryResponse | None
 
 
 class Tip(Protocol):
@@ -121,13 +121,13 @@ class Tip(Protocol):
         """Leadership is lost: forget what only this view has seen."""
         ...
 
-    def chore(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+    def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
         """Return the next step of building an index or of removing history, if one is due."""
         ...
 
-    def find(self, query: Query) -> Known | None: ...
+    def find(self, query: Query) -> KnownRequest | None: ...
 
-    def fill(self, answer: Answer, ts: int) -> Answer:
+    def fill_txn_time(self, answer: QueryResponse, ts: int) -> QueryResponse:
         """Fill the transaction time into an answer."""
         ...
 
@@ -153,7 +153,7 @@ class Room(Protocol):
 class _Proposal(msgspec.Struct):
     term: Term
     request: RequestId | None
-    answer: Answer
+    answer: QueryResponse
     waiting: list[Done]
     deadline_s: float
 
@@ -166,7 +166,7 @@ class Leader:
         *,
         term: Term,
         log_last: Callable[[], Index],
-        counter: Counter,
+        counter: TimestampCounter,
         ceiling_us: int,
         tip: Tip,
         clock: Clock,
@@ -175,7 +175,7 @@ class Leader:
         room: Room,
     ) -> None:
         self.term = term
-        self.rounds = Rounds()
+        self.read_index = ReadIndexBatcher()
         self._counter, self._tip, self._clock, self._now_us = counter, tip, clock, now_us
         self._latest_us, self._room = latest_us, room
         self._ceiling_us = ceiling_us  # the highest that is proposed in this term
@@ -200,7 +200,7 @@ class Leader:
             done(TooManyPending("The leader has too many writes in flight.", retry_after_s=1))
         elif not self._has_lease:
             self._waiting_for_lease.append(lambda: self.write(query, deadline_s, done))
-        elif not self._is_retry(query, deadline_s, done):
+        elif not self._handle_retry(query, deadline_s, done):
             self._evaluate(query, deadline_s, done)
 
     def read_point(
@@ -210,12 +210,14 @@ class Leader:
 
         Raises `InvalidRequest` for a `last_txn_ts` from the future.
         """
-        if not self._follows(last_txn_ts):
+        if not self._advance_past(last_txn_ts):
             done(0, Index(0))
             return
-        first = self._issue_read(count)
+        first = self._issue_read_timestamps(count)
         index = self.last
-        self.rounds.join(lambda proven: self._point_proven(done, first, index, proven=proven))
+        self.read_index.join(
+            lambda confirmed: self._finish_read_point(done, first, index, confirmed=confirmed)
+        )
 
     # -------------------------------------------------------------- what the member drives
 
@@ -236,20 +238,20 @@ class Leader:
         """The number is applied: evaluation may draw ids from now on."""
         self._has_lease = True
         waiting, self._waiting_for_lease = self._waiting_for_lease, []
-        for begin in waiting:
-            begin()
+        for resume in waiting:
+            resume()
 
-    def housekeep(self) -> None:
+    def run_background_step(self) -> None:
         """Propose one step of what keeps the state in order."""
         if not self._has_lease:
             return
         ts = self._counter.issue(self._now_us())
-        chore = self._tip.chore(ts, may_grow=self._room.may_write(only_deletes=False))
-        if isinstance(chore, RemoveVersions):
-            self.propose(chore)
-        elif chore is not None:
+        step = self._tip.background_step(ts, may_grow=self._room.may_write(only_deletes=False))
+        if isinstance(step, RemoveVersions):
+            self.propose(step)
+        elif step is not None:
             self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-            self.propose(Transaction(ts, self._ceiling_us, self._tip.seal(chore, ts)))
+            self.propose(Transaction(ts, self._ceiling_us, self._tip.seal(step, ts)))
 
     @property
     def has_lease(self) -> bool:
@@ -300,42 +302,42 @@ class Leader:
     def resign(self) -> None:
         """Leadership is lost: all that waits is told, and may be sent again under its id."""
         self._tip.close()
-        self.rounds.resign()
+        self.read_index.resign()
         proposals, self._proposals = self._proposals, {}
         for proposal in proposals.values():
             for done in proposal.waiting:
                 done(NotLeader())
         self._resigned = True
         waiting, self._waiting_for_lease = self._waiting_for_lease, []
-        for begin in waiting:
-            begin()
+        for resume in waiting:
+            resume()
 
     @staticmethod
-    def _point_proven(
-        done: Callable[[int, Index], object], first: int, index: Index, *, proven: bool
+    def _finish_read_point(
+        done: Callable[[int, Index], object], first: int, index: Index, *, confirmed: bool
     ) -> None:
-        if proven:
+        if confirmed:
             done(first, index)
         else:
             done(0, Index(0))
 
     # -------------------------------------------------------------- evaluation
 
-    def _is_retry(self, query: Query, deadline_s: float, done: Done) -> bool:
+    def _handle_retry(self, query: Query, deadline_s: float, done: Done) -> bool:
         """Answer a request id that is old or known; look in the state and in the tail."""
         if query.request is None:
             return False
         time_us = self.time_us
-        if not may_be_known(query.request, time_us, time_us) and not may_be_known(
+        if not is_in_window(query.request, time_us, time_us) and not is_in_window(
             query.request, time_us, max(time_us, self._latest_us() or 0)
         ):
-            if self._now_us() is None and query.request.born_us > time_us:
+            if self._now_us() is None and query.request.created_us > time_us:
                 done(NotLeader())  # it may be of today; ask again when the clocks were heard
                 return True
-            if query.attempt > 1 and query.request.born_us < time_us:
+            if query.attempt > 1 and query.request.created_us < time_us:
                 done(OutcomeUnknown("It was sent before, too long ago to say what came of it."))
             else:
-                done(_drawn_elsewhen(query.request, time_us))
+                done(_request_id_out_of_range(query.request, time_us))
             return True
         known = self._tip.find(query)
         if known is None:
@@ -347,12 +349,12 @@ class Leader:
         elif known.answer is None:
             done(OutcomeUnknown("This request was applied before; its answer was not kept."))
         else:
-            self._hold(known.answer, done)
+            self._reply_when_confirmed(known.answer, done)
         return True
 
     def _evaluate(self, query: Query, deadline_s: float, done: Done) -> None:
         try:
-            if not self._follows(query.last_txn_ts):
+            if not self._advance_past(query.last_txn_ts):
                 done(NotLeader())
                 return
             ts = self._counter.issue(self._now_us())
@@ -360,11 +362,11 @@ class Leader:
         except InvalidRequest as error:
             done(error)
         except OverBudget:
-            self._evaluate_slowly(query, deadline_s, done, query.attempts_max)
+            self._evaluate_in_worker(query, deadline_s, done, query.attempts_max)
         else:
-            self._settle(query, evaluated, ts, deadline_s, done)
+            self._finish_write(query, evaluated, ts, deadline_s, done)
 
-    def _evaluate_slowly(
+    def _evaluate_in_worker(
         self, query: Query, deadline_s: float, done: Done, attempts_left: int
     ) -> None:
         if not attempts_left:
@@ -372,7 +374,7 @@ class Leader:
             return
         ts = self._counter.issue(self._now_us())
 
-        def came(outcome: Evaluated | FaunaError) -> None:
+        def on_result(outcome: Evaluated | FaunaError) -> None:
             if self._resigned:
                 done(NotLeader())
             elif isinstance(outcome, FaunaError):
@@ -381,39 +383,41 @@ class Leader:
                 done(DeadlineExceeded("The deadline passed before the query was done."))
             else:
                 now = self._counter.issue(self._now_us())
-                if _is_forgotten(query, now):
+                if _is_request_id_expired(query, now):
                     done(DeadlineExceeded("A write has two minutes, and this one took longer."))
                     return
-                if self._is_retry(query, deadline_s, done):
+                if self._handle_retry(query, deadline_s, done):
                     return  # another sending of it was faster
                 if self._tip.still_valid(outcome, self.term) and not self._tip.expired(
                     outcome, now
                 ):
                     retries = query.attempts_max - attempts_left
-                    self._settle(query, _retried(outcome, retries), now, deadline_s, done)
+                    self._finish_write(
+                        query, _with_retry_count(outcome, retries), now, deadline_s, done
+                    )
                 else:
-                    self._evaluate_slowly(query, deadline_s, done, attempts_left - 1)
+                    self._evaluate_in_worker(query, deadline_s, done, attempts_left - 1)
 
-        self._tip.evaluate_in_worker(query, ts, deadline_s, came)
+        self._tip.evaluate_in_worker(query, ts, deadline_s, on_result)
 
-    def _settle(
+    def _finish_write(
         self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
     ) -> None:
-        if not evaluated.writes and not _must_be_remembered(query):
-            self._cover(ts)
-            self._hold(self._tip.fill(evaluated.answer, ts), done)
-        elif _is_too_long(evaluated.answer):
+        if not evaluated.writes and not _needs_idempotency_record(query):
+            self._ensure_ceiling_above(ts)
+            self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.answer, ts), done)
+        elif _is_too_large(evaluated.answer):
             done(InvalidRequest("A query that writes returns 16 MiB at most; nothing was written."))
         elif not self._tip.is_open:
             done(TooManyPending("The cluster is not open for writes yet.", retry_after_s=1))
         elif self._clock.monotonic_s() >= deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif (full := self._full(evaluated)) is not None:
-            done(full)
+        elif (refusal := self._admission_error(evaluated)) is not None:
+            done(refusal)
         else:
-            self._commit(query, evaluated, ts, deadline_s, done)
+            self._propose_write(query, evaluated, ts, deadline_s, done)
 
-    def _full(self, evaluated: Evaluated) -> TooManyPending | None:
+    def _admission_error(self, evaluated: Evaluated) -> TooManyPending | None:
         """Return why log or disk cannot take a write now; nothing of it is proposed."""
         if self._room.backlog_bytes + self._payload_bytes > BACKLOG_BYTES_MAX:
             return TooManyPending("The cluster is behind with its writes.", retry_after_s=1)
@@ -423,14 +427,14 @@ class Leader:
             return None
         return TooManyPending(NO_SPACE_LEFT if evaluated.effects.only_deletes else NO_SPACE)
 
-    def _commit(
+    def _propose_write(
         self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
     ) -> None:
         writes = self._tip.seal(evaluated, ts) if evaluated.writes else ()
-        answer = self._tip.fill(evaluated.answer, ts)
+        answer = self._tip.fill_txn_time(evaluated.answer, ts)
         self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-        kept, digest = (
-            (None, b"") if query.request is None else answer_to_keep(answer, evaluated.effects)
+        stored_answer, digest = (
+            (None, b"") if query.request is None else response_to_store(answer, evaluated.effects)
         )
         index = self.propose(
             Transaction(
@@ -438,32 +442,32 @@ class Leader:
                 ceiling=self._ceiling_us,
                 writes=writes,
                 request=query.request,
-                answer=kept,
-                answer_digest=digest,
+                answer=stored_answer,
+                response_digest=digest,
             )
         )
         self._proposals[index] = _Proposal(self.term, query.request, answer, [done], deadline_s)
         if query.request is not None:
             self._requests[query.request] = index
 
-    def _hold(self, answer: Answer, done: Done) -> None:
+    def _reply_when_confirmed(self, answer: QueryResponse, done: Done) -> None:
         """Release an answer without an entry of its own once its view is proven (SAFETY 4)."""
-        self.rounds.join(lambda proven: done(answer if proven else NotLeader()))
+        self.read_index.join(lambda confirmed: done(answer if confirmed else NotLeader()))
 
     # -------------------------------------------------------------- time
 
-    def _issue_read(self, count: int) -> int:
+    def _issue_read_timestamps(self, count: int) -> int:
         first = self._counter.issue(self._now_us(), count)
-        self._cover(first + count - 1)
+        self._ensure_ceiling_above(first + count - 1)
         return first
 
-    def _cover(self, ts: int) -> None:
+    def _ensure_ceiling_above(self, ts: int) -> None:
         """Have a ceiling above `ts` committed before anybody hears of `ts` (SAFETY 9)."""
         if ts >= self._ceiling_us:
             self._ceiling_us = ts + CEILING_AHEAD_US
             self.propose(RaiseCeiling(self._ceiling_us))
 
-    def _follows(self, last_txn_ts: int) -> bool:
+    def _advance_past(self, last_txn_ts: int) -> bool:
         """Let all later timestamps follow one that a client knows.
 
         False while no majority of the clocks was heard: the time may be of today, and even of the
@@ -477,37 +481,39 @@ class Leader:
         return True
 
 
-def _retried(evaluated: Evaluated, times: int) -> Evaluated:
+def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     """Return an evaluation whose answer tells how many before it met conflicting writes."""
-    if not times:
+    if not retries:
         return evaluated
-    none, some = b'"contention_retries":0', b'"contention_retries":%d' % times
+    old, new = b'"contention_retries":0', b'"contention_retries":%d' % retries
     answer = evaluated.answer
-    answer = msgspec.structs.replace(answer, stats=answer.stats.replace(none, some))
+    answer = msgspec.structs.replace(answer, stats=answer.stats.replace(old, new))
     return msgspec.structs.replace(evaluated, answer=answer)
 
 
-def _is_too_long(answer: Answer) -> bool:
+def _is_too_large(answer: QueryResponse) -> bool:
     return len(answer.data) + 4 * len(answer.summary) > ANSWER_BYTES_MAX
 
 
-def _is_forgotten(query: Query, now_us: int) -> bool:
+def _is_request_id_expired(query: Query, now_us: int) -> bool:
     """Return whether nobody can say any more that this first sending was applied just once."""
     request = query.request
     return (
-        request is not None and query.attempt == 1 and request.born_us < now_us - REQUEST_HORIZON_US
+        request is not None
+        and query.attempt == 1
+        and request.created_us < now_us - REQUEST_HORIZON_US
     )
 
 
-def _drawn_elsewhen(request: RequestId, time_us: int) -> InvalidRequest:
-    apart_s = (request.born_us - time_us) // 1_000_000
+def _request_id_out_of_range(request: RequestId, time_us: int) -> InvalidRequest:
+    offset_s = (request.created_us - time_us) // 1_000_000
     return InvalidRequest(
-        f"The request id was drawn {abs(apart_s)} s {'after' if apart_s > 0 else 'before'} the"
+        f"The request id was drawn {abs(offset_s)} s {'after' if offset_s > 0 else 'before'} the"
         " cluster's time: draw one for each query, and see whether your clock is right."
     )
 
 
-def _must_be_remembered(query: Query) -> bool:
+def _needs_idempotency_record(query: Query) -> bool:
     """Return whether an answer without effects needs an entry nevertheless.
 
     An earlier sending of this request may still arrive: without an entry it would be evaluated

@@ -1,7 +1,7 @@
 """One member of the cluster, whole: consensus, state, queries. Synchronous; ports do the I/O.
 
 The asyncio shell (`node.py`) and the simulator drive the very same object: every call below is
-one event, `end_of_turn` comes after the events of one turn. What came in one turn is one batch:
+one event, `flush_batch` comes after the events of one turn. What came in one turn is one batch:
 one append, one message per peer, one fsync, one ReadIndex round.
 
 House rules: no asyncio, no clock and no chance but the ports.
@@ -15,44 +15,44 @@ from typing import Protocol
 import msgspec
 
 from faunadb.errors import Corrupt, FaunaError, InvalidRequest, Malformed
-from faunadb.model.codec import HashPoint, OpenForClients, RaiseFeatureLevel
-from faunadb.node.cluster.clock import ClockMedian, Counter
+from faunadb.model.codec import EnableWrites, HashPoint, RaiseFeatureLevel
+from faunadb.node.cluster.clock import ClockMedian, TimestampCounter
 from faunadb.node.cluster.disk_admission import FOR_ALL, FOR_DELETES, FOR_NOTHING, room_of_majority
-from faunadb.node.cluster.feature_level import Levels
-from faunadb.node.cluster.snapshot_scheduler import SERVED, Stage, Turns
-from faunadb.node.effects import Performer
+from faunadb.node.cluster.feature_level import FeatureLevels
+from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
+from faunadb.node.effects import EffectRunner
 from faunadb.node.leader import Leader, Tip
 from faunadb.node.query.request import NotReadOnly, Outcome, Query, Reply
-from faunadb.node.routing.error_codec import encode_fault
+from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import (
     NODE_MESSAGE_KIND,
     ClusterTime,
     Forward,
     Forwarded,
     HashReport,
+    MemberStatus,
     NodeMessage,
     ReadPoint,
-    ReadPointAsked,
+    ReadPointRequest,
     SnapshotTicket,
-    WallClock,
     decode_node_message,
     encode_node_message,
 )
-from faunadb.node.routing.reply_queue import Replies
-from faunadb.node.routing.router import Done, Gateway, NotLeader, ReadDone
-from faunadb.ports import Chance, Clock, Identity, Log, Peers, StoredLog
+from faunadb.node.routing.reply_queue import ReplyQueue
+from faunadb.node.routing.router import Done, NotLeader, ReadDone, Router
+from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import (
-    ChangeAnswer,
-    ChangeAsked,
+    ChangeRequested,
+    ChangeResult,
     DiskState,
-    LogCut,
+    LogCompacted,
     LogRead,
     PeerLost,
-    ReadAsked,
     ReadLog,
     ReadReady,
+    ReadRequested,
     Received,
     Role,
     RoleChange,
@@ -61,19 +61,19 @@ from faunadb.raft.events import (
     SnapshotSent,
     Tick,
     Token,
-    TransferAsked,
+    TransferRequested,
 )
 from faunadb.raft.messages import Message
 from faunadb.raft.progress import ProgressView
 
 TICK_S = 0.01
 NOBODY = MemberId(0)
-ALONE_TICKS = 200  # more than any election timeout
-CLOCK_EVERY_TICKS = 100
+CAMPAIGN_TICKS_MAX = 200  # more than any election timeout
+STATUS_EVERY_TICKS = 100
 HEARD_TICKS_MAX = 50  # the shortest election timeout: who is silent longer may be gone
-LATE_EVERY_TICKS = 10
+TIMEOUT_CHECK_EVERY_TICKS = 10
 HASH_EVERY_TICKS = 3000
-CUT_EVERY_BYTES = 4 * 1024 * 1024  # applied; who catches up applies 100 MB in a second
+COMPACT_EVERY_BYTES = 4 * 1024 * 1024  # applied; who catches up applies 100 MB in a second
 
 
 class State(Protocol):
@@ -93,7 +93,7 @@ class State(Protocol):
         ...
 
     @property
-    def understands(self) -> int:
+    def supported_feature_level(self) -> int:
         """Return the feature level of this program."""
         ...
 
@@ -108,10 +108,10 @@ class State(Protocol):
         ...
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
-        """Apply committed entries; the store has them after `settle`, or when somebody looks."""
+        """Apply committed entries; the store has them after `flush`, or when somebody looks."""
         ...
 
-    def settle(self) -> None:
+    def flush(self) -> None:
         """Put all that was applied into the store, in one transaction."""
         ...
 
@@ -153,14 +153,14 @@ class State(Protocol):
 class SnapshotService(Protocol):
     """Copies of the state and their transfers: `server/snapshot_manager.py`."""
 
-    def send(self, wanted: SendSnapshot, done: Callable[[bool], None]) -> None: ...
+    def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None: ...
 
     @property
-    def stage(self) -> Stage: ...
+    def stage(self) -> SnapshotStage: ...
 
-    def tick(self, applied: Index, *, has_turn: bool) -> Index:
+    def tick(self, applied: Index, *, may_start: bool) -> Index:
         """Take a copy that is due, in turn; return up to where the log should leave memory."""
         ...
 
@@ -190,29 +190,29 @@ class Member:
         peers: Peers,
         snapshots: SnapshotService,
         clock: Clock,
-        chance: Chance,
+        chance: Random,
         process: bytes,
     ) -> None:
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
-        self.gateway = Gateway(self, clock, chance)
+        self.router = Router(self, clock, chance)
         self.leadership: Leader | None = None
         self._log, self._peers, self._snapshots = log, peers, snapshots
         self._stored_log = stored_log
         self._clock, self._chance, self._process = clock, chance, process
-        self._perform = Performer(core, log, peers, self)
-        self._median, self._levels = ClockMedian(), Levels()
+        self._effects = EffectRunner(core, log, peers, self)
+        self._median, self._levels = ClockMedian(), FeatureLevels()
         self._offset_us: int | None = None  # cluster time minus our monotonic clock
         self._reads_waiting: list[_WaitingRead] = []
         self._read_tokens = 0
         self._change_tokens = 0
-        self._changes: dict[int, Callable[[ChangeAnswer], None]] = {}
+        self._changes: dict[int, Callable[[ChangeResult], None]] = {}
         self._ticks = 0
         self._stall_ticks = 0
-        self._replies = Replies(self.send, clock.monotonic_s)
+        self._replies = ReplyQueue(self.send, clock.monotonic_s)
         self._rooms_said: dict[MemberId, int] = {}
         self._room_of_majority = FOR_ALL
-        self._turns = Turns(self.own_id)
+        self._turns = SnapshotScheduler(self.own_id)
         self._cut = Index(0)
         self._uncut_bytes = 0
         self._voters_of: Configuration | None = None
@@ -225,33 +225,33 @@ class Member:
     def tick(self) -> None:
         """Ten milliseconds passed."""
         self._ticks += 1
-        self._settle()
+        self._flush_state()
         if self.leadership is None and self.core.role is Role.LEADER:
-            self._lead()
-            self.gateway.leader_changed()
+            self._become_leader()
+            self.router.leader_changed()
         stall_ticks = int(self._log.oldest_sync_age_s() / TICK_S)
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
-            self._perform.step(DiskState(free_bytes=1 << 62, stall_ticks=stall_ticks))
-        self._perform.step(Tick(self._chance.random()))
-        if self._ticks % CLOCK_EVERY_TICKS == 1:
+            self._effects.step(DiskState(free_bytes=1 << 62, stall_ticks=stall_ticks))
+        self._effects.step(Tick(self._chance.random()))
+        if self._ticks % STATUS_EVERY_TICKS == 1:
             self._tell_clock()
             self._raise_feature_level()
-        if self._ticks % CLOCK_EVERY_TICKS == 1 or self._uncut_bytes >= CUT_EVERY_BYTES:
+        if self._ticks % STATUS_EVERY_TICKS == 1 or self._uncut_bytes >= COMPACT_EVERY_BYTES:
             self._cut_log()
-        if self._ticks % LATE_EVERY_TICKS == 0:
+        if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:
             self._replies.tick()
-            self.gateway.tick()
+            self.router.tick()
             self._forget_late_reads()
             if self.leadership is not None:
                 self.leadership.tick()
-                self.leadership.housekeep()
+                self.leadership.run_background_step()
         if self._ticks % HASH_EVERY_TICKS == 0 and self.leadership is not None:
             self.leadership.propose(HashPoint())
 
     def received(self, nonce: bytes, message: Message) -> None:
         """A verified peer sent a message of consensus."""
-        self._perform.step(Received(message, nonce))
+        self._effects.step(Received(message, nonce))
 
     def received_node_message(self, sender: MemberId, kind: int, body: bytes | memoryview) -> None:
         """A verified peer sent a message of the node; of a later version it may be unknown."""
@@ -261,90 +261,90 @@ class Member:
             message = decode_node_message(body)
         except Malformed:
             return  # who sent it hears nothing, as if it had been lost
-        self._node_message_came(sender, message)
+        self._on_node_message(sender, message)
 
-    def _node_message_came(self, sender: MemberId, message: NodeMessage) -> None:
+    def _on_node_message(self, sender: MemberId, message: NodeMessage) -> None:
         match message:
             case Forward() as forward:
-                self._forward_came(sender, forward)
+                self._on_forward(sender, forward)
             case Forwarded() as answer:
-                self.gateway.forwarded(answer)
-            case ReadPointAsked() as asked:
-                self._read_point_asked(sender, asked)
+                self.router.on_forwarded(answer)
+            case ReadPointRequest() as request:
+                self._on_read_point_request(sender, request)
             case ReadPoint() as point:
-                self.gateway.point_came(point)
-            case WallClock() as said:
+                self.router.on_read_point(point)
+            case MemberStatus() as said:
                 self._clock_said(sender, said)
             case ClusterTime() as told:
                 self._cluster_time_told(told)
             case HashReport() as report:
                 self._compare_hash(sender, report)
             case SnapshotTicket(ticket):
-                self._turns.shown(sender, ticket, self._clock.monotonic_s())
+                self._turns.record_ticket(sender, ticket, self._clock.monotonic_s())
 
     def peer_lost(self, member: MemberId) -> None:
         """The connection to `member` was reset and a new one refused."""
-        self._perform.step(PeerLost(member, self._chance.random()))
+        self._effects.step(PeerLost(member, self._chance.random()))
 
     def disconnected(self, member: MemberId) -> None:
         """A link to or from `member` broke; what was on its way may be lost."""
         self._replies.forget(member)
-        self.gateway.disconnected(member)
+        self.router.disconnected(member)
 
     def persisted(self, token: Token) -> None:
         """The log synced a write and all before it."""
-        self._perform.persisted(token)
+        self._effects.persisted(token)
 
     def submit(self, query: Query, reply: Reply) -> None:
         """A client asks; `reply` is called once."""
-        self.gateway.submit(query, reply)
+        self.router.submit(query, reply)
 
-    def change(
-        self, asked: Callable[[int], ChangeAsked], done: Callable[[ChangeAnswer], None]
+    def change_membership(
+        self, make_request: Callable[[int], ChangeRequested], done: Callable[[ChangeResult], None]
     ) -> None:
-        """An operator asks for a change of membership: `asked` gets the token to use."""
+        """An operator asks for a change of membership: `make_request` gets the token to use."""
         self._change_tokens += 1
         self._changes[self._change_tokens] = done
-        self._perform.step(asked(self._change_tokens))
+        self._effects.step(make_request(self._change_tokens))
 
-    def transfer(self, to: MemberId = NOBODY) -> None:
+    def transfer_leadership(self, to: MemberId = NOBODY) -> None:
         """Hand leadership over, to the most caught-up voter when 0."""
-        self._perform.step(TransferAsked(to))
+        self._effects.step(TransferRequested(to))
 
     @property
-    def clocks_off(self) -> frozenset[int]:
+    def clock_skewed_voters(self) -> frozenset[int]:
         """Return, on the leader, the voters whose clock is more than one second off (SAFETY 11)."""
         if self.leadership is None:
             return frozenset()
-        return self._median.off(peer.id for peer in self.core.configuration[1].voters)
+        return self._median.skewed(peer.id for peer in self.core.configuration[1].voters)
 
     def campaign_now(self) -> None:
         """Let an election timeout pass at once: who is alone need not wait for anybody."""
         assert len(self.core.configuration[1].voters) == 1, "others may still be heard"
-        for _ in range(ALONE_TICKS):
+        for _ in range(CAMPAIGN_TICKS_MAX):
             if self.core.role in {Role.CANDIDATE, Role.LEADER}:
                 return
-            self._perform.step(Tick(0.0))
+            self._effects.step(Tick(0.0))
 
-    def open(self) -> None:
+    def enable_writes(self) -> None:
         """Let clients write from here on (SAFETY 26); nothing when this member does not lead."""
         if self.leadership is not None:
-            self.leadership.propose(OpenForClients())
+            self.leadership.propose(EnableWrites())
 
-    def end_of_turn(self) -> None:
+    def flush_batch(self) -> None:
         """Propose, and begin the rounds, for all that came in this turn."""
-        self.gateway.end_of_turn()
-        self._perform.flush()
+        self.router.flush_batch()
+        self._effects.flush()
         leadership = self.leadership
-        if leadership is not None and leadership.rounds.has_gathered():
+        if leadership is not None and leadership.read_index.has_waiters():
             self._read_tokens += 1
-            leadership.rounds.begin(self._read_tokens, leadership.last)
-            self._perform.step(ReadAsked(self._read_tokens))
+            leadership.read_index.begin(self._read_tokens, leadership.last)
+            self._effects.step(ReadRequested(self._read_tokens))
         if leadership is not None:
             leadership.end_view()
 
     @property
-    def reads_waiting_count(self) -> int:
+    def pending_read_count(self) -> int:
         """Return how many reads wait until their point is applied here."""
         return len(self._reads_waiting)
 
@@ -368,7 +368,7 @@ class Member:
             self.leadership.write(query, deadline_s, done)
 
     def read_point(self, count: int, last_txn_ts: int, done: Callable[[ReadPoint], None]) -> None:
-        self._issue_read_point(ReadPointAsked(0, count, last_txn_ts), done)
+        self._issue_read_point(ReadPointRequest(0, count, last_txn_ts), done)
 
     def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
         if point.index <= self.state.applied:
@@ -416,7 +416,7 @@ class Member:
                 leadership.lease_granted()
             for entry in entries:
                 leadership.committed(entry.index, entry.term)
-            leadership.rounds.applied(entries[-1].index)
+            leadership.read_index.applied(entries[-1].index)
         if self._reads_waiting:
             self._serve_waiting_reads()
 
@@ -424,19 +424,19 @@ class Member:
         if self.leadership is None:
             return
         if ready.index is None:
-            self.leadership.rounds.failed(ready.token)
+            self.leadership.read_index.failed(ready.token)
         else:
-            self.leadership.rounds.confirmed(ready.token, self.state.applied)
+            self.leadership.read_index.confirmed(ready.token, self.state.applied)
 
     def install_snapshot(self, meta: SnapshotMeta) -> None:
-        self.state.settle()
-        self._snapshots.install(meta, lambda: self._installed(meta))
+        self.state.flush()
+        self._snapshots.install(meta, lambda: self._on_snapshot_installed(meta))
 
-    def send_snapshot(self, wanted: SendSnapshot) -> None:
-        self._snapshots.send(wanted, lambda ok: self._perform.step(SnapshotSent(wanted.to, ok)))
+    def send_snapshot(self, request: SendSnapshot) -> None:
+        self._snapshots.send(request, lambda ok: self._effects.step(SnapshotSent(request.to, ok)))
 
-    def read_log(self, wanted: ReadLog) -> None:
-        self._stored_log.read(wanted, self._log_read)
+    def read_log(self, request: ReadLog) -> None:
+        self._stored_log.read(request, self._on_log_read)
 
     def role_changed(self, change: RoleChange) -> None:
         leading = change.role is Role.LEADER
@@ -444,18 +444,18 @@ class Member:
             resigned, self.leadership = self.leadership, None
             resigned.resign()
         if leading and self.leadership is None:
-            self._lead()
+            self._become_leader()
         elif not leading:
             self._median.reset()
             self._levels.reset()
             self._rooms_said.clear()
-        self.gateway.leader_changed()
+        self.router.leader_changed()
         self._tell_clock()
 
     def configuration_changed(self, configuration: Configuration) -> None:
         self._peers.set_peers(configuration)
 
-    def change_answered(self, answer: ChangeAnswer) -> None:
+    def change_answered(self, answer: ChangeResult) -> None:
         done = self._changes.pop(answer.token, None)
         if done is not None:
             done(answer)
@@ -471,20 +471,20 @@ class Member:
 
     # ------------------------------------------------------------ helpers, in order of use
 
-    def _settle(self) -> None:
-        self.state.settle()
+    def _flush_state(self) -> None:
+        self.state.flush()
         for index, state_hash in self.state.take_hashes():
             if self.core.leader not in {NOBODY, self.own_id}:
                 self.send(self.core.leader, HashReport(index, state_hash))
 
-    def _lead(self) -> None:
+    def _become_leader(self) -> None:
         tail = self.core.entries_after(self.state.applied)
         self._median.reset()
         self._levels.reset()
         self.leadership = Leader(
             term=self.core.term,
             log_last=lambda: self.core.last.index,
-            counter=Counter(self.state.highest_us(tail)),
+            counter=TimestampCounter(self.state.highest_us(tail)),
             ceiling_us=self.state.highest_us(tail),
             tip=self.state.tip(self.core.term, tail),
             clock=self._clock,
@@ -513,13 +513,13 @@ class Member:
     def _monotonic_us(self) -> int:
         return int(self._clock.monotonic_s() * 1_000_000)
 
-    def _log_read(self, read: LogRead) -> None:
+    def _on_log_read(self, read: LogRead) -> None:
         if read.to == self.own_id and not read.entries:
             raise Corrupt("log", f"entry {read.after + 1} was there at the start and is gone")
-        self._perform.step(read)
+        self._effects.step(read)
 
-    def _installed(self, meta: SnapshotMeta) -> None:
-        self._perform.step(SnapshotPersisted(meta))
+    def _on_snapshot_installed(self, meta: SnapshotMeta) -> None:
+        self._effects.step(SnapshotPersisted(meta))
         self._serve_waiting_reads()
 
     def _tell_clock(self) -> None:
@@ -527,13 +527,15 @@ class Member:
         wall_us = self._clock.wall_us()
         if self.leadership is None:
             if self.core.leader:
-                said = WallClock(self.core.term, wall_us, self.state.understands, self._own_room())
+                said = MemberStatus(
+                    self.core.term, wall_us, self.state.supported_feature_level, self._own_room()
+                )
                 self.send(self.core.leader, said)
             return
         self._room_of_majority = self._count_room(FOR_ALL)
-        self._median.heard(self.own_id, wall_us, self._monotonic_us())
-        self._levels.heard(self.own_id, self.state.understands)
-        off = self.clocks_off
+        self._median.record(self.own_id, wall_us, self._monotonic_us())
+        self._levels.record(self.own_id, self.state.supported_feature_level)
+        off = self.clock_skewed_voters
         if self.own_id in off:
             self._hand_over_to_another_than(off)
         elif (own := self._own_room()) < self._count_room(own):
@@ -561,19 +563,19 @@ class Member:
             view for view in self.core.progress() if view.member in voters and not _is_silent(view)
         ]
         if able:
-            self.transfer(max(able, key=lambda view: view.match).member)
+            self.transfer_leadership(max(able, key=lambda view: view.match).member)
 
-    def _clock_said(self, sender: MemberId, said: WallClock) -> None:
+    def _clock_said(self, sender: MemberId, said: MemberStatus) -> None:
         if self.leadership is None or said.term != self.core.term:
             return
-        self._levels.heard(sender, said.feature_level)
+        self._levels.record(sender, said.feature_level)
         self._rooms_said[sender] = said.room
         self._room_of_majority = self._count_room(FOR_ALL)
         known = self._now_us() is not None
-        self._median.heard(sender, said.wall_us, self._monotonic_us())
+        self._median.record(sender, said.wall_us, self._monotonic_us())
         if self._now_us() is None:
             return
-        everyone = [peer.id for peer in self.core.configuration[1].everyone()]
+        everyone = [peer.id for peer in self.core.configuration[1].all_peers()]
         for peer in [sender] if known else everyone:
             if peer != self.own_id:
                 self.send(peer, ClusterTime(self.core.term, self.leadership.time_us))
@@ -582,7 +584,7 @@ class Member:
         """Once all members understand more than the cluster uses, it may use that."""
         if self.leadership is None:
             return
-        members = [peer.id for peer in self.core.configuration[1].everyone()]
+        members = [peer.id for peer in self.core.configuration[1].all_peers()]
         common = self._levels.common([self.own_id, *members])
         if common > self.state.feature_level:
             self.leadership.propose(RaiseFeatureLevel(common))
@@ -590,14 +592,14 @@ class Member:
     def _cluster_time_told(self, told: ClusterTime) -> None:
         first, self._offset_us = self._offset_us is None, told.now_us - self._monotonic_us()
         if first:
-            self.gateway.leader_changed()  # writes without a request id waited for it
+            self.router.leader_changed()  # writes without a request id waited for it
 
     def _cut_log(self) -> None:
         self._uncut_bytes = 0
-        cut = self._snapshots.tick(self.state.applied, has_turn=self._queue_for_snapshot())
+        cut = self._snapshots.tick(self.state.applied, may_start=self._queue_for_snapshot())
         if cut > self._cut:
             self._cut = cut
-            self._perform.step(LogCut(cut))
+            self._effects.step(LogCompacted(cut))
 
     def _queue_for_snapshot(self) -> bool:
         """Show our ticket, and say whether it is our turn. No commit waits for a learner's disk."""
@@ -606,31 +608,33 @@ class Member:
             for voter in self._voters():
                 if voter != self.own_id:
                     self.send(voter, SnapshotTicket(ticket))
-        return ticket == SERVED
+        return ticket == GRANTED
 
-    def _forward_came(self, sender: MemberId, forward: Forward) -> None:
+    def _on_forward(self, sender: MemberId, forward: Forward) -> None:
         deadline_s = self._clock.monotonic_s() + forward.query.timeout_ms / 1000
 
         def done(outcome: Outcome | NotLeader) -> None:
-            self._replies.reply(sender, _forwarded(forward.call, outcome))
+            self._replies.reply(sender, _forward_response(forward.call, outcome))
 
         self.write(forward.query, deadline_s, done)
 
-    def _read_point_asked(self, sender: MemberId, asked: ReadPointAsked) -> None:
-        self._issue_read_point(asked, lambda point: self._replies.reply(sender, point))
+    def _on_read_point_request(self, sender: MemberId, request: ReadPointRequest) -> None:
+        self._issue_read_point(request, lambda point: self._replies.reply(sender, point))
 
-    def _issue_read_point(self, asked: ReadPointAsked, done: Callable[[ReadPoint], object]) -> None:
+    def _issue_read_point(
+        self, request: ReadPointRequest, done: Callable[[ReadPoint], object]
+    ) -> None:
         if self.leadership is None:
-            done(ReadPoint(asked.call, 0, 0))
+            done(ReadPoint(request.call, 0, 0))
             return
         try:
             self.leadership.read_point(
-                asked.count,
-                asked.last_txn_ts,
-                lambda ts, index: done(ReadPoint(asked.call, ts, index)),
+                request.count,
+                request.last_txn_ts,
+                lambda ts, index: done(ReadPoint(request.call, ts, index)),
             )
         except InvalidRequest as error:
-            done(ReadPoint(asked.call, 0, 0, encode_fault(error)))
+            done(ReadPoint(request.call, 0, 0, encode_refusal(error)))
 
     def _serve_waiting_reads(self) -> None:
         applied = self.state.applied
@@ -653,14 +657,14 @@ class Member:
             self.diverged.add(sender)
 
 
-def _forwarded(call: int, outcome: Outcome | NotLeader) -> Forwarded:
+def _forward_response(call: int, outcome: Outcome | NotLeader) -> Forwarded:
     if isinstance(outcome, NotLeader):
         return Forwarded(call, not_leader=True)
     if isinstance(outcome, FaunaError):
-        return Forwarded(call, error=encode_fault(outcome))
+        return Forwarded(call, error=encode_refusal(outcome))
     return Forwarded(call, answer=outcome)
 
 
 def _is_silent(view: ProgressView) -> bool:
     """Say whether a follower, or its disk, has not answered for an election timeout."""
-    return max(view.heard_ago_ticks, view.stall_ticks) >= HEARD_TICKS_MAX
+    return max(view.ticks_since_contact, view.stall_ticks) >= HEARD_TICKS_MAX

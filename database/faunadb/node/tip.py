@@ -14,31 +14,33 @@ from typing import Protocol
 
 from faunadb.errors import FaunaError
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
-from faunadb.model.codec import Answer, Payload, RemoveVersions, Transaction
+from faunadb.model.codec import Payload, QueryResponse, RemoveVersions, Transaction
 from faunadb.model.schema import Schema
-from faunadb.node.leader import Evaluated, Known
-from faunadb.node.query.engine import Language, fill
-from faunadb.node.query.internal_error import BUGS
+from faunadb.node.leader import Evaluated, KnownRequest
+from faunadb.node.query.engine import QueryEngine, fill_txn_time
+from faunadb.node.query.internal_error import INTERNAL_ERRORS
 from faunadb.node.query.request import Query
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import changes_schema, seal
 from faunadb.store.keyspace.ports import KeyValue, Reader
-from faunadb.store.metadata import read_bookkeeping
+from faunadb.store.metadata import read_metadata
 from faunadb.store.mvcc_gc import RemovalPlanner
 from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
 SWEEP_S_MAX = 0.005  # of the event loop, to read a slice of history: each page may be on the disk
-NO_ANSWER = Answer(200, b"null", "", 0, 0)
-Came = Callable[[Evaluated | FaunaError], None]
+NO_ANSWER = QueryResponse(200, b"null", "", 0, 0)
+EvaluationDone = Callable[[Evaluated | FaunaError], None]
 
 
 class Workers(Protocol):
     """Processes that evaluate what is too long for the event loop: `node/workers/pool.py`."""
 
-    def write(self, query: Query, ts: int, term: int, deadline_s: float, done: Came) -> None:
+    def write(
+        self, query: Query, ts: int, term: int, deadline_s: float, done: EvaluationDone
+    ) -> None:
         """Evaluate against the applied state; the effects say at which base."""
         ...
 
@@ -47,7 +49,7 @@ class Workers(Protocol):
         query: Query,
         ts: int,
         deadline_s: float,
-        done: Callable[[Answer | FaunaError], None],
+        done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
         """Evaluate a read-only query at `ts`."""
         ...
@@ -62,41 +64,47 @@ class LeaderTip:
         term: Term,
         kv: KeyValue,
         overlay: Overlay,
-        language: Language,
+        engine: QueryEngine,
         workers: Workers,
         clock: Clock,
-        settle: Callable[[], None],
-        draw_id: Callable[[int], int],
+        flush: Callable[[], None],
+        generate_id: Callable[[int], int],
     ) -> None:
         self._term, self._kv, self._overlay = term, kv, overlay
-        self._language, self._workers, self._draw_id = language, workers, draw_id
+        self._engine, self._workers, self._draw_id = engine, workers, generate_id
         self._clock = clock
-        self._settle = settle  # a worker sees the store only
+        self._flush = flush  # a worker sees the store only
         self._schemas = SchemaCache()
-        self._newest: dict[int, Schema] = {}  # by database; the tip changes by `append` alone
+        self._latest_schemas: dict[
+            int, Schema
+        ] = {}  # by database; the tip changes by `append` alone
         self._removals = RemovalPlanner(self._schemas.at)
-        self._opened: Opened | None = None
+        self._open_view: _TipView | None = None
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
-        if self._language.is_large(query):
+        if self._engine.is_large(query):
             raise OverBudget
         root, budget = self._root(ts), Budget(STEPS_ON_LOOP)
         base = self._overlay.last
-        return Evaluated(*self._language.answer_and_effects(query, root, budget, base, self._term))
+        return Evaluated(*self._engine.answer_and_effects(query, root, budget, base, self._term))
 
-    def chore(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+    def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
         try:
             view = self._root(ts).fill_index() if may_grow else None
             if view is not None:
                 return Evaluated(NO_ANSWER, view.effects(self._overlay.last, self._term))
-        except BUGS as error:  # a computed field runs here: it may not end one leader after another
-            self._language.broke(error)
+        except (
+            INTERNAL_ERRORS
+        ) as error:  # a computed field runs here: it may not end one leader after another
+            self._engine.on_internal_error(error)
         now_s = self._clock.monotonic_s
         until_s = now_s() + SWEEP_S_MAX
         return self._removals.next(self._view().tip, ts, lambda: now_s() >= until_s)
 
-    def evaluate_in_worker(self, query: Query, ts: int, deadline_s: float, done: Came) -> None:
-        self._settle()
+    def evaluate_in_worker(
+        self, query: Query, ts: int, deadline_s: float, done: EvaluationDone
+    ) -> None:
+        self._flush()
         self._workers.write(query, ts, self._term, deadline_s, done)
 
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
@@ -121,15 +129,15 @@ class LeaderTip:
             self._overlay.append((self._term, self._overlay.last[1] + 1), None)
         self._overlay.append((self._term, index), payload)
         if isinstance(payload, Transaction) and changes_schema(payload.writes):
-            self._newest.clear()
+            self._latest_schemas.clear()
 
-    def find(self, query: Query) -> Known | None:
+    def find(self, query: Query) -> KnownRequest | None:
         assert query.request is not None
         known = self._overlay.find_request(self._view().reader, query.request)
-        return None if known is None else Known(known.answer)
+        return None if known is None else KnownRequest(known.response)
 
-    def fill(self, answer: Answer, ts: int) -> Answer:
-        return fill(answer, ts)
+    def fill_txn_time(self, answer: QueryResponse, ts: int) -> QueryResponse:
+        return fill_txn_time(answer, ts)
 
     @property
     def is_open(self) -> bool:
@@ -137,45 +145,45 @@ class LeaderTip:
 
     def end_view(self) -> None:
         """Give the reader back: something was applied, or the turn ends."""
-        if self._opened is not None:
-            self._opened.close()
-            self._opened = None
+        if self._open_view is not None:
+            self._open_view.close()
+            self._open_view = None
 
     def close(self) -> None:
         """Leadership is lost, and with it perhaps what this view has seen."""
         self.end_view()
-        self._language.forget()
+        self._engine.forget()
 
     def _root(self, ts: int) -> QueryView:
         """Return a view of the tip, in the root database."""
         reader = self._view().tip
         schema_of = partial(self._schema, reader, ts)
-        return self._language.view(reader, schema_of, ts, self._draw_id)
+        return self._engine.view(reader, schema_of, ts, self._draw_id)
 
-    def _view(self) -> "Opened":
-        if self._opened is None:
-            self._opened = Opened(self._kv, self._overlay)
-            self._overlay.prune(self._opened.applied_index)
-        return self._opened
+    def _view(self) -> "_TipView":
+        if self._open_view is None:
+            self._open_view = _TipView(self._kv, self._overlay)
+            self._overlay.prune(self._open_view.applied_index)
+        return self._open_view
 
     def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
         """Return the newest schema; `ts` is later than all that was appended."""
-        found = self._newest.get(scope)
-        if found is None:
-            if len(self._newest) >= SCHEMAS_CACHED_MAX:
-                self._newest.clear()
-            found = self._newest[scope] = self._schemas.at(reader, scope, ts)
-        return found
+        schema = self._latest_schemas.get(scope)
+        if schema is None:
+            if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
+                self._latest_schemas.clear()
+            schema = self._latest_schemas[scope] = self._schemas.at(reader, scope, ts)
+        return schema
 
 
-class Opened:
+class _TipView:
     """A reader of the state that stays open until it is closed."""
 
     def __init__(self, kv: KeyValue, overlay: Overlay) -> None:
         self._context = kv.read()
         self.reader: Reader = self._context.__enter__()
         self.tip = overlay.over(self.reader)
-        self.applied_index = read_bookkeeping(self.reader).applied[1]
+        self.applied_index = read_metadata(self.reader).applied[1]
 
     def close(self) -> None:
         self._context.__exit__(None, None, None)

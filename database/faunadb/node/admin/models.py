@@ -71,7 +71,7 @@ class DiskReport(msgspec.Struct, frozen=True):
     log_bytes: int
 
 
-class RefusalReport(msgspec.Struct, frozen=True):
+class PeerRejectionReport(msgspec.Struct, frozen=True):
     """Member `id` does not talk to this one, since its last try; `reason` is one of a few."""
 
     id: int
@@ -108,7 +108,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     disk: DiskReport
     configuration: ConfigurationReport | None
     members: tuple[ProgressReport, ...] | None
-    refused_by: tuple[RefusalReport, ...] = ()
+    refused_by: tuple[PeerRejectionReport, ...] = ()
 
 
 class InitReport(msgspec.Struct, frozen=True):
@@ -145,16 +145,16 @@ class ClientCluster(msgspec.Struct, frozen=True):
 # ---------------------------------------------------------------- what a member is told to do
 
 
-class InitAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class InitRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cluster_id: str
     incarnation: int
 
 
-class OpenAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class OpenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     voters: int
 
 
-class MemberAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class MemberSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """`name` for add_learner; `nonce` for promote and swap."""
 
     id: int
@@ -162,20 +162,20 @@ class MemberAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     nonce: str | None = None
 
 
-class MembershipAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class MembershipRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One change, valid only while `expected` is the committed configuration."""
 
     op: Literal["add_learner", "promote", "remove", "swap"]
-    member: MemberAsked
+    member: MemberSpec
     expected: ConfigurationId = msgspec.field(name="if")
     outgoing: int | None = None
 
 
-class TransferAsked(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class TransferLeaderRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     to: int | None = None
 
 
-RefusalCode = Literal[
+AdminErrorCode = Literal[
     "invalid_request",
     "not_leader",
     "configuration_changed",
@@ -195,7 +195,7 @@ class Refused(Exception):
 
     def __init__(
         self,
-        code: RefusalCode,
+        code: AdminErrorCode,
         message: str,
         *,
         leader: MemberName | None = None,
@@ -203,7 +203,7 @@ class Refused(Exception):
         first: int | None = None,
     ) -> None:
         super().__init__(message)
-        self.code: RefusalCode = code
+        self.code: AdminErrorCode = code
         self.message = message
         self.leader = leader
         self.configuration = configuration

@@ -16,40 +16,42 @@ import msgspec
 from faunadb.errors import FaunaError
 from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.node.admin.models import (
+    AdminError,
+    AdminErrorCode,
     ClusterReport,
     ConfigurationId,
     ConfigurationReport,
     DiskReport,
-    InitAsked,
     InitReport,
+    InitRequest,
     MemberName,
-    MembershipAsked,
-    OpenAsked,
+    MembershipRequest,
+    OpenRequest,
+    PeerRejectionReport,
     PeerReport,
     PositionReport,
     ProgressReport,
-    RefusalCode,
-    RefusalReport,
-    Refused,
-    TransferAsked,
+    TransferLeaderRequest,
 )
-from faunadb.node.driver import Node
+from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
 from faunadb.node.query.request import Outcome, Query
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
-from faunadb.raft.events import ChangeAnswer, ChangeAsked, ChangeOp
+from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
 
-CONFIRM_S = 1.0  # a leader that cannot reach a majority for so long says nothing of the cluster
-CHANGE_S = 10.0
-TRANSFER_S = 2.0
+CONFIRM_TIMEOUT_S = (
+    1.0  # a leader that cannot reach a majority for so long says nothing of the cluster
+)
+CHANGE_TIMEOUT_S = 10.0
+TRANSFER_TIMEOUT_S = 2.0
 POLL_S = 0.005
 READY_LAG_ENTRIES_MAX = 1000
-CATCH_UP_MS = 10_000
-_NOTHING = b'{"query": "null"}'  # proven read-only
+CATCH_UP_TIMEOUT_MS = 10_000
+_NULL_QUERY = b'{"query": "null"}'  # proven read-only
 
 
-class Founding(msgspec.Struct, frozen=True):
+class StartupIdentity(msgspec.Struct, frozen=True):
     """What a member was started as, before it has any directory: ids as on the command line."""
 
     cluster_id: bytes
@@ -59,7 +61,7 @@ class Founding(msgspec.Struct, frozen=True):
     version: str
 
 
-class Heard(msgspec.Struct, frozen=True):
+class PeerInfo(msgspec.Struct, frozen=True):
     """What a peer said in its hello."""
 
     nonce: bytes
@@ -67,32 +69,32 @@ class Heard(msgspec.Struct, frozen=True):
     feature_level: int
 
 
-class Surroundings(Protocol):
+class ServerContext(Protocol):
     """What the program around a member knows: its directory, its disk, its peers' hellos."""
 
-    def heard(self, member: MemberId) -> Heard | None: ...
+    def peer_info(self, member: MemberId) -> PeerInfo | None: ...
 
     def disk(self) -> DiskReport: ...
 
     def newest_snapshot(self) -> SnapshotMeta | None: ...
 
-    async def found(self, asked: InitAsked) -> Identity:
-        """Form the cluster in the empty directory and start the member. Raises `Refused`."""
+    async def bootstrap(self, request: InitRequest) -> Identity:
+        """Form the cluster in the empty directory and start the member. Raises `AdminError`."""
         ...
 
     def receiving_snapshot(self, member: MemberId) -> bool: ...
 
-    def refused_by(self) -> tuple[RefusalReport, ...]:
+    def refused_by(self) -> tuple[PeerRejectionReport, ...]:
         """Return who does not talk to this member, and why (SAFETY 22, 24, 25)."""
         ...
 
 
-class Reports:
+class MemberAdmin:
     """Answers `GET /cluster` and does what an operator asks."""
 
-    def __init__(self, founding: Founding, surroundings: Surroundings) -> None:
-        self._founding, self._around = founding, surroundings
-        self.node: Node | None = None
+    def __init__(self, startup: StartupIdentity, server: ServerContext) -> None:
+        self._startup, self._server = startup, server
+        self.node: MemberDriver | None = None
         self.removed = False
         self.recovering = False  # what lies in the directory is not known yet
 
@@ -101,17 +103,17 @@ class Reports:
         return self.node.member if self.node is not None else None
 
     async def cluster(self) -> ClusterReport:
-        self._insist_on_known_directory()
+        self._require_recovered()
         member = self._member
         if member is None:
             return self._waiting_report()
         committed = None
-        if member.leadership is not None and await self._confirmed():
+        if member.leadership is not None and await self._confirm_leadership():
             committed = self._configuration(member)
         core, state, identity = member.core, member.state, member.identity
-        snapshot = self._around.newest_snapshot()
+        snapshot = self._server.newest_snapshot()
         return ClusterReport(
-            version=self._founding.version,
+            version=self._startup.version,
             feature_level=FEATURE_LEVEL,
             cluster_feature_level=state.feature_level,
             state="removed" if self.removed else "member",
@@ -119,11 +121,11 @@ class Reports:
             incarnation=identity.incarnation,
             incarnation_salt=identity.incarnation_salt.hex(),
             member_id=identity.member_id,
-            name=self._founding.name,
+            name=self._startup.name,
             nonce=identity.nonce.hex(),
             role=core.role.value,
             term=core.term,
-            leader=_named(core.leader, core.configuration[1]),
+            leader=_member_name(core.leader, core.configuration[1]),
             leader_silent_ms=core.leader_silent_ticks * 10,
             applied=state.applied,
             commit=core.commit,
@@ -133,24 +135,24 @@ class Reports:
             txn_ts=state.last_ts,
             ts_ceiling=state.ceiling_us,
             snapshot=PositionReport(snapshot.id.term, snapshot.id.index) if snapshot else None,
-            disk=self._around.disk(),
+            disk=self._server.disk(),
             configuration=committed,
             members=self._progress(member) if committed is not None else None,
-            refused_by=self._around.refused_by(),
+            refused_by=self._server.refused_by(),
         )
 
-    async def init(self, asked: InitAsked) -> InitReport:
-        self._insist_on_known_directory()
-        cluster_id = _hex16(asked.cluster_id)
-        if (cluster_id, asked.incarnation) != (
-            self._founding.cluster_id,
-            self._founding.incarnation,
+    async def init(self, request: InitRequest) -> InitReport:
+        self._require_recovered()
+        cluster_id = _parse_hex_id(request.cluster_id)
+        if (cluster_id, request.incarnation) != (
+            self._startup.cluster_id,
+            self._startup.incarnation,
         ):
-            raise Refused("invalid_request", "this member was started for another cluster id")
+            raise AdminError("invalid_request", "this member was started for another cluster id")
         member = self._member
-        identity = member.identity if member else await self._around.found(asked)
-        if (identity.cluster_id, identity.incarnation) != (cluster_id, asked.incarnation):
-            raise Refused("already_initialized", "the directory belongs to another cluster")
+        identity = member.identity if member else await self._server.bootstrap(request)
+        if (identity.cluster_id, identity.incarnation) != (cluster_id, request.incarnation):
+            raise AdminError("already_initialized", "the directory belongs to another cluster")
         return InitReport(
             cluster_id=identity.cluster_id.hex(),
             incarnation=identity.incarnation,
@@ -159,85 +161,89 @@ class Reports:
             nonce=identity.nonce.hex(),
         )
 
-    async def open(self, asked: OpenAsked) -> None:
-        node, member = self._leading()
+    async def open(self, request: OpenRequest) -> None:
+        node, member = self._require_leader()
         if member.state.is_open:
             return
         _, committed = member.core.committed_configuration
-        if committed.voters_outgoing or len(committed.voters) < asked.voters:
-            raise Refused(
-                "voters_missing", f"{len(committed.voters)} of {asked.voters} voters are there"
+        if committed.voters_outgoing or len(committed.voters) < request.voters:
+            raise AdminError(
+                "voters_missing", f"{len(committed.voters)} of {request.voters} voters are there"
             )
-        node.act(member.open)
-        await self._until(lambda: member.state.is_open, CHANGE_S, "outcome_unknown")
+        node.act(member.enable_writes)
+        await self._wait_until(lambda: member.state.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
 
-    async def membership(self, asked: MembershipAsked) -> ConfigurationReport:
-        node, member = self._leading()
-        expected = asked.expected
+    async def membership(self, request: MembershipRequest) -> ConfigurationReport:
+        node, member = self._require_leader()
+        expected = request.expected
         identity = member.identity
         if expected.incarnation != identity.incarnation or (
             expected.salt is not None and expected.salt != identity.incarnation_salt.hex()
         ):
-            raise Refused(
+            raise AdminError(
                 "configuration_changed",
                 f"this is incarnation {identity.incarnation}, not {expected.incarnation}",
                 configuration=self._configuration(member),
             )
         peer = Peer(
-            MemberId(asked.member.id),
-            asked.member.name or "",
-            _hex16(asked.member.nonce) if asked.member.nonce else b"",
+            MemberId(request.member.id),
+            request.member.name or "",
+            _parse_hex_id(request.member.nonce) if request.member.nonce else b"",
         )
-        at = EntryId(Term(expected.term), Index(expected.index))
-        answered: asyncio.Future[ChangeAnswer] = asyncio.get_running_loop().create_future()
+        expected_id = EntryId(Term(expected.term), Index(expected.index))
+        future: asyncio.Future[ChangeResult] = asyncio.get_running_loop().create_future()
 
-        def ask(token: int) -> ChangeAsked:
-            outgoing = MemberId(asked.outgoing or 0)
-            return ChangeAsked(token, ChangeOp(asked.op), peer, at, outgoing)
+        def make_request(token: int) -> ChangeRequested:
+            outgoing = MemberId(request.outgoing or 0)
+            return ChangeRequested(token, ChangeOp(request.op), peer, expected_id, outgoing)
 
-        def answer(given: ChangeAnswer) -> None:
-            if not answered.done():
-                answered.set_result(given)
+        def resolve(response: ChangeResult) -> None:
+            if not future.done():
+                future.set_result(response)
 
-        node.act(lambda: member.change(ask, answer))
+        node.act(lambda: member.change_membership(make_request, resolve))
         try:
-            given = await asyncio.wait_for(answered, CHANGE_S)
+            response = await asyncio.wait_for(future, CHANGE_TIMEOUT_S)
         except TimeoutError:
-            raise Refused("outcome_unknown", "the change was proposed and is not decided") from None
+            raise AdminError(
+                "outcome_unknown", "the change was proposed and is not decided"
+            ) from None
         report = self._configuration(member)
-        if given.refused:
-            stale = given.at != at
-            code: RefusalCode = "configuration_changed" if stale else "change_refused"
-            raise Refused(code, given.refused, configuration=report)
+        if response.refused:
+            stale = response.at != expected_id
+            code: AdminErrorCode = "configuration_changed" if stale else "change_refused"
+            raise AdminError(code, response.refused, configuration=report)
         return report
 
-    async def transfer(self, asked: TransferAsked) -> MemberName:
-        node, member = self._leading()
-        me = member.own_id
-        node.act(lambda: member.transfer(MemberId(asked.to or 0)))
-        await self._until(lambda: member.core.leader not in {0, me}, TRANSFER_S, "unavailable")
-        leader = _named(member.core.leader, member.core.configuration[1])
+    async def transfer(self, request: TransferLeaderRequest) -> MemberName:
+        node, member = self._require_leader()
+        own_id = member.own_id
+        node.act(lambda: member.transfer_leadership(MemberId(request.to or 0)))
+        await self._wait_until(
+            lambda: member.core.leader not in {0, own_id}, TRANSFER_TIMEOUT_S, "unavailable"
+        )
+        leader = _member_name(member.core.leader, member.core.configuration[1])
         assert leader is not None
         return leader
 
     async def catch_up(self) -> None:
-        """Wait until all that was committed before the call is applied here. Raises `Refused`.
+        """Wait until all that was committed before the call is applied here. Raises `AdminError`.
 
         It is a read like any other: a read point of the leader's, and its index applied.
         """
-        self._insist_on_known_directory()
+        self._require_recovered()
         if self.node is None:
-            raise Refused("waiting", "the directory is empty: init it or add it as a learner")
-        answered: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+            raise AdminError("waiting", "the directory is empty: init it or add it as a learner")
+        future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
 
-        def answer(outcome: Outcome) -> None:
-            if not answered.done():
-                answered.set_result(outcome)
+        def resolve(outcome: Outcome) -> None:
+            if not future.done():
+                future.set_result(outcome)
 
-        self.node.submit(Query(_NOTHING, timeout_ms=CATCH_UP_MS), answer)
-        outcome = await answered
+        self.node.submit(Query(_NULL_QUERY, timeout_ms=CATCH_UP_TIMEOUT_MS), resolve)
+        outcome = await future
         if isinstance(outcome, FaunaError):
-            raise Refused("unavailable", f"no read point: {outcome}")
+            raise AdminError("unavailable", f"no read point: {outcome}")
 
     def ready(self) -> str:
         """Return "" when this member serves, else why not, in a word.
@@ -260,22 +266,22 @@ class Reports:
 
     # ------------------------------------------------------------ helpers
 
-    def _insist_on_known_directory(self) -> None:
+    def _require_recovered(self) -> None:
         """Say nothing of a directory that is still being read: who has data must not seem empty."""
         if self.recovering:
-            raise Refused("unavailable", "the state is being rebuilt from snapshot and log")
+            raise AdminError("unavailable", "the state is being rebuilt from snapshot and log")
 
     def _waiting_report(self) -> ClusterReport:
         return ClusterReport(
-            version=self._founding.version,
+            version=self._startup.version,
             feature_level=FEATURE_LEVEL,
             cluster_feature_level=0,
             state="waiting",
-            cluster_id=self._founding.cluster_id.hex(),
-            incarnation=self._founding.incarnation,
+            cluster_id=self._startup.cluster_id.hex(),
+            incarnation=self._startup.incarnation,
             incarnation_salt=None,
-            member_id=self._founding.member_id,
-            name=self._founding.name,
+            member_id=self._startup.member_id,
+            name=self._startup.name,
             nonce=None,
             role=None,
             term=0,
@@ -289,53 +295,55 @@ class Reports:
             txn_ts=0,
             ts_ceiling=0,
             snapshot=None,
-            disk=self._around.disk(),
+            disk=self._server.disk(),
             configuration=None,
             members=None,
         )
 
-    def _leading(self) -> tuple[Node, Member]:
-        self._insist_on_known_directory()
+    def _require_leader(self) -> tuple[MemberDriver, Member]:
+        self._require_recovered()
         if self.node is None:
-            raise Refused("waiting", "the directory is empty: init it or add it as a learner")
+            raise AdminError("waiting", "the directory is empty: init it or add it as a learner")
         member = self.node.member
         if member.leadership is None:
-            leader = _named(member.core.leader, member.core.configuration[1])
+            leader = _member_name(member.core.leader, member.core.configuration[1])
             if leader is None or leader.id == member.own_id:
-                raise Refused("unavailable", "no leader is known")
-            raise Refused(
+                raise AdminError("unavailable", "no leader is known")
+            raise AdminError(
                 "not_leader", f"member {leader.id} leads in term {member.core.term}", leader=leader
             )
         return self.node, member
 
-    async def _confirmed(self) -> bool:
-        node, member = self._leading()
+    async def _confirm_leadership(self) -> bool:
+        node, member = self._require_leader()
         leadership = member.leadership
         assert leadership is not None
-        proven: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
-        def told(ok: bool) -> None:  # noqa: FBT001 - the shape of `Rounds.join`
-            if not proven.done():
-                proven.set_result(ok)
+        def on_confirmed(ok: bool) -> None:  # noqa: FBT001 - the shape of `ReadIndexBatcher.join`
+            if not confirmed.done():
+                confirmed.set_result(ok)
 
-        node.act(lambda: leadership.rounds.join(told))
+        node.act(lambda: leadership.read_index.join(on_confirmed))
         try:
-            return await asyncio.wait_for(proven, CONFIRM_S)
+            return await asyncio.wait_for(confirmed, CONFIRM_TIMEOUT_S)
         except TimeoutError:
             return False
 
-    async def _until(self, holds: Callable[[], bool], limit_s: float, otherwise: str) -> None:
-        deadline = asyncio.get_running_loop().time() + limit_s
-        while not holds():
+    async def _wait_until(
+        self, condition: Callable[[], bool], timeout_s: float, timeout_code: str
+    ) -> None:
+        deadline = asyncio.get_running_loop().time() + timeout_s
+        while not condition():
             if asyncio.get_running_loop().time() > deadline:
-                if otherwise == "unavailable":
-                    raise Refused("unavailable", "it did not happen within an election timeout")
-                raise Refused("outcome_unknown", "proposed, and the outcome is not known")
+                if timeout_code == "unavailable":
+                    raise AdminError("unavailable", "it did not happen within an election timeout")
+                raise AdminError("outcome_unknown", "proposed, and the outcome is not known")
             await asyncio.sleep(POLL_S)
 
     def _configuration(self, member: Member) -> ConfigurationReport:
         at, committed = member.core.committed_configuration
-        in_force, _ = member.core.configuration
+        latest_id, _ = member.core.configuration
         return ConfigurationReport(
             id=ConfigurationId(
                 member.identity.incarnation,
@@ -343,53 +351,61 @@ class Reports:
                 at.index,
                 member.identity.incarnation_salt.hex(),
             ),
-            pending=in_force != at,
-            voters=_peers(committed.voters),
-            voters_outgoing=_peers(committed.voters_outgoing),
-            learners=_peers(committed.learners),
+            pending=latest_id != at,
+            voters=_peer_reports(committed.voters),
+            voters_outgoing=_peer_reports(committed.voters_outgoing),
+            learners=_peer_reports(committed.learners),
             highest_member_id=committed.highest_member_id,
         )
 
     def _progress(self, member: Member) -> tuple[ProgressReport, ...]:
         core = member.core
         views = {view.member: view for view in core.progress()}
-        found: list[ProgressReport] = []
-        for peer in core.committed_configuration[1].everyone():
-            me = peer.id == member.own_id
-            view, heard = views.get(peer.id), self._around.heard(peer.id)
-            match = core.last.index if me else view.match if view else Index(0)
-            nonce = member.identity.nonce if me else heard.nonce if heard else None
-            found.append(
+        reports: list[ProgressReport] = []
+        for peer in core.committed_configuration[1].all_peers():
+            is_self = peer.id == member.own_id
+            view, info = views.get(peer.id), self._server.peer_info(peer.id)
+            match = core.last.index if is_self else view.match if view else Index(0)
+            nonce = member.identity.nonce if is_self else info.nonce if info else None
+            reports.append(
                 ProgressReport(
                     id=peer.id,
                     name=peer.name,
                     nonce=nonce.hex() if nonce else None,
                     match=match,
                     lag=max(0, core.last.index - match),
-                    last_contact_ms=0 if me else view.heard_ago_ticks * 10 if view else None,
-                    version=self._founding.version if me else heard.version if heard else None,
-                    feature_level=FEATURE_LEVEL if me else heard.feature_level if heard else None,
-                    receiving_snapshot=self._around.receiving_snapshot(peer.id),
-                    caught_up=me or bool(view and view.caught_up),
+                    last_contact_ms=0
+                    if is_self
+                    else view.ticks_since_contact * 10
+                    if view
+                    else None,
+                    version=self._startup.version if is_self else info.version if info else None,
+                    feature_level=FEATURE_LEVEL
+                    if is_self
+                    else info.feature_level
+                    if info
+                    else None,
+                    receiving_snapshot=self._server.receiving_snapshot(peer.id),
+                    caught_up=is_self or bool(view and view.caught_up),
                 )
             )
-        return tuple(found)
+        return tuple(reports)
 
 
-def _peers(peers: tuple[Peer, ...]) -> tuple[PeerReport, ...]:
+def _peer_reports(peers: tuple[Peer, ...]) -> tuple[PeerReport, ...]:
     return tuple(PeerReport(p.id, p.name, p.nonce.hex() if p.nonce else None) for p in peers)
 
 
-def _named(member: MemberId, configuration: Configuration) -> MemberName | None:
+def _member_name(member: MemberId, configuration: Configuration) -> MemberName | None:
     peer = configuration.peer(member) if member else None
     return MemberName(peer.id, peer.name) if peer is not None else None
 
 
-def _hex16(text: str) -> bytes:
+def _parse_hex_id(text: str) -> bytes:
     try:
         raw = bytes.fromhex(text.replace("-", ""))
     except ValueError:
         raw = b""
     if len(raw) != 16:
-        raise Refused("invalid_request", f"{text!r} is not 32 hex digits")
+        raise AdminError("invalid_request", f"{text!r} is not 32 hex digits")
     return raw

@@ -16,7 +16,7 @@ from faunadb.model.values import Time
 
 CEILING_AHEAD_US = 1_000_000
 LAST_TXN_TS_AHEAD_MAX_US = 60_000_000
-CLOCK_OFF_MAX_US = 1_000_000
+CLOCK_SKEW_MAX_US = 1_000_000
 
 
 class ClockMedian:
@@ -31,49 +31,49 @@ class ClockMedian:
         self._offset_us.clear()
         self._sorted = None
 
-    def heard(self, member: int, wall_us: int, monotonic_us: int) -> None:
+    def record(self, member: int, wall_us: int, monotonic_us: int) -> None:
         self._offset_us[member] = wall_us - monotonic_us
         self._sorted = None
 
     def now_us(self, voters: Iterable[int], monotonic_us: int) -> int | None:
         """Return the lower median of a majority's clocks, `None` before a majority was heard."""
-        offsets = self._of(voters)
+        offsets = self._sorted_offsets(voters)
         return None if offsets is None else monotonic_us + offsets[(len(offsets) - 1) // 2]
 
     def latest_us(self, voters: Iterable[int], monotonic_us: int) -> int | None:
         """Return the upper median: of two clocks nobody can say which one is wrong."""
-        offsets = self._of(voters)
+        offsets = self._sorted_offsets(voters)
         return None if offsets is None else monotonic_us + offsets[len(offsets) // 2]
 
-    def off(self, voters: Iterable[int]) -> frozenset[int]:
+    def skewed(self, voters: Iterable[int]) -> frozenset[int]:
         """Return the voters whose clock is more than one second away from the median."""
         members = list(voters)
-        offsets = self._of(members)
+        offsets = self._sorted_offsets(members)
         if offsets is None:
             return frozenset()
-        median, heard = offsets[(len(offsets) - 1) // 2], self._offset_us
+        median, by_member = offsets[(len(offsets) - 1) // 2], self._offset_us
         return frozenset(
             member
             for member in members
-            if member in heard and abs(heard[member] - median) > CLOCK_OFF_MAX_US
+            if member in by_member and abs(by_member[member] - median) > CLOCK_SKEW_MAX_US
         )
 
-    def _of(self, voters: Iterable[int]) -> list[int] | None:
+    def _sorted_offsets(self, voters: Iterable[int]) -> list[int] | None:
         """Asked several times for each write, heard anew once a second."""
-        known = self._sorted
-        if known is not None and known[0] is voters:
-            return known[1]
+        cached = self._sorted
+        if cached is not None and cached[0] is voters:
+            return cached[1]
         members = tuple(voters)
-        self._sorted = members, self._in_order(members)
+        self._sorted = members, self._sort_offsets(members)
         return self._sorted[1]
 
-    def _in_order(self, members: tuple[int, ...]) -> list[int] | None:
-        heard: Mapping[int, int] = self._offset_us
-        offsets = sorted(heard[member] for member in members if member in heard)
+    def _sort_offsets(self, members: tuple[int, ...]) -> list[int] | None:
+        by_member: Mapping[int, int] = self._offset_us
+        offsets = sorted(by_member[member] for member in members if member in by_member)
         return offsets if len(offsets) * 2 > len(members) else None
 
 
-class Counter:
+class TimestampCounter:
     """The leader's counter. `start_above` everything that the log and the state hold."""
 
     def __init__(self, start_above: int) -> None:
@@ -93,6 +93,6 @@ class Counter:
         not against the counter, which many such requests would drive ahead without end.
         """
         if last_txn_ts > max(self.last_us, now_us + LAST_TXN_TS_AHEAD_MAX_US):
-            told = format_time(Time.from_micros(last_txn_ts))
-            raise InvalidRequest(f"Cannot read at {told}, it is too far in the future.")
+            formatted = format_time(Time.from_micros(last_txn_ts))
+            raise InvalidRequest(f"Cannot read at {formatted}, it is too far in the future.")
         self.last_us = max(self.last_us, last_txn_ts)

@@ -11,26 +11,26 @@ and a leader that is not in it: it applies what it proposes until its removal co
 from collections.abc import Iterable
 
 
-class Levels:
+class FeatureLevels:
     """What the members said in this term."""
 
     def __init__(self) -> None:
-        self._heard: dict[int, int] = {}
+        self._reported: dict[int, int] = {}
 
     def reset(self) -> None:
         """Forget what was heard: a new term began."""
-        self._heard.clear()
+        self._reported.clear()
 
-    def heard(self, member: int, level: int) -> None:
-        self._heard[member] = level
+    def record(self, member: int, level: int) -> None:
+        self._reported[member] = level
 
     def common(self, members: Iterable[int]) -> int:
         """Return what all of these members understand; 0 while one of them has not spoken.
 
-        >>> levels = Levels()
-        >>> levels.heard(1, 3), levels.heard(2, 2)
+        >>> levels = FeatureLevels()
+        >>> levels.record(1, 3), levels.record(2, 2)
         (None, None)
         >>> levels.common([1, 2]), levels.common([1, 2, 3])
         (2, 0)
         """
-        return min(self._heard.get(member, 0) for member in members)
+        return min(self._reported.get(member, 0) for member in members)

@@ -13,33 +13,33 @@ import msgspec
 
 from faunadb.raft.entries import Index
 
-Released = Callable[[bool], None]  # True: proven; False: no longer leader, nothing was said
+Waiter = Callable[[bool], None]  # True: proven; False: no longer leader, nothing was said
 
 
 class _Round(msgspec.Struct):
     index: Index  # the last index of the views of this round
-    waiting: list[Released]
+    waiting: list[Waiter]
     confirmed: bool = False
 
 
-class Rounds:
+class ReadIndexBatcher:
     """The rounds of one leadership."""
 
     def __init__(self) -> None:
-        self._gathering: list[Released] = []
+        self._next_round: list[Waiter] = []
         self._rounds: dict[int, _Round] = {}
 
-    def join(self, released: Released) -> None:
+    def join(self, waiter: Waiter) -> None:
         """Wait for the round that begins at the end of this turn."""
-        self._gathering.append(released)
+        self._next_round.append(waiter)
 
-    def has_gathered(self) -> bool:
-        return bool(self._gathering)
+    def has_waiters(self) -> bool:
+        return bool(self._next_round)
 
     def begin(self, token: int, last: Index) -> None:
         """Begin the round `token` for all that gathered; their views end at `last`."""
-        self._rounds[token] = _Round(last, self._gathering)
-        self._gathering = []
+        self._rounds[token] = _Round(last, self._next_round)
+        self._next_round = []
 
     def confirmed(self, token: int, applied: Index) -> None:
         """The round is confirmed by a quorum."""
@@ -49,22 +49,22 @@ class Rounds:
 
     def failed(self, token: int) -> None:
         """The core could not confirm the round."""
-        found = self._rounds.pop(token, None)
-        for released in found.waiting if found else ():
-            released(False)  # noqa: FBT003
+        round_ = self._rounds.pop(token, None)
+        for waiter in round_.waiting if round_ else ():
+            waiter(False)  # noqa: FBT003
 
     def applied(self, applied: Index) -> None:
         """Release what was confirmed and is covered by `applied`."""
         ready = [t for t, r in self._rounds.items() if r.confirmed and r.index <= applied]
         for token in ready:
-            for released in self._rounds.pop(token).waiting:
-                released(True)  # noqa: FBT003
+            for waiter in self._rounds.pop(token).waiting:
+                waiter(True)  # noqa: FBT003
 
     def resign(self) -> None:
         """Tell everything that waits that leadership is lost."""
-        waiting, self._gathering = self._gathering, []
-        for found in self._rounds.values():
-            waiting.extend(found.waiting)
+        waiting, self._next_round = self._next_round, []
+        for round_ in self._rounds.values():
+            waiting.extend(round_.waiting)
         self._rounds.clear()
-        for released in waiting:
-            released(False)  # noqa: FBT003
+        for waiter in waiting:
+            waiter(False)  # noqa: FBT003

@@ -12,13 +12,13 @@ from enum import Enum, auto
 
 from faunadb.raft.entries import MemberId
 
-SERVED = 0  # the ticket of who has the turn: before all others
-NOTICE_S = 0.5  # for a ticket to reach the others
-SHOWN_S = 2.5  # a ticket that is not shown again is void
+GRANTED = 0  # the ticket of who has the turn: before all others
+PROPAGATION_S = 0.5  # for a ticket to reach the others
+TICKET_TTL_S = 2.5  # a ticket that is not shown again is void
 WAIT_S_MAX = 1800.0  # behind a copy that hangs
 
 
-class Stage(Enum):
+class SnapshotStage(Enum):
     """Where a member is with its next snapshot."""
 
     IDLE = auto()
@@ -26,32 +26,37 @@ class Stage(Enum):
     TAKING = auto()
 
 
-class Turns:
+class SnapshotScheduler:
     """One member's view of the queue. Times are seconds of its monotonic clock."""
 
     def __init__(self, own: MemberId) -> None:
-        self._own = own
-        self._drawn: tuple[int, float] | None = None
-        self._shown: dict[MemberId, tuple[int, float]] = {}
+        self._own_id = own
+        self._own_ticket: tuple[int, float] | None = None
+        self._peer_tickets: dict[MemberId, tuple[int, float]] = {}
 
-    def shown(self, member: MemberId, ticket: int, now_s: float) -> None:
+    def record_ticket(self, member: MemberId, ticket: int, now_s: float) -> None:
         """Another member showed its ticket."""
-        self._shown[member] = (ticket, now_s)
+        self._peer_tickets[member] = (ticket, now_s)
 
-    def ticket(self, stage: Stage, now_s: float) -> int | None:
-        """Return what to show now: `SERVED` when it is our turn, None when we want none."""
-        self._shown = {
-            member: shown for member, shown in self._shown.items() if now_s - shown[1] < SHOWN_S
+    def ticket(self, stage: SnapshotStage, now_s: float) -> int | None:
+        """Return what to show now: `GRANTED` when it is our turn, None when we want none."""
+        self._peer_tickets = {
+            member: seen
+            for member, seen in self._peer_tickets.items()
+            if now_s - seen[1] < TICKET_TTL_S
         }
-        if stage is not Stage.DUE:
-            self._drawn = None
-            return SERVED if stage is Stage.TAKING else None
-        own, drawn_s = self._drawn = self._drawn or (self._draw(), now_s)
-        is_first = all((own, self._own) < (its, who) for who, (its, _) in self._shown.items())
-        if now_s - drawn_s < (NOTICE_S if is_first else WAIT_S_MAX):
+        if stage is not SnapshotStage.DUE:
+            self._own_ticket = None
+            return GRANTED if stage is SnapshotStage.TAKING else None
+        own, taken_s = self._own_ticket = self._own_ticket or (self._next_ticket(), now_s)
+        is_first = all(
+            (own, self._own_id) < (ticket, member)
+            for member, (ticket, _) in self._peer_tickets.items()
+        )
+        if now_s - taken_s < (PROPAGATION_S if is_first else WAIT_S_MAX):
             return own
-        self._drawn = None  # after a copy that fails, the others come first
-        return SERVED
+        self._own_ticket = None  # after a copy that fails, the others come first
+        return GRANTED
 
-    def _draw(self) -> int:
-        return 1 + max((ticket for ticket, _ in self._shown.values()), default=SERVED)
+    def _next_ticket(self) -> int:
+        return 1 + max((ticket for ticket, _ in self._peer_tickets.values()), default=GRANTED)

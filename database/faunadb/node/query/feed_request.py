@@ -6,7 +6,7 @@ Values only: `feeds` answers them, `query` carries them.
 import msgspec
 
 
-class FeedAsked(msgspec.Struct, frozen=True, array_like=True):
+class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
     """A page of a source's events behind `start` (time, ordinal); None begins where the token says.
 
     `page_size` 0 only opens it. `changes` (time, ordinal, document) are what a stream was told of;
@@ -20,9 +20,9 @@ class FeedAsked(msgspec.Struct, frozen=True, array_like=True):
     changes: tuple[tuple[int, int, int], ...] | None = None
 
 
-class Opened(msgspec.Struct, frozen=True):
+class OpenedStream(msgspec.Struct, frozen=True):
     """Which keys a stream has to be woken for, and the place where it begins."""
 
     start: bytes
     end: bytes
-    place: tuple[int, int]
+    position: tuple[int, int]

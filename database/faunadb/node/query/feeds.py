@@ -25,43 +25,43 @@ from faunadb.fql.executor.sets import IndexSet, SingleSet
 from faunadb.fql.runtime.authorization import may_list
 from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.runtime.documents import collection_name
-from faunadb.fql.runtime.errors import denied
+from faunadb.fql.runtime.errors import permission_denied
 from faunadb.fql.runtime.state import READ, Context, Doc, Runtime
 from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.tagged import Format, encode_error, encode_result, fill_transaction_time
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Schema
 from faunadb.model.times import format_time
 from faunadb.model.values import Time, resolved
-from faunadb.node.query.feed_request import FeedAsked, Opened
+from faunadb.node.query.feed_request import FeedRequest, OpenedStream
 from faunadb.store.changes import (
     ORDINAL_MAX,
     Change,
-    Place,
-    Stretch,
+    EventPosition,
+    KeyRange,
     changes_since,
-    stretch_of_collection,
-    stretch_of_document,
-    stretch_of_terms,
+    collection_key_range,
+    document_key_range,
+    terms_key_range,
 )
-from faunadb.store.horizon import horizon_of
-from faunadb.store.index_entries import Site, entries_of
+from faunadb.store.horizon import collection_horizon
+from faunadb.store.index_entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView
 
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # a page that has as much is full; one event may have that alone
 STREAM_PAGE_BYTES_MAX = 256 * 1024  # of what a stream sends before it looks whether it was taken
-DEADLINE_SHARE = 0.95  # of its time after which a page ends with what it has (schema.md §9)
+DEADLINE_FRACTION = 0.95  # of its time after which a page ends with what it has (schema.md §9)
 
 CHANGE_STEPS = 150  # two looks at a document and the encoding of an event
 
 _encode = msgspec.json.Encoder().encode
 ViewAt = Callable[[int], QueryView]
 Changes = tuple[list[Change], bool]  # and whether those are all
-Latest = Callable[[Stretch, Place, int, Callable[[int], None]], Changes | None]
+CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
 
 
-class Reading(msgspec.Struct, frozen=True):
+class FeedContext(msgspec.Struct, frozen=True):
     """Under which circumstances a page is made; `is_late` says when to end it."""
 
     reader: Reader
@@ -71,32 +71,32 @@ class Reading(msgspec.Struct, frozen=True):
     ts: int  # the snapshot: everything up to here is in the reader
     budget: Budget
     is_late: Callable[[], bool]
-    latest: Latest | None
+    cached_changes: CachedChanges | None
 
 
-class _Source(msgspec.Struct, frozen=True):
+class _ResolvedSource(msgspec.Struct, frozen=True):
     parts: Parts
-    stretch: Stretch
-    place: Place
+    stretch: KeyRange
+    place: EventPosition
     index: IndexDefinition | None
     head: bytes  # of the index's entries
 
 
-def answer_feed(asked: FeedAsked, reading: Reading) -> bytes:
-    """Return a page of events, or for `page_size` 0 an `Opened` in MessagePack.
+def answer_feed(request: FeedRequest, feed: FeedContext) -> bytes:
+    """Return a page of events, or for `page_size` 0 an `OpenedStream` in MessagePack.
 
     Raises `InvalidRequest` for a source that cannot be followed (any more), and `OverBudget`.
     """
     try:
-        source = _open(asked, reading)
+        source = _open(request, feed)
     except RecursionError:
-        if not reading.budget.deep:
+        if not feed.budget.deep:
             raise OverBudget("stack") from None
         raise InvalidRequest("The source of events nests too deep.") from None
-    if not asked.page_size:
+    if not request.page_size:
         stretch = source.stretch
-        return msgspec.msgpack.encode(Opened(stretch.start, stretch.end, source.place))
-    page = _Page(asked, reading, source)
+        return msgspec.msgpack.encode(OpenedStream(stretch.start, stretch.end, source.place))
+    page = _Page(request, feed, source)
     page.fill()
     return page.encoded()
 
@@ -104,43 +104,43 @@ def answer_feed(asked: FeedAsked, reading: Reading) -> bytes:
 # ---------------------------------------------------------------- the source
 
 
-def _open(asked: FeedAsked, reading: Reading) -> _Source:
+def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     rt = Runtime(
-        reading.view_at(reading.ts),
-        reading.context,
-        compiler_of(reading.schema),
-        left=reading.budget.steps_max,
+        feed.view_at(feed.ts),
+        feed.context,
+        compiler_of(feed.schema),
+        left=feed.budget.steps_max,
     )
     try:
-        source, start = decode_event_source(rt, asked.token)
+        source, start = decode_event_source(rt, request.token)
     except QueryError:
-        dot = "" if asked.stream else "."
+        dot = "" if request.stream else "."
         raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
-    begins = Place(reading.ts if start is None else start, ORDINAL_MAX)
-    place = begins if asked.start is None else Place(*asked.start)
-    if asked.stream and place.ts < begins.ts:
+    created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
+    place = created if request.start is None else EventPosition(*request.start)
+    if request.stream and place.ts < created.ts:
         raise InvalidRequest(
             "Invalid stream start time: Stream start time can not be before the stream create time."
         )
     parts = parts_of(source)
-    what = "stream" if asked.stream else "event source"
-    if parts.coll not in reading.schema.collections:
-        raise InvalidRequest(f"Error evaluating provided {what}, the collection does not exist.")
-    begins_now = not (asked.stream and asked.page_size)
-    if begins_now and not may_list(rt, parts.coll):
-        raise InvalidRequest(f"Error evaluating provided {what}, {_refusal(rt, parts)}")
-    reading.budget.spent = reading.budget.steps_max - rt.left
-    return _placed(rt, parts, place)
+    noun = "stream" if request.stream else "event source"
+    if parts.coll not in feed.schema.collections:
+        raise InvalidRequest(f"Error evaluating provided {noun}, the collection does not exist.")
+    is_opening = not (request.stream and request.page_size)
+    if is_opening and not may_list(rt, parts.coll):
+        raise InvalidRequest(f"Error evaluating provided {noun}, {_permission_message(rt, parts)}")
+    feed.budget.spent = feed.budget.steps_max - rt.steps_left
+    return _resolve_source(rt, parts, place)
 
 
-def _refusal(rt: Runtime, parts: Parts) -> str:
+def _permission_message(rt: Runtime, parts: Parts) -> str:
     """Say to who may read nothing of a source what making it would have said."""
     if isinstance(parts.base, SingleSet):
         return "Insufficient privileges to create a stream on the source document."
-    return denied(collection_name(rt, parts.coll)).message
+    return permission_denied(collection_name(rt, parts.coll)).message
 
 
-def _placed(rt: Runtime, parts: Parts, place: Place) -> _Source:
+def _resolve_source(rt: Runtime, parts: Parts, place: EventPosition) -> _ResolvedSource:
     """Find the keys that the source's base stands for."""
     scope, base = rt.schema.scope, parts.base
     match base:
@@ -149,10 +149,12 @@ def _placed(rt: Runtime, parts: Parts, place: Place) -> _Source:
             assert index is not None, "decoding looked for it"
             terms = [resolved(term, Time.from_micros(rt.view.snapshot_ts)) for term in base.terms]
             head = keys.terms_prefix(scope, index.id, terms)
-            return _Source(parts, stretch_of_terms(head), place, index, head)
+            return _ResolvedSource(parts, terms_key_range(head), place, index, head)
         case SingleSet(value=Doc() as doc):
-            return _Source(parts, stretch_of_document(scope, doc.coll, doc.id), place, None, b"")
-    return _Source(parts, stretch_of_collection(scope, parts.coll), place, None, b"")
+            return _ResolvedSource(
+                parts, document_key_range(scope, doc.coll, doc.id), place, None, b""
+            )
+    return _ResolvedSource(parts, collection_key_range(scope, parts.coll), place, None, b"")
 
 
 # ---------------------------------------------------------------- the page
@@ -161,24 +163,24 @@ def _placed(rt: Runtime, parts: Parts, place: Place) -> _Source:
 class _Page:
     """The page that is being made."""
 
-    def __init__(self, asked: FeedAsked, reading: Reading, source: _Source) -> None:
-        self._asked, self._reading, self._source = asked, reading, source
-        self._place = source.place
+    def __init__(self, request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -> None:
+        self._request, self._feed, self._source = request, feed, source
+        self._position = source.place
         self._events: list[bytes] = []
         self._bytes = self._reads = self._bytes_read = 0
         self._has_next = False
-        self._compiler = compiler_of(reading.schema)
-        self._compute = computer(reading.schema, self._compiler)
+        self._compiler = compiler_of(feed.schema)
+        self._compute = computer(feed.schema, self._compiler)
 
     def fill(self) -> None:
         """Look at one change after the other until the page is full or nothing is left."""
-        horizon = horizon_of(self._collection(), self._reading.ts)
-        if self._asked.changes is None and self._place.ts < horizon:
+        horizon = collection_horizon(self._collection(), self._feed.ts)
+        if self._request.changes is None and self._position.ts < horizon:
             text = (
-                f"Stream start time {_time(self._place.ts)} is too far in the past. "
+                f"Stream start time {_format_micros(self._position.ts)} is too far in the past. "
                 "Recreate the stream and try again."
             )
-            self._failed(QueryError("invalid_stream_start_time", text), horizon)
+            self._add_error(QueryError("invalid_stream_start_time", text), horizon)
             return
         complete = False
         while not complete:
@@ -188,120 +190,124 @@ class _Page:
                     self._has_next = True
                     return
                 try:
-                    self._look_at(change)
+                    self._process_change(change)
                 except QueryError as error:
-                    self._failed(error, change.ts)
-                    self._place = change.place
+                    self._add_error(error, change.ts)
+                    self._position = change.position
                     self._has_next = not complete or change is not changes[-1]
                     if self._has_next:
                         return
-        if self._asked.changes is None:
-            self._place = max(self._place, Place(self._reading.ts, ORDINAL_MAX))
+        if self._request.changes is None:
+            self._position = max(self._position, EventPosition(self._feed.ts, ORDINAL_MAX))
 
     def encoded(self) -> bytes:
         """Return the answer of `/feed/1`."""
         return b'{"events":[%s],"cursor":%s,"has_next":%s,"stats":%s}' % (
             b",".join(self._events),
-            _encode(encode_position(*self._place)),
+            _encode(encode_position(*self._position)),
             b"true" if self._has_next else b"false",
-            _stats(self._reading.budget.spent, self._reads, self._bytes_read),
+            _stats(self._feed.budget.spent, self._reads, self._bytes_read),
         )
 
     def _is_full(self) -> bool:
         return (
-            len(self._events) >= self._asked.page_size
-            or self._bytes >= (STREAM_PAGE_BYTES_MAX if self._asked.stream else PAGE_BYTES_MAX)
-            or self._reading.is_late()
-            or self._is_enough()
+            len(self._events) >= self._request.page_size
+            or self._bytes >= (STREAM_PAGE_BYTES_MAX if self._request.stream else PAGE_BYTES_MAX)
+            or self._feed.is_late()
+            or self._should_yield()
         )
 
-    def _is_enough(self) -> bool:
+    def _should_yield(self) -> bool:
         """Return whether it is better to be asked again.
 
         A stream does rather than wait for a worker; and in a worker there is no more to be had.
         """
-        budget = self._reading.budget
-        moved = self._place > self._source.place
-        return moved and (self._asked.stream or budget.deep) and 2 * budget.spent > budget.steps_max
+        budget = self._feed.budget
+        advanced = self._position > self._source.place
+        return (
+            advanced
+            and (self._request.stream or budget.deep)
+            and 2 * budget.spent > budget.steps_max
+        )
 
     def _changes(self) -> Changes:
         """Return changes behind the place, and whether those are all."""
-        told = self._asked.changes
-        if told is not None:
-            found = [Change(*change) for change in told]
-            return [change for change in found if change.place > self._place], True
-        reading = self._reading
-        if reading.latest is not None:
-            known = reading.latest(self._source.stretch, self._place, reading.ts, self._spend)
-            if known is not None:
-                return known
+        notified = self._request.changes
+        if notified is not None:
+            found = [Change(*change) for change in notified]
+            return [change for change in found if change.position > self._position], True
+        feed = self._feed
+        if feed.cached_changes is not None:
+            cached = feed.cached_changes(self._source.stretch, self._position, feed.ts, self._spend)
+            if cached is not None:
+                return cached
         return changes_since(
-            reading.reader, self._source.stretch, self._place, reading.ts, self._spend
+            feed.reader, self._source.stretch, self._position, feed.ts, self._spend
         )
 
-    def _look_at(self, change: Change) -> None:
+    def _process_change(self, change: Change) -> None:
         """Add the event of a change, if it is one. Raises `QueryError`, `OverBudget`."""
         self._spend(CHANGE_STEPS)
-        reading, before_spent = self._reading, self._reading.budget.spent
-        views = reading.view_at(change.ts - 1), reading.view_at(change.ts)
+        feed, before_spent = self._feed, self._feed.budget.spent
+        views = feed.view_at(change.ts - 1), feed.view_at(change.ts)
         before, after = map(self._runtime, views)
         try:
-            found = happened(self._source.parts, change.doc_id, before, after, self._inside)
+            found = happened(self._source.parts, change.doc_id, before, after, self._in_base_set)
             data = None
             if found is not None:
                 data = fill_transaction_time(encode_result(found.data, Format.TAGGED), change.ts)
         except RecursionError:
-            if not reading.budget.deep:
+            if not feed.budget.deep:
                 raise OverBudget("stack") from None
             raise QueryError("stack_overflow", "A document is too deep.") from None
         finally:
-            steps = reading.budget.steps_max - before_spent
+            steps = feed.budget.steps_max - before_spent
             self._spend(2 * steps - before.left - after.left)
         reads, bytes_read = before.reads + after.reads, sum(view.bytes_read for view in views)
         self._reads += reads
         self._bytes_read += bytes_read
-        self._place = change.place
+        self._position = change.position
         if found is not None and data is not None:
-            steps = reading.budget.spent - before_spent
+            steps = feed.budget.spent - before_spent
             self._add(found, data, _stats(steps, reads, bytes_read))
 
     def _add(self, found: Happened, data: bytes, stats: bytes) -> None:
         event = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
             found.kind.encode(),
             data,
-            self._place.ts,
-            _encode(encode_position(*self._place)),
+            self._position.ts,
+            _encode(encode_position(*self._position)),
             stats,
         )
         self._events.append(event)
         self._bytes += len(event)
 
-    def _failed(self, error: QueryError, ts: int) -> None:
+    def _add_error(self, error: QueryError, ts: int) -> None:
         """End the page with an error at `ts`."""
-        said = fill_transaction_time(encode_error(error, Format.TAGGED), ts)
-        self._events.append(b'{"type":"error","error":%s,"stats":%s}' % (said, _stats(0, 0, 0)))
+        encoded = fill_transaction_time(encode_error(error, Format.TAGGED), ts)
+        self._events.append(b'{"type":"error","error":%s,"stats":%s}' % (encoded, _stats(0, 0, 0)))
 
     def _runtime(self, view: QueryView) -> Runtime:
-        reading = self._reading
-        left = reading.budget.steps_max - reading.budget.spent
-        rt = Runtime(view, reading.context, self._compiler, left=left)
-        rt.limit, rt.place = READ, "set functions"
+        feed = self._feed
+        left = feed.budget.steps_max - feed.budget.spent
+        rt = Runtime(view, feed.context, self._compiler, steps_left=left)
+        rt.effect_limit, rt.effect_scope = READ, "set functions"
         return rt
 
-    def _inside(self, document: Document) -> bool:
+    def _in_base_set(self, document: Document) -> bool:
         """Return whether a version is in the set that the source is built on."""
-        source, reading = self._source, self._reading
+        source, feed = self._source, self._feed
         if source.index is None:
             return True
-        site = Site(reading.schema.scope, self._collection(), self._compute, reading.ts)
-        entries = entries_of(site, source.index, document)
+        site = IndexContext(feed.schema.scope, self._collection(), self._compute, feed.ts)
+        entries = compute_entries(site, source.index, document)
         return any(prefix.startswith(source.head) for prefix in entries)
 
     def _collection(self) -> CollectionDefinition:
-        return self._reading.schema.collections[self._source.parts.coll]
+        return self._feed.schema.collections[self._source.parts.coll]
 
     def _spend(self, steps: int) -> None:
-        budget = self._reading.budget
+        budget = self._feed.budget
         budget.spent += steps
         if budget.spent > budget.steps_max:
             raise OverBudget
@@ -314,5 +320,5 @@ def _stats(steps: int, reads: int, bytes_read: int) -> bytes:
     )
 
 
-def _time(ts: int) -> str:
+def _format_micros(ts: int) -> str:
     return format_time(Time.from_micros(ts))

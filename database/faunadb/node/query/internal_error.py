@@ -12,9 +12,9 @@ import struct
 
 import msgspec
 
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 
-BUGS = (
+INTERNAL_ERRORS = (
     ArithmeticError,
     AssertionError,
     AttributeError,
@@ -25,12 +25,12 @@ BUGS = (
     ValueError,
     struct.error,  # a number that does not fit its place in a key
 )
-_SAID = msgspec.json.encode(
+_BODY = msgspec.json.encode(
     {
         "code": "internal_error",
         "message": "The database failed on this query by a fault of its own. Nothing of the query"
         " was applied; the log of the member says where it failed.",
     }
 )
-BROKEN = Answer(500, _SAID, "", 0, 0)
+INTERNAL_ERROR_ANSWER = QueryResponse(500, _BODY, "", 0, 0)
 """The answer to such a query."""

@@ -12,8 +12,8 @@ import msgspec
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.credentials import Claim
 from faunadb.fql.schema_api.endpoints import SchemaAsked
-from faunadb.model.codec import Answer, RequestId
-from faunadb.node.query.feed_request import FeedAsked
+from faunadb.model.codec import QueryResponse, RequestId
+from faunadb.node.query.feed_request import FeedRequest
 
 ATTEMPTS_DEFAULT = 5
 HOLD_WITHOUT_LEADER_S = 5.0
@@ -22,7 +22,7 @@ HOLD_WITHOUT_LEADER_S = 5.0
 class Caller(msgspec.Struct, frozen=True, array_like=True):
     """Whose rights apply: the root's, or those of a claim; and in which database.
 
-    A claim is proven only where the query is evaluated, by `Language.enter`, and there alone the
+    A claim is proven only where the query is evaluated, by `QueryEngine.enter`, and there alone the
     database is found: till then a caller with a claim has no rights, and `role` is "", which
     nobody takes for a role.
     """
@@ -30,7 +30,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
     role: str = "admin"  # of the root secret: admin | server | .. | @role/Name | @doc/Coll/ID
     path: tuple[str, ...] = ()  # names of databases, down from that of the secret
     claim: Claim | None = None
-    asked: str = ""  # the scope that a claim's secret came with, as `role`
+    requested_role: str = ""  # the scope that a claim's secret came with, as `role`
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):
@@ -45,10 +45,10 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     typecheck: bool = False
     request: RequestId | None = None
     attempt: int = 1  # above 1: an earlier sending may still be on its way somewhere
-    feed: FeedAsked | None = None  # events of a source instead of a program: `body` is empty
+    feed: FeedRequest | None = None  # events of a source instead of a program: `body` is empty
     schema: SchemaAsked | None = None  # of the schema's files instead of a program
     hints: bool = False  # tell what makes it read more than it needs
-    typecheck_unsaid: bool = False  # the database's setting counts; `typecheck` is False then
+    typecheck_unspecified: bool = False  # the database's setting counts; `typecheck` is False then
 
 
 class NotReadOnly(Exception):
@@ -56,5 +56,5 @@ class NotReadOnly(Exception):
     the newest; or it wants a new id. Only a leader can do either."""
 
 
-Outcome = Answer | FaunaError  # errors of the query itself are answers
+Outcome = QueryResponse | FaunaError  # errors of the query itself are answers
 Reply = Callable[[Outcome], None]

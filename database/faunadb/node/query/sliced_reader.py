@@ -6,7 +6,7 @@ not change, so a read at an applied timestamp sees one state throughout; effects
 are validated anyway.
 
 Trap: a program may compute for minutes between two reads. Another thread has to call
-`give_back_if_old` now and then; that, and nothing else here, may be called from there.
+`release_if_expired` now and then; that, and nothing else here, may be called from there.
 """
 
 import threading
@@ -27,15 +27,15 @@ class SlicedReader:
         self._lock = threading.Lock()  # around each single use of what is open
         self._context: AbstractContextManager[Reader] | None = None
         self._reader: Reader | None = None
-        self._since_s = 0.0
+        self._opened_s = 0.0
 
     def get(self, key: bytes) -> bytes | None:
         with self._lock:
-            return self._now().get(key)
+            return self._current_reader().get(key)
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         with self._lock:
-            return self._now().first(start, end)
+            return self._current_reader().first(start, end)
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
@@ -44,9 +44,9 @@ class SlicedReader:
         rows: Iterator[tuple[bytes, bytes]] = iter(())
         while True:
             with self._lock:
-                now = self._now()
-                if now is not reader:
-                    reader = now
+                current = self._current_reader()
+                if current is not reader:
+                    reader = current
                     rows = reader.scan(start, end, reverse=reverse)
                 pair = next(rows, None)
             if pair is None:
@@ -57,10 +57,10 @@ class SlicedReader:
             else:
                 start = pair[0] + b"\0"
 
-    def give_back_if_old(self) -> None:
+    def release_if_expired(self) -> None:
         """Give back what is open for too long; safe in any thread."""
         with self._lock:
-            if self._is_old():
+            if self._is_expired():
                 self._close()
 
     def close(self) -> None:
@@ -73,14 +73,14 @@ class SlicedReader:
             self._context.__exit__(None, None, None)
             self._context = self._reader = None
 
-    def _now(self) -> Reader:
-        if self._is_old():
+    def _current_reader(self) -> Reader:
+        if self._is_expired():
             self._close()
         if self._reader is None:
             self._context = self._kv.read()
             self._reader = self._context.__enter__()
-            self._since_s = self._clock.monotonic_s()
+            self._opened_s = self._clock.monotonic_s()
         return self._reader
 
-    def _is_old(self) -> bool:
-        return self._clock.monotonic_s() - self._since_s >= SLICE_S
+    def _is_expired(self) -> bool:
+        return self._clock.monotonic_s() - self._opened_s >= SLICE_S

@@ -9,63 +9,63 @@ Trap: a follower is told inside of the application of entries. He notes it and l
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
-from faunadb.store.changes import Change, Stretch, changes_in
+from faunadb.store.changes import Change, KeyRange, changes_in
 from faunadb.store.keyspace.keys import HEAD_BYTES
 
 
-class Follower(Protocol):
-    def touched(self, changes: Sequence[Change]) -> None:
+class Subscriber(Protocol):
+    def on_changes(self, changes: Sequence[Change]) -> None:
         """One transaction wrote these documents; must only take note of it."""
         ...
 
-    def broken(self) -> None:
+    def on_state_replaced(self) -> None:
         """The state is another one from here on: what was missed is not known."""
         ...
 
 
-class Followers:
+class Subscriptions:
     """All who follow at one member, by what they watch."""
 
     def __init__(self) -> None:
-        self._watched: dict[bytes, dict[Stretch, dict[Follower, None]]] = {}
+        self._by_prefix: dict[bytes, dict[KeyRange, dict[Subscriber, None]]] = {}
 
     def __bool__(self) -> bool:
         """Return whether anybody follows."""
-        return bool(self._watched)
+        return bool(self._by_prefix)
 
-    def add(self, stretch: Stretch, follower: Follower) -> None:
-        """Tell `follower` of all transactions that are applied from now on."""
-        self._watched.setdefault(stretch.head, {}).setdefault(stretch, {})[follower] = None
+    def add(self, stretch: KeyRange, subscriber: Subscriber) -> None:
+        """Tell `subscriber` of all transactions that are applied from now on."""
+        self._by_prefix.setdefault(stretch.head, {}).setdefault(stretch, {})[subscriber] = None
 
-    def remove(self, stretch: Stretch, follower: Follower) -> None:
+    def remove(self, stretch: KeyRange, subscriber: Subscriber) -> None:
         """Tell him no more; nothing when he was not there."""
-        stretches = self._watched.get(stretch.head, {})
-        here = stretches.get(stretch, {})
-        here.pop(follower, None)
-        if not here:
+        stretches = self._by_prefix.get(stretch.head, {})
+        subscribers = stretches.get(stretch, {})
+        subscribers.pop(subscriber, None)
+        if not subscribers:
             stretches.pop(stretch, None)
         if not stretches:
-            self._watched.pop(stretch.head, None)
+            self._by_prefix.pop(stretch.head, None)
 
     def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
         """The transaction at `ts` microseconds is in the state."""
-        if not self._watched:
+        if not self._by_prefix:
             return
         written: dict[bytes, list[bytes]] = {}
         for key, raw in writes:
-            if raw is not None and key[:HEAD_BYTES] in self._watched:
+            if raw is not None and key[:HEAD_BYTES] in self._by_prefix:
                 written.setdefault(key[:HEAD_BYTES], []).append(key)
-        for head, found in written.items():
-            for stretch, followers in self._watched[head].items():
-                changes = changes_in(ts, found, stretch)
+        for head, keys in written.items():
+            for stretch, subscribers in self._by_prefix[head].items():
+                changes = changes_in(ts, keys, stretch)
                 if changes:
-                    for follower in followers:
-                        follower.touched(changes)
+                    for subscriber in subscribers:
+                        subscriber.on_changes(changes)
 
-    def swapped(self) -> None:
+    def state_replaced(self) -> None:
         """The whole state was replaced."""
-        watched, self._watched = self._watched, {}
-        for stretches in watched.values():
-            for followers in stretches.values():
-                for follower in followers:
-                    follower.broken()
+        by_prefix, self._by_prefix = self._by_prefix, {}
+        for stretches in by_prefix.values():
+            for subscribers in stretches.values():
+                for subscriber in subscribers:
+                    subscriber.on_state_replaced()

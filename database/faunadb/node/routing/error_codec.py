@@ -15,29 +15,29 @@ from faunadb.errors import (
     TooManyPending,
 )
 
-_KINDS: dict[str, type[FaunaError]] = {
+_ERROR_TYPES: dict[str, type[FaunaError]] = {
     "invalid": InvalidRequest,
     "pending": TooManyPending,
     "deadline": DeadlineExceeded,
     "unknown": OutcomeUnknown,
     "contended": Contended,
 }
-_NAMES = {kind: name for name, kind in _KINDS.items()}
+_NAMES = {error_type: name for name, error_type in _ERROR_TYPES.items()}
 
 
-def encode_fault(fault: FaunaError) -> bytes:
+def encode_refusal(error: FaunaError) -> bytes:
     """Encode a refusal; errors of queries travel as answers, already rendered."""
-    name = next((n for kind, n in _NAMES.items() if isinstance(fault, kind)), "unknown")
-    return msgspec.msgpack.encode((name, str(fault)))
+    name = next((n for error_type, n in _NAMES.items() if isinstance(error, error_type)), "unknown")
+    return msgspec.msgpack.encode((name, str(error)))
 
 
-def decode_fault(data: bytes) -> FaunaError:
-    """Undo `encode_fault`; raises `Malformed`."""
+def decode_refusal(data: bytes) -> FaunaError:
+    """Undo `encode_refusal`; raises `Malformed`."""
     try:
         name, text = msgspec.msgpack.decode(data, type=tuple[str, str])
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Malformed(f"not a refusal: {error}") from error
-    kind = _KINDS.get(name)
-    if kind is None:
+    error_type = _ERROR_TYPES.get(name)
+    if error_type is None:
         raise Malformed(f"unknown refusal {name!r}")
-    return kind(text)
+    return error_type(text)

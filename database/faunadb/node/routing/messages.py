@@ -9,7 +9,7 @@ from typing import Annotated
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.disk_admission import FOR_ALL
 from faunadb.node.query.request import Query
 
@@ -25,12 +25,12 @@ class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """The leader's answer to `Forward`: an answer, an error of the query, or `NotLeader`."""
 
     call: int
-    answer: Answer | None = None
+    answer: QueryResponse | None = None
     error: bytes = b""  # `node/routing/error_codec.py` encodes the exception
     not_leader: bool = False  # nothing was proposed: ask again elsewhere
 
 
-class ReadPointAsked(msgspec.Struct, frozen=True, array_like=True, tag=3):
+class ReadPointRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """Issue `count` read timestamps, all above `last_txn_ts` (SAFETY 8, 10)."""
 
     call: int
@@ -47,7 +47,7 @@ class ReadPoint(msgspec.Struct, frozen=True, array_like=True, tag=4):
     error: bytes = b""
 
 
-class WallClock(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A member's wall clock, said to the leader of `term` once a second (SAFETY 11).
 
     With it go what its program understands (`node/cluster/feature_level.py`) and its room
@@ -68,7 +68,7 @@ class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The leader's answer to `WallClock`: what time the cluster says it is (SAFETY 11)."""
+    """The leader's answer to `MemberStatus`: what time the cluster says it is (SAFETY 11)."""
 
     term: int
     now_us: int
@@ -85,9 +85,9 @@ class SnapshotTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
 NodeMessage = (
     Forward
     | Forwarded
-    | ReadPointAsked
+    | ReadPointRequest
     | ReadPoint
-    | WallClock
+    | MemberStatus
     | HashReport
     | ClusterTime
     | SnapshotTicket

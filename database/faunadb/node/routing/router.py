@@ -24,13 +24,19 @@ from faunadb.errors import (
 )
 from faunadb.model.codec import RequestId
 from faunadb.node.query.request import HOLD_WITHOUT_LEADER_S, NotReadOnly, Outcome, Query, Reply
-from faunadb.node.routing.error_codec import decode_fault
-from faunadb.node.routing.messages import Forward, Forwarded, NodeMessage, ReadPoint, ReadPointAsked
-from faunadb.ports import Chance, Clock
+from faunadb.node.routing.error_codec import decode_refusal
+from faunadb.node.routing.messages import (
+    Forward,
+    Forwarded,
+    NodeMessage,
+    ReadPoint,
+    ReadPointRequest,
+)
+from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 
 QUERIES_PENDING_MAX = 8192  # queries of clients that this member has taken and not answered
-CALL_BYTES = 7  # of the first number of a process: two processes never meet, none overflows
+CALL_ID_BYTES = 7  # of the first number of a process: two processes never meet, none overflows
 OUTCOME_GRACE_S = 0.25  # a leader answers 440 or 503 itself; wait that much longer for it
 
 
@@ -43,7 +49,7 @@ ReadDone = Callable[[Outcome | NotReadOnly], None]
 PointDone = Callable[[ReadPoint], None]
 
 
-class Local(Protocol):
+class LocalMember(Protocol):
     """What the gateway asks of the member that it belongs to."""
 
     @property
@@ -87,27 +93,27 @@ class _Pending(msgspec.Struct):
     hold_until_s: float  # without a leader: give up then with 429
     sent_to: MemberId = MemberId(0)
     proposed: bool = False  # somebody may have proposed it: 440 and 429 are no longer true
-    handed_count: int = 0  # to leaders; what a later one refuses an earlier one may have proposed
+    send_count: int = 0  # to leaders; what a later one refuses an earlier one may have proposed
 
 
-class _PointAsked(msgspec.Struct, frozen=True):
+class _ReadBatch(msgspec.Struct, frozen=True):
     """Reads that wait for the read points that `leader` was asked for."""
 
     leader: MemberId
     reads: list[int]
 
 
-class Gateway:
+class Router:
     """Takes queries, finds who can answer them, and answers exactly once."""
 
-    def __init__(self, local: Local, clock: Clock, chance: Chance) -> None:
+    def __init__(self, local: LocalMember, clock: Clock, chance: Random) -> None:
         self._local, self._clock, self._chance = local, clock, chance
         self._pending: dict[int, _Pending] = {}
         # A leader may answer what an earlier process of this member asked: no number comes twice.
-        self._calls = int.from_bytes(chance.bytes(CALL_BYTES), "big")
+        self._calls = int.from_bytes(chance.bytes(CALL_ID_BYTES), "big")
         self._unsent: list[int] = []  # no leader, or not connected to it
         self._reads: list[int] = []  # want a read point at the end of this turn
-        self._points: dict[int, _PointAsked] = {}
+        self._read_batches: dict[int, _ReadBatch] = {}
 
     @property
     def pending_count(self) -> int:
@@ -135,41 +141,41 @@ class Gateway:
         )
         self._dispatch(call)
 
-    def end_of_turn(self) -> None:
+    def flush_batch(self) -> None:
         """Ask for the read points of all reads that came in this turn, at once."""
         if not self._reads:
             return
         reads, self._reads = self._reads, []
-        self._ask_point(reads)
+        self._request_read_points(reads)
 
-    def _ask_point(self, reads: list[int]) -> None:
+    def _request_read_points(self, reads: list[int]) -> None:
         reads = [read for read in reads if read in self._pending]
         if not reads:
             return
         highest = max(self._pending[read].query.last_txn_ts for read in reads)
         leader = self._local.leader
         call = self._next_call()
-        self._points[call] = _PointAsked(leader, reads)
+        self._read_batches[call] = _ReadBatch(leader, reads)
         if leader == self._local.own_id:
-            self._local.read_point(len(reads), highest, lambda p: self._point_came(call, p))
+            self._local.read_point(len(reads), highest, lambda p: self._on_read_point(call, p))
             return
-        asked = ReadPointAsked(call, len(reads), highest)
-        if not leader or not self._local.send(leader, asked):
-            del self._points[call]
+        request = ReadPointRequest(call, len(reads), highest)
+        if not leader or not self._local.send(leader, request):
+            del self._read_batches[call]
             self._unsent.extend(reads)
 
-    def forwarded(self, answer: Forwarded) -> None:
+    def on_forwarded(self, answer: Forwarded) -> None:
         """The leader answered a query that this member forwarded."""
         if answer.answer is not None:
             self._finish(answer.call, answer.answer)
         elif answer.not_leader:
             self._retry(answer.call)
         else:
-            self._finish(answer.call, _fault(answer.error))
+            self._finish(answer.call, _parse_refusal(answer.error))
 
-    def point_came(self, point: ReadPoint) -> None:
+    def on_read_point(self, point: ReadPoint) -> None:
         """The leader issued (or refused) a read point."""
-        self._point_came(point.call, point)
+        self._on_read_point(point.call, point)
 
     def leader_changed(self) -> None:
         """Send again what waited for a leader, and what an earlier leader did not answer.
@@ -177,22 +183,22 @@ class Gateway:
         A request id makes the second sending harmless.
         """
         leader = self._local.leader
-        self._take_back(lambda asked: asked != leader)
+        self._requeue(lambda target: target != leader)
         if leader:
             self._resend()
 
     def disconnected(self, member: MemberId) -> None:
         """A link to or from `member` broke: what it was asked, or its answer, may be lost."""
-        self._take_back(lambda asked: asked == member)
+        self._requeue(lambda target: target == member)
 
-    def _take_back(self, lost: Callable[[MemberId], bool]) -> None:
-        """Put what was handed to a member for whom `lost` holds back among what is unsent."""
-        for call, asked in list(self._points.items()):
-            if lost(asked.leader):
-                del self._points[call]
-                self._unsent.extend(asked.reads)
+    def _requeue(self, is_lost: Callable[[MemberId], bool]) -> None:
+        """Put what was handed to a member for whom `is_lost` holds back among what is unsent."""
+        for call, batch in list(self._read_batches.items()):
+            if is_lost(batch.leader):
+                del self._read_batches[call]
+                self._unsent.extend(batch.reads)
         for call, pending in list(self._pending.items()):
-            if pending.sent_to and lost(pending.sent_to):
+            if pending.sent_to and is_lost(pending.sent_to):
                 self._retry(call)
 
     def tick(self) -> None:
@@ -203,9 +209,13 @@ class Gateway:
         for call, pending in list(self._pending.items()):
             if call in unsent and not pending.proposed:
                 if now >= pending.hold_until_s:
-                    self._finish(call, _late(pending, now, "The cluster has no leader now."))
+                    self._finish(
+                        call, _unanswered_error(pending, now, "The cluster has no leader now.")
+                    )
             elif now >= pending.deadline_s + OUTCOME_GRACE_S:
-                self._finish(call, _late(pending, now, "The leader did not answer in time."))
+                self._finish(
+                    call, _unanswered_error(pending, now, "The leader did not answer in time.")
+                )
         if self._unsent and self._local.leader:
             self._resend()
 
@@ -213,7 +223,7 @@ class Gateway:
         """Answer all who wait: this member has left the cluster, or ends."""
         now = self._clock.monotonic_s()
         for call, pending in list(self._pending.items()):
-            self._finish(call, _late(pending, now, "This member has left the cluster."))
+            self._finish(call, _unanswered_error(pending, now, "This member has left the cluster."))
 
     def _dispatch(self, call: int) -> None:
         pending = self._pending[call]
@@ -222,44 +232,48 @@ class Gateway:
             self._unsent.append(call)
         elif pending.read_only:
             self._reads.append(call)
-        elif not self._named(pending):
+        elif not self._ensure_request_id(pending):
             self._unsent.append(call)
         elif leader == self._local.own_id:
             pending.sent_to, pending.proposed = leader, True
-            pending.handed_count += 1
-            self._local.write(pending.query, pending.deadline_s, lambda o: self._came(call, o))
+            pending.send_count += 1
+            self._local.write(
+                pending.query, pending.deadline_s, lambda o: self._on_local_outcome(call, o)
+            )
         else:
             self._forward(call, pending, leader)
 
     def _forward(self, call: int, pending: _Pending, leader: MemberId) -> None:
-        left_ms = int((pending.deadline_s - self._clock.monotonic_s()) * 1000)
-        if left_ms <= 0:
-            self._finish(call, _late(pending, self._clock.monotonic_s(), "Too late to begin."))
+        remaining_ms = int((pending.deadline_s - self._clock.monotonic_s()) * 1000)
+        if remaining_ms <= 0:
+            self._finish(
+                call, _unanswered_error(pending, self._clock.monotonic_s(), "Too late to begin.")
+            )
             return
-        query = msgspec.structs.replace(pending.query, timeout_ms=left_ms)
+        query = msgspec.structs.replace(pending.query, timeout_ms=remaining_ms)
         if self._local.send(leader, Forward(call, query)):
             pending.sent_to = leader
             pending.proposed = True
-            pending.handed_count += 1
+            pending.send_count += 1
         else:
             self._unsent.append(call)
 
-    def _came(self, call: int, outcome: Outcome | NotLeader) -> None:
+    def _on_local_outcome(self, call: int, outcome: Outcome | NotLeader) -> None:
         if isinstance(outcome, NotLeader):
             self._retry(call)
         else:
             self._finish(call, outcome)
 
-    def _point_came(self, call: int, point: ReadPoint) -> None:
-        asked = self._points.pop(call, None)
-        reads = [read for read in asked.reads if read in self._pending] if asked else []
+    def _on_read_point(self, call: int, point: ReadPoint) -> None:
+        batch = self._read_batches.pop(call, None)
+        reads = [read for read in batch.reads if read in self._pending] if batch else []
         if point.error and len(reads) > 1:
             middle = len(reads) // 2  # one of them asks for too much; the others are not to blame
-            self._ask_point(reads[:middle])
-            self._ask_point(reads[middle:])
+            self._request_read_points(reads[:middle])
+            self._request_read_points(reads[middle:])
         elif point.error:
             for read in reads:
-                self._finish(read, _fault(point.error))
+                self._finish(read, _parse_refusal(point.error))
         elif not point.ts:
             for read in reads:
                 self._retry(read)
@@ -270,10 +284,13 @@ class Gateway:
     def _read_at(self, call: int, point: ReadPoint) -> None:
         pending = self._pending[call]
         self._local.read_at(
-            pending.query, point, pending.deadline_s, lambda outcome: self._was_read(call, outcome)
+            pending.query,
+            point,
+            pending.deadline_s,
+            lambda outcome: self._on_read_outcome(call, outcome),
         )
 
-    def _was_read(self, call: int, outcome: Outcome | NotReadOnly) -> None:
+    def _on_read_outcome(self, call: int, outcome: Outcome | NotReadOnly) -> None:
         if not isinstance(outcome, NotReadOnly):
             self._finish(call, outcome)
         elif call in self._pending:
@@ -303,7 +320,7 @@ class Gateway:
         pending = self._pending.pop(call, None)
         if pending is None:
             return
-        if isinstance(outcome, FaunaError) and pending.handed_count > 1:
+        if isinstance(outcome, FaunaError) and pending.send_count > 1:
             outcome = OutcomeUnknown(f"{outcome} An earlier leader may have applied it.")
         pending.reply(outcome)
 
@@ -311,7 +328,7 @@ class Gateway:
         self._calls += 1
         return self._calls
 
-    def _named(self, pending: _Pending) -> bool:
+    def _ensure_request_id(self, pending: _Pending) -> bool:
         """Give a write a request id of ours, so that our own retry of it is applied once.
 
         False while the cluster's time is not known: our own clock may be wrong.
@@ -320,22 +337,22 @@ class Gateway:
             now_us = self._local.now_us()
             if not now_us:
                 return False
-            drawn = RequestId(now_us, self._chance.bytes(16))
-            pending.query = msgspec.structs.replace(pending.query, request=drawn)
+            request_id = RequestId(now_us, self._chance.bytes(16))
+            pending.query = msgspec.structs.replace(pending.query, request=request_id)
         return True
 
 
-def _fault(data: bytes) -> FaunaError:
+def _parse_refusal(data: bytes) -> FaunaError:
     try:
-        return decode_fault(data)
+        return decode_refusal(data)
     except Malformed as error:
         return OutcomeUnknown(f"The leader's answer cannot be read: {error}")
 
 
-def _late(pending: _Pending, now_s: float, why: str) -> FaunaError:
+def _unanswered_error(pending: _Pending, now_s: float, reason: str) -> FaunaError:
     """Say what is true: never applied, or unknown."""
     if not pending.read_only and (pending.proposed or pending.sent_to):
-        return OutcomeUnknown(f"{why} The outcome is unknown.")
+        return OutcomeUnknown(f"{reason} The outcome is unknown.")
     if now_s >= pending.deadline_s:
-        return DeadlineExceeded(f"{why} Nothing was applied.")
-    return TooManyPending(f"{why} Nothing was applied.", retry_after_s=1)
+        return DeadlineExceeded(f"{reason} Nothing was applied.")
+    return TooManyPending(f"{reason} Nothing was applied.", retry_after_s=1)

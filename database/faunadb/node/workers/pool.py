@@ -34,34 +34,36 @@ from typing import TypeVar
 import msgspec
 
 from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import Evaluated
-from faunadb.node.query.engine import fill
+from faunadb.node.query.engine import fill_txn_time
 from faunadb.node.query.request import Query
-from faunadb.node.routing.error_codec import decode_fault
+from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
     LENGTH,
     Job,
-    JobDone,
-    decode_done,
+    JobResult,
+    decode_result,
     encode_frame,
 )
 from faunadb.ports import Clock
 
 WORKERS_COUNT = 2
 JOBS_WAITING_MAX = 512
-LOOK_EVERY_S = 1.0
-LEAST_SHARE = 0.05  # of a processor; six workers of three members on one have three times that
-CROWDED_S = 60.0
+STARVATION_CHECK_S = 1.0
+CPU_SHARE_MIN = 0.05  # of a processor; six workers of three members on one have three times that
+NORMAL_PRIORITY_S = 60.0
 T = TypeVar("T")
-_TOO_LATE = "The query did not finish before its deadline. Nothing was applied."
-_GONE = "The worker process ended while it evaluated the query; it may need too much memory."
+_DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
+_WORKER_DIED_MESSAGE = (
+    "The worker process ended while it evaluated the query; it may need too much memory."
+)
 
 
-def processors_of_workers(processors: set[int]) -> set[int]:
-    """Return where workers may run: all `processors` of the member but the first, if it has two."""
-    return processors - {min(processors)} if len(processors) > 1 else processors
+def worker_cpus(cpus: set[int]) -> set[int]:
+    """Return where workers may run: all `cpus` of the member but the first, if it has two."""
+    return cpus - {min(cpus)} if len(cpus) > 1 else cpus
 
 
 class _Task(msgspec.Struct):
@@ -69,7 +71,7 @@ class _Task(msgspec.Struct):
     ts: int
     term: int
     deadline_s: float
-    done: Callable[[JobDone | FaunaError], None]
+    done: Callable[[JobResult | FaunaError], None]
 
 
 class WorkerPool:
@@ -79,7 +81,7 @@ class WorkerPool:
         self,
         command: Sequence[str],
         cursor_key: bytes,
-        where: Callable[[], tuple[str, int]],
+        job_context: Callable[[], tuple[str, int]],
         clock: Clock,
         act: Callable[[Callable[[], None]], None],
         *,
@@ -87,13 +89,13 @@ class WorkerPool:
     ) -> None:
         """A worker is sent `cursor_key` first: whoever may list processes reads their commands.
 
-        `where` names the state directory and this process's worker number for ids;
+        `job_context` names the state directory and this process's worker number for ids;
         `act` lets something happen to the member within a turn, `ended` frees what a worker held.
         """
-        self._command, self._where, self._clock, self._act = command, where, clock, act
-        self._cursor_key, self._ended = cursor_key, ended
+        self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
+        self._cursor_key, self._on_worker_exit = cursor_key, ended
         self._waiting: asyncio.Queue[_Task] = asyncio.Queue(JOBS_WAITING_MAX)
-        self._crowded_until_s = 0.0
+        self._contended_until_s = 0.0
         self._starter = ThreadPoolExecutor(1, "worker-starter")
 
     def write(
@@ -104,7 +106,7 @@ class WorkerPool:
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
     ) -> None:
-        def came(outcome: JobDone | FaunaError) -> None:
+        def on_result(outcome: JobResult | FaunaError) -> None:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             else:
@@ -112,23 +114,23 @@ class WorkerPool:
                 assert outcome.effects is not None
                 done(Evaluated(outcome.answer, outcome.effects))
 
-        self._queue(query, ts, term, deadline_s, came)
+        self._enqueue(query, ts, term, deadline_s, on_result)
 
     def read(
         self,
         query: Query,
         ts: int,
         deadline_s: float,
-        done: Callable[[Answer | FaunaError], None],
+        done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
-        def came(outcome: JobDone | FaunaError) -> None:
+        def on_result(outcome: JobResult | FaunaError) -> None:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             else:
                 assert outcome.answer is not None
-                done(fill(outcome.answer, ts))
+                done(fill_txn_time(outcome.answer, ts))
 
-        self._queue(query, ts, 0, deadline_s, came)
+        self._enqueue(query, ts, 0, deadline_s, on_result)
 
     async def run(self) -> None:
         """Keep the workers going until cancelled."""
@@ -139,13 +141,13 @@ class WorkerPool:
         finally:
             self._starter.shutdown()
 
-    def _queue(
+    def _enqueue(
         self,
         query: Query,
         ts: int,
         term: int,
         deadline_s: float,
-        done: Callable[[JobDone | FaunaError], None],
+        done: Callable[[JobResult | FaunaError], None],
     ) -> None:
         task = _Task(query, ts, term, deadline_s, done)
         try:
@@ -160,118 +162,124 @@ class WorkerPool:
         try:
             while True:
                 task = task or await self._waiting.get()
-                if worker is not None and self._is_unfit(worker):
-                    await self._end(worker)
+                if worker is not None and self._needs_replacement(worker):
+                    await self._stop_worker(worker)
                     worker = None
-                outcome: JobDone | FaunaError | None = DeadlineExceeded(_TOO_LATE)
+                outcome: JobResult | FaunaError | None = DeadlineExceeded(_DEADLINE_MESSAGE)
                 if self._clock.monotonic_s() < task.deadline_s:
                     try:
                         worker = worker or await self._spawn()
-                    except OSError as problem:
-                        outcome = TooManyPending(f"No worker can be started: {problem}")
+                    except OSError as error:
+                        outcome = TooManyPending(f"No worker can be started: {error}")
                     else:
-                        outcome = await self._work(worker, task, share)
-                        if worker.is_spent:
-                            await self._end(worker)
+                        outcome = await self._run_job(worker, task, share)
+                        if worker.is_exhausted:
+                            await self._stop_worker(worker)
                             worker = None
                 if outcome is not None:
-                    self._tell(task, outcome)
+                    self._deliver(task, outcome)
                     task = None
         finally:
             if worker is not None:
-                await self._end(worker)
+                await self._stop_worker(worker)
 
-    def _is_crowded(self) -> bool:
-        return self._clock.monotonic_s() < self._crowded_until_s
+    def _is_cpu_contended(self) -> bool:
+        return self._clock.monotonic_s() < self._contended_until_s
 
-    def _is_unfit(self, worker: "_Worker") -> bool:
+    def _needs_replacement(self, worker: "_Worker") -> bool:
         """Return whether it has ended, or has a share that it does not need any more."""
-        return worker.process.poll() is not None or not (worker.is_idle or self._is_crowded())
+        return worker.process.poll() is not None or not (
+            worker.has_idle_priority or self._is_cpu_contended()
+        )
 
     async def _spawn(self) -> "_Worker":
-        ours, theirs = socket.socketpair()
+        parent_end, child_end = socket.socketpair()
         try:
-            with theirs:
-                process = await self._on_thread(partial(self._start, theirs))
-            source, sink = await asyncio.open_unix_connection(sock=ours, limit=JOB_BYTES_MAX)
+            with child_end:
+                process = await self._on_thread(partial(self._start, child_end))
+            reader, writer = await asyncio.open_unix_connection(
+                sock=parent_end, limit=JOB_BYTES_MAX
+            )
         except BaseException:
-            ours.close()  # a worker that was started reads the end
+            parent_end.close()  # a worker that was started reads the end
             raise
-        sink.write(self._cursor_key)
-        is_idle = not self._is_crowded()
+        writer.write(self._cursor_key)
+        has_idle_priority = not self._is_cpu_contended()
         with contextlib.suppress(OSError):  # it may have ended already, or may not be told
-            os.sched_setaffinity(process.pid, processors_of_workers(os.sched_getaffinity(0)))
-            if is_idle:
+            os.sched_setaffinity(process.pid, worker_cpus(os.sched_getaffinity(0)))
+            if has_idle_priority:
                 os.sched_setscheduler(process.pid, os.SCHED_IDLE, os.sched_param(0))
-        return _Worker(process, source, sink, is_idle)
+        return _Worker(process, reader, writer, has_idle_priority)
 
     def _start(self, pipe: socket.socket) -> subprocess.Popen[bytes]:
         end = pipe.fileno()
         return subprocess.Popen(self._command, stdin=end, stdout=end)  # noqa: S603 - our own program
 
-    async def _end(self, worker: "_Worker") -> None:
-        worker.sink.close()
+    async def _stop_worker(self, worker: "_Worker") -> None:
+        worker.writer.close()
         worker.process.kill()
         await self._on_thread(worker.process.wait)
-        self._ended()
+        self._on_worker_exit()
 
     def _on_thread(self, work: Callable[[], T]) -> "asyncio.Future[T]":
         return asyncio.get_running_loop().run_in_executor(self._starter, work)
 
-    async def _work(
+    async def _run_job(
         self, worker: "_Worker", task: _Task, share: int
-    ) -> JobDone | FaunaError | None:
+    ) -> JobResult | FaunaError | None:
         """Return what came of a task; None when it is to begin anew with a fair share."""
-        source, sink = worker.source, worker.sink
-        left_ms = max(1, int((task.deadline_s - self._clock.monotonic_s()) * 1000))
-        query = msgspec.structs.replace(task.query, timeout_ms=left_ms)
-        job = Job(query, task.ts, task.term, *self._where(), share)
-        worker.is_spent = True  # until it has answered
+        reader, writer = worker.reader, worker.writer
+        remaining_ms = max(1, int((task.deadline_s - self._clock.monotonic_s()) * 1000))
+        query = msgspec.structs.replace(task.query, timeout_ms=remaining_ms)
+        job = Job(query, task.ts, task.term, *self._job_context(), share)
+        worker.is_exhausted = True  # until it has answered
         try:
             async with asyncio.timeout(task.deadline_s - self._clock.monotonic_s()):
-                sink.write(encode_frame(job))  # a worker that gets no time does not read it, either
-                header = await _header(source, worker)
+                writer.write(
+                    encode_frame(job)
+                )  # a worker that gets no time does not read it, either
+                header = await _read_header(reader, worker)
                 if header is None:
-                    self._crowded_until_s = self._clock.monotonic_s() + CROWDED_S
+                    self._contended_until_s = self._clock.monotonic_s() + NORMAL_PRIORITY_S
                     return None
                 (length,) = LENGTH.unpack(header)
                 if length > JOB_BYTES_MAX:
-                    return TooManyPending(_GONE)
-                done = decode_done(await source.readexactly(length))
-                outcome = decode_fault(done.refused) if done.answer is None else done
-                worker.is_spent = done.is_spent
+                    return TooManyPending(_WORKER_DIED_MESSAGE)
+                done = decode_result(await reader.readexactly(length))
+                outcome = decode_refusal(done.refusal) if done.answer is None else done
+                worker.is_exhausted = done.is_exhausted
                 return outcome
         except TimeoutError:
-            return DeadlineExceeded(_TOO_LATE)
+            return DeadlineExceeded(_DEADLINE_MESSAGE)
         except (asyncio.IncompleteReadError, OSError, Malformed):
-            return TooManyPending(_GONE)
+            return TooManyPending(_WORKER_DIED_MESSAGE)
 
-    def _tell(self, task: _Task, outcome: JobDone | FaunaError) -> None:
+    def _deliver(self, task: _Task, outcome: JobResult | FaunaError) -> None:
         self._act(lambda: task.done(outcome))
 
 
 class _Worker(msgspec.Struct):
     process: subprocess.Popen[bytes]
-    source: asyncio.StreamReader
-    sink: asyncio.StreamWriter
-    is_idle: bool  # in the class for what is idle
-    is_spent: bool = False  # fit for no further job
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    has_idle_priority: bool  # in the class for what is idle
+    is_exhausted: bool = False  # fit for no further job
 
 
-async def _header(source: asyncio.StreamReader, worker: _Worker) -> bytes | None:
+async def _read_header(reader: asyncio.StreamReader, worker: _Worker) -> bytes | None:
     """Wait for an answer; None when others leave an idle worker next to nothing."""
     while True:
-        had_s = _processor_s(worker.process.pid)
+        before_s = _cpu_time_s(worker.process.pid)
         try:
-            async with asyncio.timeout(LOOK_EVERY_S):
-                return await source.readexactly(LENGTH.size)
+            async with asyncio.timeout(STARVATION_CHECK_S):
+                return await reader.readexactly(LENGTH.size)
         except TimeoutError:
-            got_s = _processor_s(worker.process.pid) - had_s
-            if worker.is_idle and got_s < LEAST_SHARE * LOOK_EVERY_S:
+            used_s = _cpu_time_s(worker.process.pid) - before_s
+            if worker.has_idle_priority and used_s < CPU_SHARE_MIN * STARVATION_CHECK_S:
                 return None
 
 
-def _processor_s(pid: int) -> float:
+def _cpu_time_s(pid: int) -> float:
     """Return how long all threads of a process have run; infinite where nobody can tell."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()

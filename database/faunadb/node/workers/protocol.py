@@ -1,6 +1,6 @@
 """What the event loop hands to a worker process, and what comes back: frames on a pipe.
 
-    frame    length u32 little endian, then MessagePack of a `Job` or a `JobDone`
+    frame    length u32 little endian, then MessagePack of a `Job` or a `JobResult`
 
 Both ends are the same program; still a cut frame is `Malformed`, because a worker may be killed
 at any byte.
@@ -11,7 +11,7 @@ import struct
 import msgspec
 
 from faunadb.errors import Malformed
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Query
 from faunadb.store.effects import Effects
 
@@ -35,19 +35,19 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
     share: int
 
 
-class JobDone(msgspec.Struct, frozen=True, array_like=True):
-    """The answer and, for a write, the effects. `refused` is why there is none (`faults`).
+class JobResult(msgspec.Struct, frozen=True, array_like=True):
+    """The answer and, for a write, the effects. `refusal` is why there is none (`faults`).
 
-    A worker that `is_spent` reached its limit of memory: the next job is for a fresh one.
+    A worker that `is_exhausted` reached its limit of memory: the next job is for a fresh one.
     """
 
-    answer: Answer | None = None
+    answer: QueryResponse | None = None
     effects: Effects | None = None
-    refused: bytes = b""
-    is_spent: bool = False
+    refusal: bytes = b""
+    is_exhausted: bool = False
 
 
-def encode_frame(message: Job | JobDone) -> bytearray:
+def encode_frame(message: Job | JobResult) -> bytearray:
     frame = bytearray(LENGTH.size)
     _encoder.encode_into(message, frame, LENGTH.size)
     LENGTH.pack_into(frame, 0, len(frame) - LENGTH.size)
@@ -62,9 +62,9 @@ def decode_job(body: bytes) -> Job:
         raise Malformed(f"not a job: {error}") from error
 
 
-def decode_done(body: bytes) -> JobDone:
+def decode_result(body: bytes) -> JobResult:
     """Raises `Malformed`."""
     try:
-        return msgspec.msgpack.decode(body, type=JobDone)
+        return msgspec.msgpack.decode(body, type=JobResult)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"not an outcome: {error}") from error

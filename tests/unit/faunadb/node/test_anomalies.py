@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
 from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.mvcc_gc import QUERY_US_MAX
@@ -14,7 +14,7 @@ LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"  # a worker evaluates i
 
 
 def data(outcome: Outcome) -> object:
-    assert isinstance(outcome, Answer), outcome
+    assert isinstance(outcome, QueryResponse), outcome
     assert 200 == outcome.http_status, outcome.summary
     return json.loads(outcome.data)
 
@@ -90,7 +90,7 @@ def test_an_index_of_a_day_that_is_computed_from_the_transactions_time(one: Host
     day = one.data("B.byId(1)!.day")
 
     again = one.ask("B.create({ id: 2, who: 'x', at: TransactionTime() })")
-    assert isinstance(again, Answer)
+    assert isinstance(again, QueryResponse)
     assert b"constraint_failure" in again.data
     for change in ("{ more: 1 }", "{ more: null }"):
         assert ["1"] == one.data(f"B.byDay({day}).toArray().map(.id.toString())")
@@ -113,7 +113,7 @@ def test_a_long_write_does_not_guess_the_transactions_time(one: Host) -> None:
     work(one)
 
     (answer,) = refused
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert "transaction's time" in answer.summary
     assert data(taken[0])
 
@@ -171,12 +171,12 @@ def test_no_document_hangs_the_loop_by_an_index(one: Host) -> None:
       indexes: {{ byOdd: {{ terms: [{{ field: ".odd" }}], values: [{{ field: "text" }}] }} }}
     }}).name"""
     refused = one.ask(made.format(body))
-    assert isinstance(refused, Answer)
+    assert isinstance(refused, QueryResponse)
     assert "has no index" in refused.summary
 
     one.data(made.format(body.replace(".matches", "./* */matches")))
     refused = one.ask(f"C.create({{ text: '{'a' * 60}!' }}).id")
-    assert isinstance(refused, Answer)
+    assert isinstance(refused, QueryResponse)
     assert "computed field odd takes more than" in refused.summary
 
 

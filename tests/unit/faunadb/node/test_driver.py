@@ -3,7 +3,7 @@
 import asyncio
 
 from faunadb.errors import TooManyPending
-from faunadb.node.driver import Node
+from faunadb.node.driver import MemberDriver
 from faunadb.node.query.request import Outcome, Query
 from support.node.cluster import Cluster
 
@@ -13,7 +13,7 @@ def test_who_leaves_answers_everybody() -> None:
 
     async def run() -> list[Outcome]:
         host = Cluster(3).hosts[2]
-        node = Node(host.member, host.clock, fatal=lambda _: None)
+        node = MemberDriver(host.member, host.clock, fatal=lambda _: None)
         answers: list[Outcome] = []
         node.submit(Query(b'{"query": "1"}'), answers.append)
         assert not answers, "nobody leads yet"

@@ -15,16 +15,16 @@ from faunadb.errors import (
 )
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
-    Answer,
     Payload,
+    QueryResponse,
     RaiseCeiling,
     RemoveVersions,
     RequestId,
     Transaction,
 )
 from faunadb.model.codec import decode_payload as decode
-from faunadb.node.cluster.clock import Counter
-from faunadb.node.leader import ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, Evaluated, Known, Leader
+from faunadb.node.cluster.clock import TimestampCounter
+from faunadb.node.leader import ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, Evaluated, KnownRequest, Leader
 from faunadb.node.query.request import Outcome, Query
 from faunadb.node.routing.router import NotLeader
 from faunadb.raft.entries import Index, Term
@@ -34,7 +34,7 @@ from faunadb.store.idempotency import REQUEST_HORIZON_US
 NOW_US = 1_800_000_000_000_000
 TERM = Term(3)
 BASE = 10  # entries of the log when the leadership begins
-OK, NO = Answer(200, b"1", "", 0, 0), Answer(400, b"{}", "", 0, 0)
+OK, NO = QueryResponse(200, b"1", "", 0, 0), QueryResponse(400, b"{}", "", 0, 0)
 NOTHING = Effects((3, BASE), 3, 0, ReadSet())
 WRITE = msgspec.structs.replace(NOTHING, writes=((b"k", b"\x01v"),))
 QUERY = Query(b"{}", timeout_ms=10_000)
@@ -47,7 +47,7 @@ class Tip:
         self.result: Evaluated | FaunaError | None = Evaluated(OK, WRITE)
         self.workers: list[Callable[[Evaluated | FaunaError], None]] = []
         self.valid, self.has_expired, self.is_open, self.closed = True, False, True, False
-        self.known: dict[RequestId, Known] = {}
+        self.known: dict[RequestId, KnownRequest] = {}
         self.chores: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
@@ -85,15 +85,15 @@ class Tip:
     def close(self) -> None:
         self.closed = True
 
-    def chore(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
-        chore = self.chores.pop() if self.chores else None
-        return chore if may_grow or isinstance(chore, RemoveVersions) else None
+    def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+        background_step = self.chores.pop() if self.chores else None
+        return background_step if may_grow or isinstance(background_step, RemoveVersions) else None
 
-    def find(self, query: Query) -> Known | None:
+    def find(self, query: Query) -> KnownRequest | None:
         assert query.request is not None
         return self.known.get(query.request)
 
-    def fill(self, answer: Answer, ts: int) -> Answer:
+    def fill_txn_time(self, answer: QueryResponse, ts: int) -> QueryResponse:
         return msgspec.structs.replace(answer, txn_ts=ts)
 
 
@@ -118,7 +118,7 @@ class Led:
         self.leader = Leader(
             term=TERM,
             log_last=lambda: Index(self.log_last),
-            counter=Counter(NOW_US - 5),
+            counter=TimestampCounter(NOW_US - 5),
             ceiling_us=NOW_US,
             tip=self.tip,
             clock=self.clock,
@@ -147,12 +147,12 @@ class Led:
 
     def prove(self) -> None:
         """Confirm a round for all that waits."""
-        self.leader.rounds.begin(1, self.leader.last)
-        self.leader.rounds.confirmed(1, self.leader.last)
+        self.leader.read_index.begin(1, self.leader.last)
+        self.leader.read_index.confirmed(1, self.leader.last)
 
 
 def kinds(found: list[Outcome | NotLeader]) -> list[object]:
-    return [one.http_status if isinstance(one, Answer) else type(one) for one in found]
+    return [one.http_status if isinstance(one, QueryResponse) else type(one) for one in found]
 
 
 def named(nonce: int = 1, *, age_us: int = 0, attempt: int = 1) -> Query:
@@ -170,7 +170,7 @@ def test_a_write_is_answered_when_it_is_applied() -> None:
     assert isinstance(entry, Transaction)
     assert entry.ceiling > entry.ts
     (answer,) = found
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert (200, entry.ts) == (answer.http_status, answer.txn_ts)
 
 
@@ -185,7 +185,7 @@ def test_another_term_took_its_place() -> None:
 
 
 @pytest.mark.parametrize("answer", [OK, NO])
-def test_an_answer_without_an_entry_waits_for_a_round(answer: Answer) -> None:
+def test_an_answer_without_an_entry_waits_for_a_round(answer: QueryResponse) -> None:
     """A value that writes nothing, and an error whatever it wrote (SAFETY 4)."""
     led = Led()
     led.tip.result = Evaluated(answer, NOTHING if answer is OK else WRITE)
@@ -207,7 +207,7 @@ def test_an_answer_that_must_be_remembered_gets_an_entry() -> None:
 
     assert isinstance(entry, Transaction)
     assert () == entry.writes
-    assert entry.answer is not None
+    assert entry.response is not None
     assert [400] == kinds(found)
 
 
@@ -215,7 +215,7 @@ def test_nothing_begins_without_a_worker_number() -> None:
     """Queries wait for it, in order; who resigns tells them (SAFETY 27)."""
     led = Led(granted=False)
     first, second = led.ask(), led.ask(seconds=0.5)
-    led.leader.housekeep()
+    led.leader.run_background_step()
     assert [] == led.leader.take_payloads()
     led.clock.s += 1
     led.leader.lease_granted()
@@ -258,7 +258,7 @@ def test_after_the_deadline_the_outcome_is_unknown() -> None:
     led.clock.s += 1
     led.leader.tick()
     assert [OutcomeUnknown] == kinds(found)
-    led.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = Known(None)
+    led.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(None)
     again = led.ask(named())
     led.leader.tick()
     led.commit()
@@ -272,11 +272,11 @@ def test_a_known_request_gets_its_answer() -> None:
     led = Led()
     request = named().request
     assert request is not None
-    led.tip.known[request] = Known(OK)
+    led.tip.known[request] = KnownRequest(OK)
     found = led.ask(named())
     assert [] == found
     led.prove()
-    led.tip.known[request] = Known(None)
+    led.tip.known[request] = KnownRequest(None)
 
     assert [200, OutcomeUnknown] == kinds([*found, *led.ask(named())])
     assert [] == led.commit()
@@ -345,7 +345,7 @@ def test_an_answer_tells_how_often_it_was_tried_again() -> None:
     led.commit()
 
     (answer,) = found
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert b'{"contention_retries":2}' == answer.stats
 
 
@@ -406,7 +406,7 @@ def test_another_sending_was_faster() -> None:
     slow = led.ask(named())
     led.tip.result = Evaluated(OK, WRITE)
     fast = led.ask(named(attempt=2))
-    led.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = Known(OK)
+    led.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(OK)
     led.tip.workers[0](Evaluated(OK, WRITE))
 
     assert 1 == len(led.commit())
@@ -419,12 +419,12 @@ def test_chores_are_proposed_and_wait_for_space() -> None:
     removal = RemoveVersions(b"a", b"b", NOW_US, 10)
     led.has_space = False
     led.tip.chores = [Evaluated(OK, WRITE), removal]
-    led.leader.housekeep()
-    led.leader.housekeep()
+    led.leader.run_background_step()
+    led.leader.run_background_step()
     assert [removal] == led.commit()
     led.has_space = True
     led.tip.chores = [Evaluated(OK, WRITE)]
-    led.leader.housekeep()
+    led.leader.run_background_step()
     (built,) = led.commit()
 
     assert isinstance(built, Transaction)

@@ -4,10 +4,10 @@ from collections import deque
 
 import pytest
 
-from faunadb.model.codec import Answer, Transaction, encode_payload
+from faunadb.model.codec import QueryResponse, Transaction, encode_payload
 from faunadb.node.query.request import Outcome
 from faunadb.raft.entries import ENTRY_BYTES_MAX, MemberId, Peer, split_entries
-from faunadb.raft.events import ChangeAsked, ChangeOp
+from faunadb.raft.events import ChangeOp, ChangeRequested
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.messages import AppendEntries, AppendResponse
 from faunadb.store.buffer import PAIR_BYTES, TRANSACTION_BYTES_MAX
@@ -39,7 +39,7 @@ def test_a_write_that_follows_from_an_answer_is_known_by_its_own_place() -> None
     for number in range(count):
         text = f"A.create({{id: {1000 + number}}})"
         member.submit(query(text), lambda _, n=number: then(n))  # type: ignore[misc]
-    member.end_of_turn()
+    member.flush_batch()
     leader.sync()
     for other in others:
         other.deliver()
@@ -52,22 +52,24 @@ def test_a_write_that_follows_from_an_answer_is_known_by_its_own_place() -> None
     member.submit(query("A.create({id: 2})"), lambda _: None)
     at, _ = member.core.committed_configuration
     fourth = Peer(MemberId(4), "m4", b"4" * 16)
-    member.change(lambda t: ChangeAsked(t, ChangeOp.ADD_LEARNER, fourth, at), lambda _: None)
+    member.change_membership(
+        lambda t: ChangeRequested(t, ChangeOp.ADD_LEARNER, fourth, at), lambda _: None
+    )
     changed, _ = member.core.configuration
-    member.end_of_turn()
+    member.flush_batch()
     for other in others:
         arrived = [each for each in other.inbox if _last_of(each[1]) <= changed.index]
         other.inbox = deque(arrived)
         other.deliver()
         other.sync()
-        other.member.end_of_turn()
+        other.member.flush_batch()
     leader.sync()
     leader.deliver()
-    member.end_of_turn()
+    member.flush_batch()
     leader.inbox.clear()
     cluster.isolate(leader)
 
-    told = [answer for answer in answers if isinstance(answer, Answer)]
+    told = [answer for answer in answers if isinstance(answer, QueryResponse)]
     kept = cluster.elect(after=leader).data(f"A.byId({9000 + count - 100}).exists()")
     assert not told or kept is True
 

@@ -5,16 +5,16 @@ import json
 import pytest
 
 from faunadb.errors import DeadlineExceeded, InvalidRequest, OutcomeUnknown, TooManyPending
-from faunadb.model.codec import Answer, RequestId
+from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.leader import BACKLOG_BYTES_MAX, NO_SPACE, NO_SPACE_LEFT, PROPOSALS_PENDING_MAX
-from faunadb.node.member import CUT_EVERY_BYTES
+from faunadb.node.member import COMPACT_EVERY_BYTES
 from faunadb.node.query.request import NotReadOnly, Outcome
-from faunadb.raft.events import ChangeAsked, ChangeOp
+from faunadb.raft.events import ChangeOp, ChangeRequested
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.state import CoreConfig
-from faunadb.store.catalog_writes import BUILT_AT_ONCE_MAX
+from faunadb.store.catalog_writes import SYNC_BUILD_DOCUMENTS_MAX
 from faunadb.store.idempotency import REQUEST_HORIZON_US
-from faunadb.store.metadata import read_bookkeeping
+from faunadb.store.metadata import read_metadata
 from support.node import Cluster, Host
 from support.node.cluster import BEGAN_US, query
 
@@ -24,12 +24,12 @@ LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 
 
 def value(answer: object) -> object:
-    assert isinstance(answer, Answer), answer
+    assert isinstance(answer, QueryResponse), answer
     return json.loads(answer.data)
 
 
 def statuses(answers: list[object]) -> list[object]:
-    return [a.http_status if isinstance(a, Answer) else type(a) for a in answers]
+    return [a.http_status if isinstance(a, QueryResponse) else type(a) for a in answers]
 
 
 @pytest.fixture
@@ -110,7 +110,7 @@ def test_a_member_that_is_silent_holds_the_feature_level(three: Cluster) -> None
     three.isolate(silent)
     for host in three.hosts:
         host.upgrade()
-    leader.member.transfer(heir.id)
+    leader.member.transfer_leadership(heir.id)
     three.elect(after=leader)
     three.tick(2 * SECONDS)
     assert {1} == {host.state.feature_level for host in three.hosts}
@@ -131,7 +131,9 @@ def test_a_leader_that_removes_itself_holds_the_feature_level(three: Cluster) ->
     at, configuration = old.member.core.committed_configuration
     peer = configuration.peer(old.id)
     assert peer is not None
-    old.member.change(lambda token: ChangeAsked(token, ChangeOp.REMOVE, peer, at), lambda _: None)
+    old.member.change_membership(
+        lambda token: ChangeRequested(token, ChangeOp.REMOVE, peer, at), lambda _: None
+    )
     others[0].log.hangs = True
     three.pump()
     at, configuration = old.member.core.configuration
@@ -152,11 +154,11 @@ def test_reads_that_are_late_are_let_go(three: Cluster) -> None:
     three.leaders()[0].data('A.create({name: "x"}).name')
     asked = [follower.submit(query("A.all().count()", timeout_ms=500)) for _ in range(20)]
     three.pump()
-    assert 20 == follower.member.reads_waiting_count
+    assert 20 == follower.member.pending_read_count
     three.tick(SECONDS)
 
     assert [DeadlineExceeded] * 20 == [type(answer) for (answer,) in asked]
-    assert 0 == follower.member.reads_waiting_count
+    assert 0 == follower.member.pending_read_count
 
 
 # ---------------------------------------------------------------- one member
@@ -177,7 +179,7 @@ def test_an_answer_waits_for_the_disk(one: Host) -> None:
 
     assert [200, 400, 400, 200] == statuses([*write, *error, *seen, *read])
     assert ["x"] == value(read[0])
-    times = [a.txn_ts for a in (*write, *error, *seen, *read) if isinstance(a, Answer)]
+    times = [a.txn_ts for a in (*write, *error, *seen, *read) if isinstance(a, QueryResponse)]
     assert times == sorted(set(times))
 
 
@@ -221,7 +223,7 @@ def test_a_read_point_before_a_change_of_the_schema_sees_the_one_before(one: Hos
     for ts in (before, one.state.last_ts):
         one.state.read_at(query("B.all().count()"), ts, one.clock.monotonic_s() + 1, answers.append)
 
-    assert [400, 200] == [a.http_status for a in answers if isinstance(a, Answer)]
+    assert [400, 200] == [a.http_status for a in answers if isinstance(a, QueryResponse)]
 
 
 def test_every_member_knows_a_new_schema_once_it_is_applied(three: Cluster) -> None:
@@ -420,7 +422,7 @@ def test_a_cursor_of_an_index_that_was_replaced_is_refused(one: Host) -> None:
     for values in ('[{field: ".name"}]', '[{field: ".name"}, {field: ".n"}]'):
         one.data(f"L.definition.update({{indexes: {{late: {{values: {values}}}}}}})")
         answer = one.ask(again)
-        assert isinstance(answer, Answer)
+        assert isinstance(answer, QueryResponse)
         assert (400, True) == (answer.http_status, b"invalid_cursor" in answer.data)
 
 
@@ -493,7 +495,7 @@ def test_two_answers_never_share_a_time(three: Cluster) -> None:
     for nth in range(30):
         host = three.hosts[nth % 3]
         answer = host.ask("A.byId(1)!.update({left: 1})" if nth % 5 == 0 else "A.byId(1)!.left")
-        assert isinstance(answer, Answer)
+        assert isinstance(answer, QueryResponse)
         times.append(answer.txn_ts)
 
     assert times == sorted(set(times))
@@ -556,7 +558,7 @@ def test_a_new_leader_sees_the_tail_that_it_inherited(three: Cluster) -> None:
     old = three.leaders()[-1]
     heirs = three.others(old)
     for host in (*heirs, old):
-        three.leaders()[-1].member.transfer(host.id)
+        three.leaders()[-1].member.transfer_leadership(host.id)
         three.tick(20)
     assert [old] == three.leaders()
     heirs[1].log.hangs = old.log.hangs = True
@@ -582,9 +584,9 @@ def test_a_write_whose_leader_is_lost_is_applied_once(three: Cluster) -> None:
     old = three.leaders()[-1]
     follower = three.others(old)[0]
     answers = follower.submit(query("A.create({n: 1}).n", timeout_ms=60_000))
-    follower.member.end_of_turn()
+    follower.member.flush_batch()
     old.deliver()
-    old.member.end_of_turn()
+    old.member.flush_batch()
     three.isolate(old)
     new = three.elect(after=old)
     three.tick(SECONDS)
@@ -626,7 +628,7 @@ def test_one_clock_an_hour_off_moves_nothing(who: int, off_us: int) -> None:
 
     assert cluster.hosts[who] is not leader
     assert [200, 200, 200] == statuses([*found])
-    assert all(abs(a.txn_ts - now_us) < 2_000_000 for a in found if isinstance(a, Answer))
+    assert all(abs(a.txn_ts - now_us) < 2_000_000 for a in found if isinstance(a, QueryResponse))
 
 
 @pytest.mark.parametrize("off_us", [US_PER_HOUR, -US_PER_HOUR])
@@ -635,7 +637,7 @@ def test_leadership_goes_to_a_clock_that_is_right(off_us: int) -> None:
     cluster = Cluster(5)
     off = cluster.hosts[:2]
     cluster.elect()
-    cluster.leaders()[-1].member.transfer(off[0].id)
+    cluster.leaders()[-1].member.transfer_leadership(off[0].id)
     cluster.tick(SECONDS)
     assert [off[0]] == cluster.leaders()
     for host in off:
@@ -655,9 +657,9 @@ def test_a_time_from_the_future_is_refused_and_a_near_one_is_kept(three: Cluster
     follower = three.others(three.leaders()[-1])[0]
     three.tick(30 * SECONDS)
     last = follower.ask("1 + 1")
-    assert isinstance(last, Answer)
+    assert isinstance(last, QueryResponse)
     near = follower.ask("1 + 1", last_txn_ts=last.txn_ts + 30_000_000)
-    assert isinstance(near, Answer)
+    assert isinstance(near, QueryResponse)
 
     assert near.txn_ts > last.txn_ts + 30_000_000
     assert isinstance(follower.ask("1 + 1", last_txn_ts=near.txn_ts + US_PER_HOUR), InvalidRequest)
@@ -673,8 +675,8 @@ def test_a_new_leader_begins_above_all_that_was_told(three: Cluster) -> None:
     new = three.elect(after=old)
     later = new.ask("A.byId(1)!.left")
 
-    assert isinstance(told, Answer)
-    assert isinstance(later, Answer)
+    assert isinstance(told, QueryResponse)
+    assert isinstance(later, QueryResponse)
     assert later.txn_ts > told.txn_ts
 
 
@@ -696,7 +698,7 @@ def test_one_clock_off_and_one_member_down_refuses_nobody(off: int, down: int, o
         host.submit(
             query(
                 f"A.create({{id: {host.id}}})",
-                request=RequestId(born.born_us, bytes([host.id]) * 16),
+                request=RequestId(born.created_us, bytes([host.id]) * 16),
             )
         )
         for host in alive
@@ -780,7 +782,7 @@ def test_a_leader_that_is_short_of_space_hands_over_if_that_helps(
     three.tick(10 * SECONDS)
 
     assert term + hands_over == leader.member.core.term
-    assert hands_over == isinstance(leader.ask('A.create({name: "x"})'), Answer)
+    assert hands_over == isinstance(leader.ask('A.create({name: "x"})'), QueryResponse)
 
 
 @pytest.mark.parametrize("is_heard", [False, True])
@@ -814,7 +816,7 @@ def test_a_full_disk_takes_what_the_cluster_needs(one: Host) -> None:
 
 def test_an_index_waits_for_space(one: Host) -> None:
     """Building it makes the state larger; it is built when there is space again."""
-    for number in range(BUILT_AT_ONCE_MAX + 1):
+    for number in range(SYNC_BUILD_DOCUMENTS_MAX + 1):
         one.data(f'A.create({{name: "{number}"}})')
     one.data('Collection.byName("A")!.update({indexes: {byN: {terms: [{field: "n"}]}}})')
     status = 'Collection.byName("A")!.indexes.byN.status'
@@ -829,11 +831,11 @@ def test_an_index_waits_for_space(one: Host) -> None:
 
 def test_an_index_that_waits_for_space_holds_up_no_removal(one: Host) -> None:
     def is_stored() -> bool:
-        one.state.settle()
+        one.state.flush()
         with one.kv.read() as reader:
             return any(b"soon gone" in value for _, value in reader.scan(b"", None))
 
-    for number in range(BUILT_AT_ONCE_MAX + 1):
+    for number in range(SYNC_BUILD_DOCUMENTS_MAX + 1):
         one.data(f'A.create({{name: "{number}"}})')
     one.data('A.create({id: 1, text: "soon gone"}).id')
     one.data("A.byId(1)!.delete()")
@@ -850,7 +852,7 @@ def test_an_index_that_waits_for_space_holds_up_no_removal(one: Host) -> None:
 def test_who_applies_much_does_not_wait_to_cut_its_log(one: Host) -> None:
     """It asks with the next tick what may leave memory, and once."""
     before = one.snapshots.ticks
-    for _ in range(CUT_EVERY_BYTES // 60_000 + 1):
+    for _ in range(COMPACT_EVERY_BYTES // 60_000 + 1):
         one.data(f'A.create({{big: "{"y" * 60_000}"}}).id')
     one.cluster.tick(3)
 
@@ -903,7 +905,7 @@ def test_whoever_looks_finds_what_was_applied(one: Host) -> None:
 
 def in_the_store(host: Host) -> int:
     with host.kv.read() as reader:
-        return read_bookkeeping(reader).applied[1]
+        return read_metadata(reader).applied[1]
 
 
 # ---------------------------------------------------------------- far behind
@@ -942,8 +944,8 @@ def test_what_was_logged_stands_in_the_summary(one: Host) -> None:
     one.cluster.pump()
     (apart,) = submitted
 
-    assert isinstance(said, Answer)
-    assert isinstance(apart, Answer)
+    assert isinstance(said, QueryResponse)
+    assert isinstance(apart, QueryResponse)
     assert "info at *query*:1: n 3\n\ninfo at *udf:f*:1: 5" == said.summary
     assert "info at *query*:1: long" == apart.summary
 
@@ -952,7 +954,7 @@ def test_what_was_logged_stands_behind_the_error(one: Host) -> None:
     """`dbg` shows the place too."""
     failed = one.ask('log("before")\ndbg(1)\nabort(1)')
 
-    assert isinstance(failed, Answer)
+    assert isinstance(failed, QueryResponse)
     first, logged, debugged = failed.summary.split("\n\n")
     assert 400 == failed.http_status
     assert first.startswith("error: ")

@@ -5,22 +5,22 @@ from typing import Any
 
 import pytest
 
-from faunadb.node.admin.models import InitAsked, Refused
-from faunadb.node.admin.service import Founding, Reports
+from faunadb.node.admin.models import AdminError, InitRequest
+from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.raft.entries import MemberId
 
-FOUNDING = Founding(b"c" * 16, 1, MemberId(1), "a", "0.1")
+FOUNDING = StartupIdentity(b"c" * 16, 1, MemberId(1), "a", "0.1")
 
 
 def test_who_reads_its_directory_does_not_seem_empty() -> None:
     """An operator replaces a member whose volume is empty, and forms a cluster in one."""
     around: Any = None
-    member = Reports(FOUNDING, around)
+    member = MemberAdmin(FOUNDING, around)
     member.recovering = True
 
-    asked = InitAsked(cluster_id=FOUNDING.cluster_id.hex(), incarnation=1)
+    asked = InitRequest(cluster_id=FOUNDING.cluster_id.hex(), incarnation=1)
     for call in (member.cluster(), member.init(asked), member.catch_up()):
-        with pytest.raises(Refused, match="rebuilt") as refused:
+        with pytest.raises(AdminError, match="rebuilt") as refused:
             asyncio.run(call)
         assert "unavailable" == refused.value.code
     assert "recovering" == member.ready()

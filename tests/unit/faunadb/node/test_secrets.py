@@ -9,7 +9,7 @@ import pytest
 
 from faunadb.errors import InvalidRequest
 from faunadb.fql.auth.credentials import claim_of, key_secret
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller
 from support.node import Cluster, Host
 from support.node.cluster import query
@@ -30,7 +30,7 @@ def ask(host: Host, asked: Any) -> Any:
     answers = host.submit(asked)
     host.cluster.pump()
     (answer,) = answers
-    if not isinstance(answer, Answer):
+    if not isinstance(answer, QueryResponse):
         return type(answer)
     found = json.loads(answer.data)
     return found if answer.http_status == 200 else (answer.http_status, found["code"])
@@ -69,7 +69,7 @@ def test_a_member_that_is_behind_asks_before_it_refuses(three: Cluster) -> None:
     assert [] == answers
     behind.log.hangs = False
     three.pump()
-    assert [200] == [answer.http_status for answer in answers if isinstance(answer, Answer)]
+    assert [200] == [answer.http_status for answer in answers if isinstance(answer, QueryResponse)]
 
 
 def test_a_wrong_secret_is_not_compiled(three: Cluster) -> None:
@@ -106,7 +106,7 @@ def test_a_long_query_has_its_rights_in_the_worker(three: Cluster) -> None:
     leader.workers.evaluate()()
     leader.cluster.pump()
     (answer,) = answers
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert b"permission_denied" in answer.data
 
 
@@ -164,7 +164,7 @@ def test_what_waits_for_the_disk_is_not_answered_early() -> None:
     assert [[], []] == [deleted, write]
     one.log.hangs = False
     one.cluster.pump()
-    assert [401] == [answer.http_status for answer in write if isinstance(answer, Answer)]
+    assert [401] == [answer.http_status for answer in write if isinstance(answer, QueryResponse)]
 
 
 def test_a_leader_that_is_cut_off_believes_no_key(three: Cluster) -> None:
@@ -179,7 +179,7 @@ def test_a_leader_that_is_cut_off_believes_no_key(three: Cluster) -> None:
     assert [[], []] == [read, write]
     three.heal()
     three.tick(300)
-    assert [401, 401] == [a.http_status for a in (*read, *write) if isinstance(a, Answer)]
+    assert [401, 401] == [a.http_status for a in (*read, *write) if isinstance(a, QueryResponse)]
     assert 0 == new.data("A.all().count()")
 
 

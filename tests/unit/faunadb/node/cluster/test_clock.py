@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from faunadb.errors import InvalidRequest
 from faunadb.node.cluster.clock import (
-    CLOCK_OFF_MAX_US,
+    CLOCK_SKEW_MAX_US,
     LAST_TXN_TS_AHEAD_MAX_US,
     ClockMedian,
-    Counter,
+    TimestampCounter,
 )
 
 HOUR_US = 3_600_000_000
@@ -21,18 +21,18 @@ VOTERS = (1, 2, 3)
 def median(clocks: dict[int, int]) -> ClockMedian:
     found = ClockMedian()
     for member, wall_us in clocks.items():
-        found.heard(member, wall_us, 0)
+        found.record(member, wall_us, 0)
     return found
 
 
 @given(
-    right=st.lists(st.integers(-CLOCK_OFF_MAX_US // 2, CLOCK_OFF_MAX_US // 2), min_size=2),
+    right=st.lists(st.integers(-CLOCK_SKEW_MAX_US // 2, CLOCK_SKEW_MAX_US // 2), min_size=2),
     wrong=st.integers(-HOUR_US, HOUR_US),
 )
 def test_a_minority_of_clocks_moves_nothing(right: list[int], wrong: int) -> None:
     """The lower median lies among the right clocks while they are the majority."""
     right = right[:3]
-    clocks = {n: HOUR_US + off for n, off in enumerate(right)} | {9: HOUR_US + wrong}
+    clocks = {n: HOUR_US + skewed for n, skewed in enumerate(right)} | {9: HOUR_US + wrong}
     now_us = median(clocks).now_us(clocks, 0)
 
     assert now_us is not None
@@ -61,13 +61,13 @@ def test_who_is_off_is_known(off_us: int) -> None:
     """And nobody else."""
     found = median({1: HOUR_US, 2: HOUR_US + off_us, 3: HOUR_US})
 
-    assert {2} == found.off(VOTERS)
+    assert {2} == found.skewed(VOTERS)
 
 
 @given(st.lists(st.one_of(st.none(), st.integers(0, 10_000)), max_size=50), st.integers(1, 9))
 def test_no_timestamp_comes_twice(clocks: list[int | None], count: int) -> None:
     """Whatever the clock does, timestamps only grow."""
-    counter = Counter(1000)
+    counter = TimestampCounter(1000)
     firsts = [counter.issue(now_us, count) for now_us in clocks]
 
     assert all(first > 1000 for first in firsts)
@@ -76,7 +76,7 @@ def test_no_timestamp_comes_twice(clocks: list[int | None], count: int) -> None:
 
 def test_a_client_s_time_is_believed_for_a_minute() -> None:
     """Beyond the clocks, however often it is said; it never lowers anything."""
-    counter = Counter(1000)
+    counter = TimestampCounter(1000)
     counter.raise_to(500, 0)
     assert 1001 == counter.issue(None)
     latest = 2000 + LAST_TXN_TS_AHEAD_MAX_US

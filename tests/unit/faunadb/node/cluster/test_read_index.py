@@ -1,14 +1,14 @@
 """What waits for a proof of leadership is released once, and only by a later proof."""
 
-from faunadb.node.cluster.read_index import Rounds
+from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.raft.entries import Index
 
 LAST = Index(7)
 
 
-def rounds(begun: int = 1) -> tuple[Rounds, list[bool]]:
+def read_index(begun: int = 1) -> tuple[ReadIndexBatcher, list[bool]]:
     """Return rounds with one that waits, in the round `begun`."""
-    found, released = Rounds(), list[bool]()
+    found, released = ReadIndexBatcher(), list[bool]()
     found.join(released.append)
     if begun:
         found.begin(begun, LAST)
@@ -17,13 +17,13 @@ def rounds(begun: int = 1) -> tuple[Rounds, list[bool]]:
 
 def test_both_the_proof_and_the_state_are_needed() -> None:
     """In either order (SAFETY 4)."""
-    found, released = rounds()
+    found, released = read_index()
     found.confirmed(1, Index(6))
     assert [] == released
     found.applied(LAST)
     assert [True] == released
 
-    found, released = rounds()
+    found, released = read_index()
     found.applied(LAST)
     assert [] == released
     found.confirmed(1, LAST)
@@ -32,7 +32,7 @@ def test_both_the_proof_and_the_state_are_needed() -> None:
 
 def test_a_round_serves_only_what_came_before_it() -> None:
     """A later read waits for a later round (SAFETY 7)."""
-    found, first = rounds()
+    found, first = read_index()
     second: list[bool] = []
     found.join(second.append)
     found.confirmed(1, LAST)
@@ -45,7 +45,7 @@ def test_a_round_serves_only_what_came_before_it() -> None:
 
 def test_all_that_waits_is_told_once_of_the_end() -> None:
     """What is gathered, begun or confirmed; nothing happens after it."""
-    found, gathered = rounds(begun=0)
+    found, gathered = read_index(begun=0)
     begun: list[bool] = []
     found.begin(1, LAST)
     found.join(begun.append)
@@ -56,12 +56,12 @@ def test_all_that_waits_is_told_once_of_the_end() -> None:
     found.resign()
 
     assert [[False], [False]] == [gathered, begun]
-    assert not found.has_gathered()
+    assert not found.has_waiters()
 
 
 def test_a_round_that_fails_says_so() -> None:
     """Only to those who waited for it."""
-    found, released = rounds()
+    found, released = read_index()
     found.failed(2)
     assert [] == released
     found.failed(1)
@@ -72,10 +72,10 @@ def test_a_round_that_fails_says_so() -> None:
 
 def test_what_is_released_may_ask_again() -> None:
     """A client that is answered sends its next query from within."""
-    found, released = Rounds(), list[bool]()
+    found, released = ReadIndexBatcher(), list[bool]()
     found.join(lambda _: found.join(released.append))
     found.begin(1, LAST)
     found.confirmed(1, LAST)
 
-    assert found.has_gathered()
+    assert found.has_waiters()
     assert [] == released

@@ -2,7 +2,13 @@
 
 import pytest
 
-from faunadb.node.cluster.snapshot_scheduler import NOTICE_S, SERVED, WAIT_S_MAX, Stage, Turns
+from faunadb.node.cluster.snapshot_scheduler import (
+    GRANTED,
+    PROPAGATION_S,
+    WAIT_S_MAX,
+    SnapshotScheduler,
+    SnapshotStage,
+)
 from faunadb.raft.entries import MemberId
 from support.node import Cluster, Host
 
@@ -13,18 +19,18 @@ def all_due(size: int) -> Cluster:
     cluster = Cluster(size)
     cluster.elect()
     for host in cluster.hosts:
-        host.snapshots.stage = Stage.DUE
+        host.snapshots.stage = SnapshotStage.DUE
     return cluster
 
 
 def taking_soon(cluster: Cluster) -> list[Host]:
     cluster.tick(6 * SECONDS)
-    return [host for host in cluster.hosts if host.snapshots.stage is Stage.TAKING]
+    return [host for host in cluster.hosts if host.snapshots.stage is SnapshotStage.TAKING]
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
-@pytest.mark.parametrize("afterwards", [Stage.IDLE, Stage.DUE])
-def test_voters_take_snapshots_one_at_a_time(size: int, afterwards: Stage) -> None:
+@pytest.mark.parametrize("afterwards", [SnapshotStage.IDLE, SnapshotStage.DUE])
+def test_voters_take_snapshots_one_at_a_time(size: int, afterwards: SnapshotStage) -> None:
     """Whose copy failed, and is due again, comes after all who wait."""
     cluster, order = all_due(size), []
     for _ in range(size):
@@ -45,9 +51,9 @@ def test_the_turn_of_who_is_gone_passes_on() -> None:
 
 
 def test_nobody_waits_for_ever_behind_a_copy_that_hangs() -> None:
-    turns, served = Turns(MemberId(1)), []
-    for now_s in (0.0, NOTICE_S, WAIT_S_MAX - 1, WAIT_S_MAX):
-        turns.shown(MemberId(2), SERVED, now_s)
-        served.append(SERVED == turns.ticket(Stage.DUE, now_s))
+    turns, served = SnapshotScheduler(MemberId(1)), []
+    for now_s in (0.0, PROPAGATION_S, WAIT_S_MAX - 1, WAIT_S_MAX):
+        turns.record_ticket(MemberId(2), GRANTED, now_s)
+        served.append(GRANTED == turns.ticket(SnapshotStage.DUE, now_s))
 
     assert [False, False, False, True] == served

@@ -9,10 +9,10 @@ import pytest
 
 from faunadb.errors import InvalidRequest
 from faunadb.fql.wire.event_cursors import decode_position as place
-from faunadb.model.codec import Answer
-from faunadb.node.query.feed_request import FeedAsked, Opened
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.feed_request import FeedRequest, OpenedStream
 from faunadb.node.query.request import Caller, Outcome, Query
-from faunadb.store.changes import Change, Stretch
+from faunadb.store.changes import Change, KeyRange
 from support.node.cluster import Cluster, Host
 
 ROOT = Caller()
@@ -36,7 +36,7 @@ def token(host: Host, source: str) -> str:
     return found
 
 
-def ask(host: Host, asked: FeedAsked, caller: Caller = ROOT) -> Outcome:
+def ask(host: Host, asked: FeedRequest, caller: Caller = ROOT) -> Outcome:
     answers = host.submit(Query(b"", feed=asked, caller=caller))
     host.cluster.pump()
     (answer,) = answers
@@ -44,8 +44,8 @@ def ask(host: Host, asked: FeedAsked, caller: Caller = ROOT) -> Outcome:
 
 
 def page(host: Host, source: str, **asked: Any) -> dict[str, Any]:
-    answer = ask(host, FeedAsked(source, **{"page_size": 16, **asked}))
-    assert isinstance(answer, Answer), answer
+    answer = ask(host, FeedRequest(source, **{"page_size": 16, **asked}))
+    assert isinstance(answer, QueryResponse), answer
     found: dict[str, Any] = json.loads(answer.data)
     return found
 
@@ -163,15 +163,15 @@ def test_pages_follow_each_other_through_one_transaction(host: Host) -> None:
     host.data("C.byId('15')!.update({n: 0})")
     for size in (1, 2, 3, 11, 16):
         seen: list[Any] = []
-        asked = FeedAsked(found, size)
+        asked = FeedRequest(found, size)
         while True:
             answer = ask(host, asked)
-            assert isinstance(answer, Answer)
+            assert isinstance(answer, QueryResponse)
             got = json.loads(answer.data)
             seen += [(e["type"], short(e["data"])) for e in got["events"]]
             if not got["has_next"]:
                 break
-            asked = FeedAsked(found, size, place(got["cursor"]))
+            asked = FeedRequest(found, size, place(got["cursor"]))
         assert [("add", (str(i), i)) for i in range(10, 20)] + [("update", ("15", 0))] == seen
     assert [] == events(host, found, start=place(got["cursor"]))
 
@@ -234,7 +234,7 @@ def test_what_is_no_token_is_refused(
     """With the words of Fauna v10."""
     good = token(host, "C.create({id: '2', n: 1}); C.all().eventSource()").partition(".")[0]
     made = good + source if source[:1] == "." else source
-    answer = ask(host, FeedAsked(made, 16, **more))
+    answer = ask(host, FeedRequest(made, 16, **more))
 
     assert isinstance(answer, InvalidRequest)
     assert message == str(answer)
@@ -247,7 +247,7 @@ def test_a_stream_cannot_begin_before_its_source(host: Host) -> None:
     earlier = place(began["cursor"])
 
     assert [("add", ("2", 1))] == events(host, found, start=earlier)
-    answer = ask(host, FeedAsked(found, 16, earlier, stream=True))
+    answer = ask(host, FeedRequest(found, 16, earlier, stream=True))
     assert isinstance(answer, InvalidRequest)
     assert "can not be before" in str(answer)
 
@@ -265,7 +265,7 @@ def test_a_source_of_a_collection_that_is_gone_is_refused(host: Host) -> None:
     """There is nothing to compare any more."""
     found = token(host, "C.all().eventSource()")
     host.data("C.definition.delete(); null")
-    answer = ask(host, FeedAsked(found, 16))
+    answer = ask(host, FeedRequest(found, 16))
 
     assert isinstance(answer, InvalidRequest)
 
@@ -275,13 +275,13 @@ def test_a_long_history_is_read_in_a_worker(host: Host) -> None:
     found = token(host, "C.all().eventSource()")
     for start in range(100, 700, 100):
         host.data(f"Set.sequence({start}, {start + 100}).forEach(i => C.create({{id: i, n: i}}))")
-    answers = host.submit(Query(b"", feed=FeedAsked(found, 1000)))
+    answers = host.submit(Query(b"", feed=FeedRequest(found, 1000)))
     host.cluster.pump()
     assert [] == answers
     host.workers.evaluate()()
     (answer,) = answers
 
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert 600 == len(json.loads(answer.data)["events"])
 
 
@@ -294,8 +294,8 @@ def test_the_right_to_read_is_part_of_the_set(host: Host) -> None:
     found = token(host, "C.all().eventSource()")
     for n in (2, 20, 30, 3):
         host.data(f"C.byId('1')!.update({{n: {n}}})")
-    answer = ask(host, FeedAsked(found, 16), Caller(role="@role/Reader"))
-    assert isinstance(answer, Answer)
+    answer = ask(host, FeedRequest(found, 16), Caller(role="@role/Reader"))
+    assert isinstance(answer, QueryResponse)
     seen = [(e["type"], short(e["data"])) for e in json.loads(answer.data)["events"]]
 
     assert [("update", ("1", 2)), ("remove", ("1", 2)), ("add", ("1", 3))] == seen
@@ -313,8 +313,8 @@ def test_who_may_read_nothing_opens_no_feed(host: Host, source: str, reason: str
     """A source that somebody else has made gives no rights; a stream is refused as it opens."""
     found = token(host, f"{source}.eventSource()")
     for asked, what in (
-        (FeedAsked(found, 16), "event source"),
-        (FeedAsked(found, 0, stream=True), "stream"),
+        (FeedRequest(found, 16), "event source"),
+        (FeedRequest(found, 0, stream=True), "stream"),
     ):
         answer = ask(host, asked, Caller(role="client"))
         assert isinstance(answer, InvalidRequest)
@@ -324,31 +324,33 @@ def test_who_may_read_nothing_opens_no_feed(host: Host, source: str, reason: str
 
 def test_a_wrong_role_opens_no_feed(host: Host) -> None:
     """As it opens no query."""
-    answer = ask(host, FeedAsked(token(host, "C.all().eventSource()"), 16), Caller(role="@role/No"))
+    answer = ask(
+        host, FeedRequest(token(host, "C.all().eventSource()"), 16), Caller(role="@role/No")
+    )
 
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert 401 == answer.http_status
 
 
 class Heard:
-    """Implements `node.followers.Follower`."""
+    """Implements `node.subscriptions.Follower`."""
 
     def __init__(self) -> None:
         self.changes: list[Change] = []
         self.broken_count = 0
 
-    def touched(self, changes: Sequence[Change]) -> None:
+    def on_changes(self, changes: Sequence[Change]) -> None:
         self.changes += changes
 
-    def broken(self) -> None:
+    def on_state_replaced(self) -> None:
         self.broken_count += 1
 
 
-def opened(host: Host, source: str) -> Stretch:
-    answer = ask(host, FeedAsked(token(host, source), 0, stream=True))
-    assert isinstance(answer, Answer)
-    found = msgspec.msgpack.decode(answer.data, type=Opened)
-    return Stretch(found.start, found.end)
+def opened(host: Host, source: str) -> KeyRange:
+    answer = ask(host, FeedRequest(token(host, source), 0, stream=True))
+    assert isinstance(answer, QueryResponse)
+    found = msgspec.msgpack.decode(answer.data, type=OpenedStream)
+    return KeyRange(found.start, found.end)
 
 
 def test_what_is_heard_is_what_history_says(host: Host) -> None:
@@ -357,7 +359,7 @@ def test_what_is_heard_is_what_history_says(host: Host) -> None:
     heard = {source: Heard() for source in sources}
     tokens = {}
     for source in sources:
-        host.state.followers.add(opened(host, f"{source}.eventSource()"), heard[source])
+        host.state.subscriptions.add(opened(host, f"{source}.eventSource()"), heard[source])
         tokens[source] = token(host, f"{source}.eventSource()")
     host.data(
         "Set.sequence(5, 9).forEach(i => C.create({id: i, kind: 'a', n: 9 - i, tags: ['x']}))"
@@ -375,7 +377,7 @@ def test_what_is_heard_is_what_history_says(host: Host) -> None:
 def test_who_follows_is_told_that_the_state_is_another_one(host: Host) -> None:
     """Once; after a snapshot was installed nobody follows any more."""
     heard = Heard()
-    host.state.followers.add(opened(host, "C.all().eventSource()"), heard)
+    host.state.subscriptions.add(opened(host, "C.all().eventSource()"), heard)
     host.state.reopen(host.kv)
     host.state.reopen(host.kv)
 
@@ -390,7 +392,7 @@ def test_a_follower_is_told_by_the_commits_that_it_applies() -> None:
     cluster.tick(20)
     other = next(host for host in cluster.hosts if host is not leader)
     heard = Heard()
-    other.state.followers.add(opened(other, "C.all().eventSource()"), heard)
+    other.state.subscriptions.add(opened(other, "C.all().eventSource()"), heard)
     leader.data("C.create({id: '7'})")
     cluster.tick(20)
 
@@ -419,11 +421,11 @@ def test_who_asks_again_needs_no_look_through_everything(host: Host) -> None:
     found = token(host, "C.all().eventSource()")
     for first in range(100, 4200, 100):
         host.data(f"Set.sequence({first}, {first + 100}).forEach(i => C.create({{id: i, n: i}}))")
-    answers = host.submit(Query(b"", feed=FeedAsked(found, 16_000)))
+    answers = host.submit(Query(b"", feed=FeedRequest(found, 16_000)))
     host.cluster.pump()
     host.workers.evaluate()()
     (answer,) = answers
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     cursor = place(json.loads(answer.data)["cursor"])
     host.data("C.byId('150')!.update({n: 0})")
 
@@ -446,10 +448,10 @@ def test_a_mapper_of_events_may_draw_ids(host: Host) -> None:
     """A worker does it: whoever only reads has no number to make ids of."""
     found = token(host, "C.all().map(d => newId()).eventSource()")
     host.data("C.create({id: '5', n: 5})")
-    answers = host.submit(Query(b"", feed=FeedAsked(found, 16)))
+    answers = host.submit(Query(b"", feed=FeedRequest(found, 16)))
     host.cluster.pump()
     host.workers.evaluate()()
     (answer,) = answers
 
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     assert 1 == len(json.loads(answer.data)["events"])

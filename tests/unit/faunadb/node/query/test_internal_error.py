@@ -8,9 +8,9 @@ from typing import cast
 import pytest
 
 from faunadb.fql.runtime.budget import Budget
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import EMPTY_SCHEMA, Schema
-from faunadb.node.query.engine import Language
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.request import Query
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.index_entries import Compute
@@ -102,9 +102,11 @@ class _BrittleView(QueryView):
 
 def test_what_a_query_leaves_behind(faults: list[Exception]) -> None:
     """Nothing, where it cannot be told: a leader has nothing to append."""
-    language = Language(b"k" * 32, b"i" * 24, bytes, faults.append)
+    language = QueryEngine(b"k" * 32, b"i" * 24, bytes, faults.append)
     with MemoryKeyValue().read() as reader:
-        view = _BrittleView(reader, EMPTY_SCHEMA, snapshot_ts=7, draw_id=int, computer=no_computer)
+        view = _BrittleView(
+            reader, EMPTY_SCHEMA, snapshot_ts=7, generate_id=int, computer=no_computer
+        )
         query = Query(b'{"query": "Role.create({ name: \'r\' }).name"}')
         answer, effects = language.answer_and_effects(query, view, Budget(10_000), (1, 2), 3)
     refused(answer)
@@ -113,7 +115,7 @@ def test_what_a_query_leaves_behind(faults: list[Exception]) -> None:
 
 
 def refused(answer: object) -> None:
-    assert isinstance(answer, Answer)
+    assert isinstance(answer, QueryResponse)
     error = json.loads(answer.data)
     assert (500, "internal_error") == (answer.http_status, error["code"])
     assert "Nothing of the query was applied" in error["message"]

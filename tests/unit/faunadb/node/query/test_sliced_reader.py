@@ -87,10 +87,10 @@ def test_who_computes_holds_nothing() -> None:
     reader = SlicedReader(store, store)
     rows = reader.scan(b"", None)
     assert PAIRS[:2] == [next(rows), next(rows)]
-    reader.give_back_if_old()
+    reader.release_if_expired()
     assert 1 == store.open
     store.now_s += SLICE_S
-    reader.give_back_if_old()
+    reader.release_if_expired()
     assert 0 == store.open
 
     assert PAIRS[2:] == list(rows)
@@ -106,7 +106,7 @@ def test_lmdb_lets_go_of_a_scan_that_is_under_way(tmp_path: Path) -> None:
     rows, back = reader.scan(b"", None), reader.scan(b"", None, reverse=True)
     assert (PAIRS[0], PAIRS[-1]) == (next(rows), next(back))
     store.now_s += SLICE_S
-    reader.give_back_if_old()
+    reader.release_if_expired()
     with engine.write() as writer:
         writer.delete_many([PAIRS[0][0]])
 

@@ -1,7 +1,7 @@
 """Answers to other members that found no way."""
 
 from faunadb.node.routing.messages import NodeMessage, ReadPoint
-from faunadb.node.routing.reply_queue import KEPT_MAX, KEPT_S, Replies
+from faunadb.node.routing.reply_queue import QUEUED_MAX, RETRY_FOR_S, ReplyQueue
 from faunadb.raft.entries import MemberId
 
 TWO, THREE = MemberId(2), MemberId(3)
@@ -14,7 +14,7 @@ class Peers:
         self.now_s, self.tries = 0.0, 0
         self.open: set[MemberId] = set()
         self.got: list[tuple[MemberId, int]] = []
-        self.replies = Replies(self._send, lambda: self.now_s)
+        self.replies = ReplyQueue(self._send, lambda: self.now_s)
 
     def _send(self, to: MemberId, message: NodeMessage) -> bool:
         self.tries += 1
@@ -39,7 +39,7 @@ def test_a_reply_that_finds_a_full_queue_is_sent_later() -> None:
     peers.replies.tick()
 
     assert [(TWO, 1), (TWO, 2)] == peers.got
-    assert 0 == peers.replies.kept_count
+    assert 0 == peers.replies.queued_count
 
 
 def test_who_is_full_is_tried_once_and_delays_nobody() -> None:
@@ -52,7 +52,7 @@ def test_who_is_full_is_tried_once_and_delays_nobody() -> None:
 
     assert 2 == peers.tries
     assert [(THREE, 4)] == peers.got
-    assert 3 == peers.replies.kept_count
+    assert 3 == peers.replies.queued_count
 
 
 def test_nothing_is_kept_for_ever() -> None:
@@ -61,11 +61,11 @@ def test_nothing_is_kept_for_ever() -> None:
     peers.reply(TWO, 1)
     peers.reply(THREE, 2)
     peers.replies.forget(TWO)
-    assert 1 == peers.replies.kept_count
-    peers.now_s, peers.open = KEPT_S, {TWO, THREE}
+    assert 1 == peers.replies.queued_count
+    peers.now_s, peers.open = RETRY_FOR_S, {TWO, THREE}
     peers.replies.tick()
     assert [] == peers.got
     peers.open = set()
-    peers.reply(TWO, *range(KEPT_MAX + 1))
+    peers.reply(TWO, *range(QUEUED_MAX + 1))
 
-    assert KEPT_MAX == peers.replies.kept_count
+    assert QUEUED_MAX == peers.replies.queued_count

@@ -3,14 +3,14 @@
 from collections.abc import Callable
 
 from faunadb.errors import DeadlineExceeded, OutcomeUnknown
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome, Query
-from faunadb.node.routing.error_codec import encode_fault
+from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import Forward, Forwarded, NodeMessage, ReadPoint
-from faunadb.node.routing.router import Done, Gateway, PointDone, ReadDone
+from faunadb.node.routing.router import Done, PointDone, ReadDone, Router
 from faunadb.raft.entries import MemberId
 
-LATE = encode_fault(DeadlineExceeded("The deadline passed before the query began."))
+LATE = encode_refusal(DeadlineExceeded("The deadline passed before the query began."))
 
 
 class Fixed:
@@ -62,19 +62,19 @@ class Follower:
         return True
 
 
-def gateway(first: int = 0) -> tuple[Gateway, Follower, list[Outcome], Callable[[], None]]:
+def router(first: int = 0) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
     follower, answers = Follower(), list[Outcome]()
-    made = Gateway(follower, Fixed(), Fixed(first))
+    made = Router(follower, Fixed(), Fixed(first))
     return made, follower, answers, lambda: made.submit(Query(b"{}"), answers.append)
 
 
 def test_what_one_leader_refuses_an_earlier_one_may_have_applied() -> None:
     """Never applied is said only by the first leader that was asked (SAFETY 6)."""
-    made, follower, answers, submit = gateway()
+    made, follower, answers, submit = router()
     submit()
     follower.leader = MemberId(3)
     made.leader_changed()
-    made.forwarded(Forwarded(follower.sent[-1].call, error=LATE))
+    made.on_forwarded(Forwarded(follower.sent[-1].call, error=LATE))
 
     assert 2 == len(follower.sent)
     assert [OutcomeUnknown] == [type(answer) for answer in answers]
@@ -82,19 +82,21 @@ def test_what_one_leader_refuses_an_earlier_one_may_have_applied() -> None:
 
 def test_the_first_leader_that_is_asked_is_believed() -> None:
     """It knows whether it proposed the query."""
-    made, follower, answers, submit = gateway()
+    made, follower, answers, submit = router()
     submit()
-    made.forwarded(Forwarded(follower.sent[0].call, error=LATE))
+    made.on_forwarded(Forwarded(follower.sent[0].call, error=LATE))
 
     assert [DeadlineExceeded] == [type(answer) for answer in answers]
 
 
 def test_an_answer_to_an_earlier_process_is_nobody_s() -> None:
     """A leader may answer, over the new connection, what a process before this one asked."""
-    _, earlier, _, submit_earlier = gateway(first=1)
-    made, _, answers, submit = gateway(first=2**40)
+    _, earlier, _, submit_earlier = router(first=1)
+    made, _, answers, submit = router(first=2**40)
     submit_earlier()
     submit()
-    made.forwarded(Forwarded(earlier.sent[0].call, Answer(200, b'"of another"', "", 1, 1)))
+    made.on_forwarded(
+        Forwarded(earlier.sent[0].call, QueryResponse(200, b'"of another"', "", 1, 1))
+    )
 
     assert [] == answers

@@ -12,22 +12,28 @@ from faunadb.errors import (
     OutcomeUnknown,
     TooManyPending,
 )
-from faunadb.model.codec import Answer, RequestId
+from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.query.request import NotReadOnly, Outcome, Query
-from faunadb.node.routing.error_codec import decode_fault, encode_fault
-from faunadb.node.routing.messages import Forward, Forwarded, NodeMessage, ReadPoint, ReadPointAsked
+from faunadb.node.routing.error_codec import decode_refusal, encode_refusal
+from faunadb.node.routing.messages import (
+    Forward,
+    Forwarded,
+    NodeMessage,
+    ReadPoint,
+    ReadPointRequest,
+)
 from faunadb.node.routing.router import (
     QUERIES_PENDING_MAX,
     Done,
-    Gateway,
     NotLeader,
     PointDone,
     ReadDone,
+    Router,
 )
 from faunadb.raft.entries import MemberId
 
 NOBODY, ME, OTHER, THIRD = MemberId(0), MemberId(1), MemberId(2), MemberId(3)
-YES = Answer(200, b'"yes"', "", 5, 1)
+YES = QueryResponse(200, b'"yes"', "", 5, 1)
 READ, WRITE, BAD = b"read", b"write", b"bad"
 Body = bytes
 
@@ -48,7 +54,7 @@ class World:
         self.reads: list[tuple[Query, ReadPoint, ReadDone]] = []
         self.answers: dict[str, list[Outcome]] = {}
         self.draws = 0
-        self.gateway = Gateway(self, self, self)
+        self.router = Router(self, self, self)
 
     # the ports
 
@@ -94,42 +100,42 @@ class World:
     ) -> None:
         answers = self.answers.setdefault(name, [])
         query = Query(body, timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
-        self.gateway.submit(query, answers.append)
+        self.router.submit(query, answers.append)
 
     def pass_time(self, seconds: float) -> None:
         self.now_s += seconds
-        self.gateway.tick()
+        self.router.tick()
 
     def elect(self, leader: MemberId) -> None:
         self.leader = leader
-        self.gateway.leader_changed()
+        self.router.leader_changed()
 
     @property
     def forwards(self) -> list[Forward]:
         return [message for _, message in self.sent if isinstance(message, Forward)]
 
     @property
-    def points_asked(self) -> list[ReadPointAsked]:
-        return [message for _, message in self.sent if isinstance(message, ReadPointAsked)]
+    def points_asked(self) -> list[ReadPointRequest]:
+        return [message for _, message in self.sent if isinstance(message, ReadPointRequest)]
 
     def kinds(self, name: str = "q") -> list[type]:
         return [type(answer) for answer in self.answers[name]]
 
 
 def answered(world: World) -> None:
-    world.gateway.forwarded(Forwarded(world.forwards[-1].call, YES))
+    world.router.on_forwarded(Forwarded(world.forwards[-1].call, YES))
 
 
 def refused(world: World, fault: FaunaError) -> None:
-    world.gateway.forwarded(Forwarded(world.forwards[-1].call, error=encode_fault(fault)))
+    world.router.on_forwarded(Forwarded(world.forwards[-1].call, error=encode_refusal(fault)))
 
 
 def not_leader(world: World) -> None:
-    world.gateway.forwarded(Forwarded(world.forwards[-1].call, not_leader=True))
+    world.router.on_forwarded(Forwarded(world.forwards[-1].call, not_leader=True))
 
 
 def lose_link(world: World) -> None:
-    world.gateway.disconnected(OTHER)
+    world.router.disconnected(OTHER)
 
 
 def lose_leader(world: World) -> None:
@@ -146,7 +152,7 @@ wait = partial(World.pass_time, seconds=0.0)
 Step = Callable[[World], None]
 
 TRUTH: dict[str, tuple[bytes, MemberId, Sequence[Step], type]] = {
-    "answered": (WRITE, OTHER, [answered], Answer),
+    "answered": (WRITE, OTHER, [answered], QueryResponse),
     "the leader was too late to begin": (WRITE, OTHER, [partial(refused, fault=late)], type(late)),
     "the leader was full": (WRITE, OTHER, [partial(refused, fault=full)], type(full)),
     "the leader does not know": (
@@ -181,12 +187,12 @@ TRUTH: dict[str, tuple[bytes, MemberId, Sequence[Step], type]] = {
         [lose_link, wait, partial(refused, fault=late)],
         OutcomeUnknown,
     ),
-    "sent twice and answered": (WRITE, OTHER, [lose_link, wait, answered, answered], Answer),
+    "sent twice and answered": (WRITE, OTHER, [lose_link, wait, answered, answered], QueryResponse),
     "the leader had just resigned": (
         WRITE,
         OTHER,
         [not_leader, partial(World.elect, leader=THIRD), answered],
-        Answer,
+        QueryResponse,
     ),
     "a read whose leader is silent": (
         READ,
@@ -210,13 +216,13 @@ def test_one_answer_and_a_true_one(case: str) -> None:
     body, leader, steps, expected = TRUTH[case]
     world = World(leader)
     world.ask(body)
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
     for step in steps:
         step(world)
-        world.gateway.end_of_turn()
+        world.router.flush_batch()
 
     assert [expected] == world.kinds()
-    assert 0 == world.gateway.pending_count
+    assert 0 == world.router.pending_count
 
 
 def test_a_write_of_a_lost_leader_is_sent_again_under_its_id() -> None:
@@ -248,7 +254,7 @@ def test_a_member_that_leads_evaluates_itself() -> None:
     world.ask(WRITE)
     world.leader = OTHER
     world.writes[0][1](NotLeader())
-    world.gateway.leader_changed()
+    world.router.leader_changed()
     answered(world)
 
     assert 1 == len(world.forwards)
@@ -263,7 +269,7 @@ def test_the_late_end_of_an_own_leadership_answers_nobody_twice() -> None:
     answered(world)
     world.writes[0][1](NotLeader())
     world.writes[0][1](YES)
-    world.gateway.tick()
+    world.router.tick()
 
     assert [YES] == world.answers["q"]
     assert 1 == len(world.forwards)
@@ -274,9 +280,9 @@ def test_reads_of_one_turn_share_one_question() -> None:
     world = World()
     for name in "abc":
         world.ask(READ, name)
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
     (asked,) = world.points_asked
-    world.gateway.point_came(ReadPoint(asked.call, 50, 9))
+    world.router.on_read_point(ReadPoint(asked.call, 50, 9))
 
     assert 3 == asked.count
     assert [(50, 9), (51, 9), (52, 9)] == [(p.ts, p.index) for _, p, _ in world.reads]
@@ -287,21 +293,23 @@ def test_one_header_from_the_future_fails_one_read() -> None:
     world = World()
     for name, last_txn_ts in {"a": 0, "b": 0, "future": 10**18, "c": 3}.items():
         world.ask(READ, name, last_txn_ts=last_txn_ts)
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
     seen = 0
     while seen < len(world.points_asked):
         asked = world.points_asked[seen]
         seen += 1
-        fault = encode_fault(InvalidRequest("later than any transaction"))
+        fault = encode_refusal(InvalidRequest("later than any transaction"))
         refusal = asked.last_txn_ts > 1000
-        world.gateway.point_came(
+        world.router.on_read_point(
             ReadPoint(asked.call, 0, 0, fault) if refusal else ReadPoint(asked.call, 50, 9)
         )
     for _, _, done in world.reads:
         done(YES)
 
     assert [InvalidRequest] == world.kinds("future")
-    assert {"a": [Answer], "b": [Answer], "c": [Answer]} == {n: world.kinds(n) for n in "abc"}
+    assert {"a": [QueryResponse], "b": [QueryResponse], "c": [QueryResponse]} == {
+        n: world.kinds(n) for n in "abc"
+    }
 
 
 @pytest.mark.parametrize("lost", [lose_link, partial(World.elect, leader=THIRD)])
@@ -309,13 +317,13 @@ def test_a_read_point_that_was_lost_is_asked_again(lost: Step) -> None:
     """And the answer to the first question, should it still come, is nobody's."""
     world = World()
     world.ask(READ)
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
     lost(world)
-    world.gateway.tick()
-    world.gateway.end_of_turn()
+    world.router.tick()
+    world.router.flush_batch()
     first, second = world.points_asked
-    world.gateway.point_came(ReadPoint(first.call, 40, 8))
-    world.gateway.point_came(ReadPoint(second.call, 50, 9))
+    world.router.on_read_point(ReadPoint(first.call, 40, 8))
+    world.router.on_read_point(ReadPoint(second.call, 50, 9))
 
     assert [50] == [point.ts for _, point, _ in world.reads]
 
@@ -324,10 +332,10 @@ def test_a_point_of_a_member_that_no_longer_leads_is_none() -> None:
     """Timestamp 0 means: ask elsewhere."""
     world = World()
     world.ask(READ)
-    world.gateway.end_of_turn()
-    world.gateway.point_came(ReadPoint(world.points_asked[0].call, 0, 0))
+    world.router.flush_batch()
+    world.router.on_read_point(ReadPoint(world.points_asked[0].call, 0, 0))
     world.elect(THIRD)
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
 
     assert [OTHER, THIRD] == [to for to, _ in world.sent]
     assert [] == world.answers["q"]
@@ -337,8 +345,8 @@ def test_what_writes_at_its_read_point_goes_to_the_leader() -> None:
     """This member had not heard of the collection yet, or a function became a writing one."""
     world = World()
     world.ask(READ)
-    world.gateway.end_of_turn()
-    world.gateway.point_came(ReadPoint(world.points_asked[0].call, 50, 9))
+    world.router.flush_batch()
+    world.router.on_read_point(ReadPoint(world.points_asked[0].call, 50, 9))
     world.reads[0][2](NotReadOnly())
     answered(world)
 
@@ -352,9 +360,9 @@ def test_ids_are_drawn_only_in_the_cluster_s_time() -> None:
     world.ask(WRITE)
     assert [] == world.forwards
     world.time_us = 9
-    world.gateway.leader_changed()
+    world.router.leader_changed()
 
-    assert [9] == [f.query.request.born_us for f in world.forwards if f.query.request]
+    assert [9] == [f.query.request.created_us for f in world.forwards if f.query.request]
 
 
 def test_an_outage_leaves_nothing_behind() -> None:
@@ -363,10 +371,10 @@ def test_an_outage_leaves_nothing_behind() -> None:
     for nth in range(100):
         world.ask(WRITE, f"q{nth}")
         world.pass_time(5.1)
-    world.gateway.tick()
+    world.router.tick()
 
     assert {TooManyPending} == {type(a) for answers in world.answers.values() for a in answers}
-    assert [] == world.gateway._unsent
+    assert [] == world.router._unsent
 
 
 def test_a_member_takes_so_many_queries() -> None:
@@ -386,10 +394,10 @@ def test_an_unreachable_leader_is_no_leader() -> None:
     unreachable(world)
     world.ask(WRITE)
     world.ask(READ, "r")
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
     world.reachable = True
     world.pass_time(0.1)
-    world.gateway.end_of_turn()
+    world.router.flush_batch()
 
     assert 1 == len(world.forwards)
     assert 1 == len(world.points_asked)
@@ -401,4 +409,4 @@ def test_a_fault_that_cannot_be_told_proves_nothing() -> None:
     class Novel(FaunaError):
         code, http_status = "novel", 500
 
-    assert isinstance(decode_fault(encode_fault(Novel("!"))), OutcomeUnknown)
+    assert isinstance(decode_refusal(encode_refusal(Novel("!"))), OutcomeUnknown)

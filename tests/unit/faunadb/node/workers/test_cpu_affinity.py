@@ -2,7 +2,7 @@
 
 import pytest
 
-from faunadb.node.workers.pool import processors_of_workers
+from faunadb.node.workers.pool import worker_cpus
 
 
 @pytest.mark.parametrize(
@@ -11,4 +11,4 @@ from faunadb.node.workers.pool import processors_of_workers
 )
 def test_one_processor_is_never_a_worker_s(member: set[int], workers: set[int]) -> None:
     """All processors of the member but the first are the workers', and its only one too."""
-    assert workers == processors_of_workers(member)
+    assert workers == worker_cpus(member)
