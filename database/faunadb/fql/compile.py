@@ -10,7 +10,7 @@ from functools import lru_cache, partial
 
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower import THIS, Scope, lambda_code, lower, placeholder_name
-from faunadb.fql.runtime.program import Program, is_read_only, nodes
+from faunadb.fql.runtime.program import Program, is_read_only, walk_nodes
 from faunadb.fql.runtime.state import Compiler, LambdaCode
 from faunadb.fql.stdlib import STANDARD_LIBRARY
 from faunadb.fql.syntax.nodes import Block, Expr, Lambda, Parameter, Placeholder, ShortLambda
@@ -35,29 +35,29 @@ def compile_query(text: str, schema: Schema, arguments: tuple[str, ...] = ()) ->
         body = lower(tree, scope)
         read_only = is_read_only(tree, schema, _parse_body)
     except RecursionError:
-        raise _too_deep() from None
+        raise _nesting_error() from None
     return Program(
         body,
         scope.slots - placeholders - len(arguments),
         tree.span,
-        _places(tree, placeholders),
+        _placeholder_spans(tree, placeholders),
         arguments,
         read_only,
         compiler_of(schema),
     )
 
 
-def _places(tree: Block, count: int) -> tuple[tuple[int, int], ...]:
+def _placeholder_spans(tree: Block, count: int) -> tuple[tuple[int, int], ...]:
     """Return where each placeholder stands."""
     spans = [(0, 0)] * count
     if count:
-        for node in nodes(tree):
+        for node in walk_nodes(tree):
             if isinstance(node, Placeholder):
                 spans[node.index] = node.span
     return tuple(spans)
 
 
-def _too_deep() -> QueryError:
+def _nesting_error() -> QueryError:
     return QueryError("stack_overflow", "the query nests too deep")
 
 
@@ -85,32 +85,32 @@ def _stored_expression(database: int, text: str, source: str) -> LambdaCode:
 
 
 @lru_cache(STORED_CODES_MAX)
-def _stored_closed(database: int, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
+def _stored_closure(database: int, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
     node = parse_expression(text, short=True)
     while not isinstance(node, Lambda | ShortLambda):
         (node,) = node.elements  # type: ignore[union-attr]
     return _function(node, captures, text, source)
 
 
-class Stored:
+class StoredCodeCompiler:
     """Compiles text that is kept in a database's schema or in its cursors, each once.
 
     Databases share no code: how long a text takes would tell whether another one has it.
     """
 
-    __slots__ = ("closed", "expression", "function")
+    __slots__ = ("closure", "expression", "function")
 
     def __init__(self, database: int) -> None:
         self.function = partial(_stored_function, database)
         self.expression = partial(_stored_expression, database)
-        self.closed = partial(_stored_closed, database)
+        self.closure = partial(_stored_closure, database)
 
 
 def compiler_of(schema: Schema) -> Compiler:
     """Return what compiles the text that is kept in the database of `schema`."""
-    return _stored(schema.scope)
+    return _compiler_for_database(schema.scope)
 
 
 @lru_cache(STORED_CODES_MAX)
-def _stored(database: int) -> Compiler:
-    return Stored(database)
+def _compiler_for_database(database: int) -> Compiler:
+    return StoredCodeCompiler(database)

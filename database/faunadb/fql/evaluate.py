@@ -17,9 +17,9 @@ from faunadb.fql.executor.hints import Hints
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.runtime.budget import FRAMES_MAX, Budget, OverBudget
-from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, by_name
+from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, find_definition
 from faunadb.fql.runtime.program import Program
-from faunadb.fql.runtime.registry import decimal
+from faunadb.fql.runtime.registry import parse_decimal
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
     READ,
@@ -38,7 +38,7 @@ from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument, ValueRefus
 from faunadb.model.values import Ref
 
 STEPS_PER_COMPUTE_OP = 50
-_AS_THEY_ARE = frozenset({str, int, float, bool, type(None)})
+_UNCONVERTED_TYPES = frozenset({str, int, float, bool, type(None)})
 
 
 class Stats(msgspec.Struct, frozen=True):
@@ -50,7 +50,7 @@ class Stats(msgspec.Struct, frozen=True):
     steps: int
 
 
-class Evaluated(msgspec.Struct, frozen=True):
+class EvaluationResult(msgspec.Struct, frozen=True):
     """A result with its log. `valid_before` (microseconds): the earliest ttl that was seen."""
 
     result: Result
@@ -66,19 +66,19 @@ def run(
     context: Context,
     budget: Budget,
     variables: Mapping[str, Any] | None = None,
-) -> Evaluated:
+) -> EvaluationResult:
     """Evaluate; `arguments` are the template's values, `variables` the request's arguments.
 
     Raises `QueryError`, whose `log` attribute holds what was logged, `InvalidRequest` for a
     variable that the schema does not have, and `OverBudget`.
     """
-    rt = Runtime(view, context, program.compiler, left=budget.steps_max)
+    rt = Runtime(view, context, program.compiler, steps_left=budget.steps_max)
     if program.read_only:
-        rt.limit, rt.place = READ, "a query that is proven to be read-only"
+        rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"
     if context.hints:
         rt.hints = Hints()
     try:
-        frame = _values(rt, program, arguments)
+        frame = _placeholder_values(rt, program, arguments)
         if program.names:
             frame += _variables(rt, program, variables or {})
         value = program.body(rt, frame + [None] * program.slots)
@@ -86,7 +86,7 @@ def run(
             _check_schema(rt, program.span)
         result = materialize(rt, value)
     except QueryError as error:
-        error.log, error.read_ops = _said(rt), rt.reads
+        error.log, error.read_ops = _log_lines(rt), rt.reads
         raise
     except RecursionError:
         if not budget.deep:
@@ -95,12 +95,12 @@ def run(
             "stack_overflow", f"number of stack frames exceeded limit of {FRAMES_MAX}"
         ) from None
     finally:
-        budget.spent = budget.steps_max - rt.left
+        budget.spent = budget.steps_max - rt.steps_left
     stats = Stats(1 + budget.spent // STEPS_PER_COMPUTE_OP, rt.reads, rt.writes, budget.spent)
-    return Evaluated(result, _said(rt), stats, rt.valid_before)
+    return EvaluationResult(result, _log_lines(rt), stats, rt.valid_before)
 
 
-def _said(rt: Runtime) -> tuple[LogLine, ...]:
+def _log_lines(rt: Runtime) -> tuple[LogLine, ...]:
     return tuple(rt.log) if rt.hints is None else (*rt.log, *rt.hints.lines())
 
 
@@ -109,19 +109,21 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
     try:
         check_schema(rt)
     except QueryError as error:
-        error.source, error.span = rt.definer or (error.source, span)
+        error.source, error.span = rt.definition_site or (error.source, span)
         raise
 
 
-def _values(rt: Runtime, program: Program, arguments: Sequence[Any]) -> list[Any]:
+def _placeholder_values(rt: Runtime, program: Program, arguments: Sequence[Any]) -> list[Any]:
     """Return what the placeholders stand for; raises `InvalidQuery` at the placeholder."""
-    assert len(arguments) == len(program.places)
+    assert len(arguments) == len(program.placeholder_spans)
     values: list[Any] = []
     for value in arguments:
         try:
             values.append(decode_argument(rt, value))
-        except ValueRefused as refusal:
-            raise InvalidQuery(Diagnostic(str(refusal), program.places[len(values)])) from None
+        except ValueRefused as error:
+            raise InvalidQuery(
+                Diagnostic(str(error), program.placeholder_spans[len(values)])
+            ) from None
     return values
 
 
@@ -130,8 +132,8 @@ def _variables(rt: Runtime, program: Program, given: Mapping[str, Any]) -> list[
     for name in program.names:
         try:
             values.append(decode_argument(rt, given[name]))
-        except ValueRefused as refusal:
-            raise InvalidRequest(f"Invalid argument '{name}': {refusal}") from None
+        except ValueRefused as error:
+            raise InvalidRequest(f"Invalid argument '{name}': {error}") from None
     return values
 
 
@@ -140,7 +142,7 @@ def decode_argument(rt: Runtime, value: Any) -> Any:
 
     Raises `ValueRefused` for modules and documents that the schema does not have.
     """
-    if type(value) in _AS_THEY_ARE:
+    if type(value) in _UNCONVERTED_TYPES:
         return value
     match value:
         case list():
@@ -171,7 +173,7 @@ def document_argument(rt: Runtime, argument: DocumentArgument) -> Doc:
     for value in argument.beside:
         decode_argument(rt, value)
     if argument.text is not None:
-        return _written_document(rt, argument.coll, argument.text)
+        return _legacy_document_argument(rt, argument.coll, argument.text)
     system = SYSTEM_BY_NAME.get(argument.coll)
     if system in NAMED_COLLECTIONS:
         if argument.name is None:
@@ -187,7 +189,7 @@ def document_argument(rt: Runtime, argument: DocumentArgument) -> Doc:
     return Doc(number, argument.id)
 
 
-def _written_document(rt: Runtime, coll: str, text: str) -> Doc:
+def _legacy_document_argument(rt: Runtime, coll: str, text: str) -> Doc:
     """Return the document that the old form "Coll:id" names."""
     system = SYSTEM_BY_NAME.get(coll)
     if system in NAMED_COLLECTIONS:
@@ -195,15 +197,15 @@ def _written_document(rt: Runtime, coll: str, text: str) -> Doc:
     number = system or _user_collection(rt, coll)
     if number is None:
         raise ValueRefused(f"no such collection '{coll}'")
-    doc_id = decimal(text)
+    doc_id = parse_decimal(text)
     if doc_id is None:
         raise ValueRefused(f"invalid document id '{text}'")
     return Doc(number, doc_id)
 
 
-def _definition(rt: Runtime, system: int, name: str, called: str) -> Doc:
-    if by_name(rt, system, name) is None:
-        raise ValueRefused(f"no such {called} '{name}'")
+def _definition(rt: Runtime, system: int, name: str, description: str) -> Doc:
+    if find_definition(rt, system, name) is None:
+        raise ValueRefused(f"no such {description} '{name}'")
     return Doc(system, 0, name=name)
 
 

@@ -18,7 +18,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.compiler.lower_operators import between
+from faunadb.fql.compiler.lower_operators import lower_binary
 from faunadb.fql.executor.hints import CALLS as HINTED_CALLS
 from faunadb.fql.executor.member_access import (
     INDEXED,
@@ -35,26 +35,26 @@ from faunadb.fql.executor.member_access import (
 )
 from faunadb.fql.executor.projection import project
 from faunadb.fql.runtime.calls import call_value, is_callable
-from faunadb.fql.runtime.display import display, sized, type_name
-from faunadb.fql.runtime.documents import existing, missing
-from faunadb.fql.runtime.errors import fail, no_function, null_access, type_mismatch
+from faunadb.fql.runtime.display import checked_string, display, type_name
+from faunadb.fql.runtime.documents import missing_document_error, read_existing
+from faunadb.fql.runtime.errors import null_access, query_error, type_mismatch, unknown_function
 from faunadb.fql.runtime.operators import at_time, unary
-from faunadb.fql.runtime.program import nodes
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.stack_traces import (
-    ENDS,
-    NOWHERE,
-    NULL_ENDS,
-    Nulls,
-    Origin,
+    NO_SPAN,
+    NULL_IF_EMPTY,
+    NULL_IF_NO_ELEMENT,
+    NullOrigin,
+    NullOrigins,
     Site,
-    left,
-    met_null,
-    null_value,
-    nulls_behind,
-    nulls_of,
-    overlap,
-    placed,
+    add_frame,
+    null_origins,
+    null_origins_after,
+    null_value_error,
+    overlaps,
+    with_null_origin,
+    with_site,
 )
 from faunadb.fql.runtime.state import Code, Doc, Frame, Lambda, LambdaCode, Runtime
 from faunadb.fql.syntax.nodes import (
@@ -90,7 +90,7 @@ from faunadb.fql.syntax.nodes import Lambda as LambdaNode
 from faunadb.fql.syntax.unparse import unparse
 
 THIS = "this'"
-_DEFINING = frozenset(("create", "update", "replace", "delete"))
+_DEFINITION_WRITES = frozenset(("create", "update", "replace", "delete"))
 
 
 def placeholder_name(index: int) -> str:
@@ -105,28 +105,31 @@ class Scope:
     __slots__ = ("call", "constants", "names", "nulls", "slots", "source")
 
     def __init__(
-        self, names: Sequence[str], source: str, nulls: Mapping[str, Nulls] = MappingProxyType({})
+        self,
+        names: Sequence[str],
+        source: str,
+        nulls: Mapping[str, NullOrigins] = MappingProxyType({}),
     ) -> None:
-        self.names: dict[str, int] = {name: place for place, name in enumerate(names)}
+        self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}
         self.slots = len(names)
         self.source = source
         self.constants: dict[Code, Any] = {}
         self.nulls = {name: nulls.get(name) for name in names}
         self.call: Site | None = None  # whose argument is lowered next
 
-    def add(self, name: str, nulls: Nulls = None) -> int:
-        place = self.slots
+    def add(self, name: str, nulls: NullOrigins = None) -> int:
+        slot = self.slots
         self.slots += 1
         if name != "_":
-            self.names[name] = place
+            self.names[name] = slot
             self.nulls[name] = nulls
-        return place
+        return slot
 
     def site(self, span: Span) -> Site:
         return (self.source, span)
 
-    def nulls_of(self, node: Any) -> Nulls:
-        return nulls_of(node, self.source, self.nulls)
+    def origins_of(self, node: Any) -> NullOrigins:
+        return null_origins(node, self.source, self.nulls)
 
     def take_call(self) -> Site | None:
         call, self.call = self.call, None
@@ -136,7 +139,7 @@ class Scope:
 def used_names(root: Any) -> list[str]:
     """Return every name that a tree mentions, in a stable order."""
     found: set[str] = set()
-    for node in nodes(root):
+    for node in walk_nodes(root):
         if isinstance(node, Variable):
             found.add(node.name)
         elif isinstance(node, Placeholder):
@@ -167,28 +170,28 @@ def _literal(node: Literal, scope: Scope) -> Code:
 
 
 def _variable(node: Variable, scope: Scope) -> Code:
-    place = scope.names.get(node.name)
-    if place is not None:
-        return lambda rt, frame: frame[place]
+    slot = scope.names.get(node.name)
+    if slot is not None:
+        return lambda rt, frame: frame[slot]
     name, site = node.name, scope.site(node.span)
 
     def look_up(rt: Runtime, frame: Frame) -> Any:
         value = global_value(rt, name)
         if value is UNBOUND:
-            raise placed(unbound(name), site)
+            raise with_site(unbound(name), site)
         return value
 
     return look_up
 
 
 def _placeholder(node: Placeholder, scope: Scope) -> Code:
-    place = scope.names[placeholder_name(node.index)]
-    return lambda rt, frame: frame[place]
+    slot = scope.names[placeholder_name(node.index)]
+    return lambda rt, frame: frame[slot]
 
 
 def _this(node: This, scope: Scope) -> Code:
-    place = scope.names[THIS]
-    return lambda rt, frame: frame[place]
+    slot = scope.names[THIS]
+    return lambda rt, frame: frame[slot]
 
 
 def _template(node: Template, scope: Scope) -> Code:
@@ -197,12 +200,12 @@ def _template(node: Template, scope: Scope) -> Code:
 
     def run(rt: Runtime, frame: Frame) -> str:
         try:
-            return sized(
+            return checked_string(
                 rt,
                 "".join([p if isinstance(p, str) else display(rt, p(rt, frame)) for p in parts]),
             )
         except QueryError as error:
-            raise placed(error, site) from None
+            raise with_site(error, site) from None
 
     return run
 
@@ -211,17 +214,17 @@ def _array(node: Array | Tuple, scope: Scope) -> Code:
     codes = [lower(element, scope) for element in node.elements]
     if isinstance(node, Tuple) and len(codes) == 1:
         return codes[0]
-    known = scope.constants
-    if all(code in known for code in codes):
-        return constant([known[code] for code in codes], scope)
+    constants = scope.constants
+    if all(code in constants for code in codes):
+        return constant([constants[code] for code in codes], scope)
     return lambda rt, frame: [code(rt, frame) for code in codes]
 
 
 def _object(node: Object, scope: Scope) -> Code:
     pairs = [(entry.key, lower(entry.value, scope)) for entry in node.entries]
-    known = scope.constants
-    if all(code in known for _, code in pairs):
-        return constant({key: known[code] for key, code in pairs}, scope)
+    constants = scope.constants
+    if all(code in constants for _, code in pairs):
+        return constant({key: constants[code] for key, code in pairs}, scope)
     return lambda rt, frame: {key: code(rt, frame) for key, code in pairs}
 
 
@@ -248,10 +251,10 @@ def _block(node: Block, scope: Scope) -> Code:
 def _let(node: Let, scope: Scope) -> Code:
     """The name is bound behind the statement only: its own value does not see it."""
     code = lower(node.value, scope)
-    place = scope.add(node.name, scope.nulls_of(node.value))
+    slot = scope.add(node.name, scope.origins_of(node.value))
 
     def bind(rt: Runtime, frame: Frame) -> None:
-        frame[place] = code(rt, frame)
+        frame[slot] = code(rt, frame)
 
     return bind
 
@@ -267,7 +270,7 @@ def _if(node: If, scope: Scope) -> Code:
             return then(rt, frame)
         if chosen is False:
             return otherwise(rt, frame)
-        raise placed(type_mismatch("Boolean", type_name(chosen)), site)
+        raise with_site(type_mismatch("Boolean", type_name(chosen)), site)
 
     return run
 
@@ -280,7 +283,7 @@ def _at(node: At, scope: Scope) -> Code:
         try:
             at = at_time(rt, value)
         except QueryError as error:
-            raise placed(error, site) from None
+            raise with_site(error, site) from None
         saved, rt.at = rt.at, at
         try:
             return body(rt, frame)
@@ -321,18 +324,18 @@ def lambda_code(
     )
 
 
-def _captured(body: Any, own: Sequence[str], scope: Scope) -> Scope:
+def _capture_scope(body: Any, own: Sequence[str], scope: Scope) -> Scope:
     """Return the scope of a function: which visible names it keeps; `_` and its own are not."""
     names = [n for n in used_names(body) if n in scope.names and n not in own]
     return Scope(names, scope.source, scope.nulls)
 
 
 def _closure(code: LambdaCode, scope: Scope) -> Code:
-    places = [scope.names[name] for name in code.captures]
-    if not places:
+    slots = [scope.names[name] for name in code.captures]
+    if not slots:
         function = Lambda(code, [])
         return lambda rt, frame: function
-    return lambda rt, frame: Lambda(code, [frame[place] for place in places])
+    return lambda rt, frame: Lambda(code, [frame[slot] for slot in slots])
 
 
 def _lambda(node: LambdaNode, scope: Scope) -> Code:
@@ -341,7 +344,7 @@ def _lambda(node: LambdaNode, scope: Scope) -> Code:
         own.append(node.variadic.name)
     code = lambda_code(
         node.parameters, node.variadic, node.body, lambda: unparse(node, placeholder_name),
-        _captured(node.body, own, scope), scope.take_call(),
+        _capture_scope(node.body, own, scope), scope.take_call(),
     )  # fmt: skip
     return _closure(code, scope)
 
@@ -350,7 +353,7 @@ def _short_lambda(node: ShortLambda, scope: Scope) -> Code:
     this = (Parameter(THIS, node.span),)
     code = lambda_code(
         this, None, node.body, lambda: f"({unparse(node, placeholder_name)})",
-        _captured(node.body, (), scope), scope.take_call(),
+        _capture_scope(node.body, (), scope), scope.take_call(),
     )  # fmt: skip
     return _closure(code, scope)
 
@@ -364,10 +367,10 @@ def _project(node: Project, scope: Scope) -> Code:
         return lambda rt, frame: {key: code(rt, frame) for key, code in pairs}
 
     def text() -> str:
-        element = Project(Variable("element'", NOWHERE), node.entries, NOWHERE)
+        element = Project(Variable("element'", NO_SPAN), node.entries, NO_SPAN)
         return f"(element') => {unparse(element, placeholder_name)}"
 
-    inside = _captured(node.entries, (), scope)
+    inside = _capture_scope(node.entries, (), scope)
     code = lambda_code((this,), None, entries, text, inside, site)
     closure = _closure(code, scope)
 
@@ -376,9 +379,9 @@ def _project(node: Project, scope: Scope) -> Code:
         try:
             found = project(rt, value, closure(rt, frame))
         except QueryError as error:
-            raise left(error, site) from None
+            raise add_frame(error, site) from None
         if found is None:
-            rt.null_of[site] = value
+            rt.null_receivers[site] = value
         return found
 
     return run
@@ -387,20 +390,20 @@ def _project(node: Project, scope: Scope) -> Code:
 # ---------------------------------------------------------------- chains
 
 
-class _Before(msgspec.Struct, frozen=True, gc=False):
+class _Receiver(msgspec.Struct, frozen=True, gc=False):
     """What a link stands behind: the part of the chain before it, and the null that it may be."""
 
     span: Span
-    nulls: Nulls
+    nulls: NullOrigins
 
 
 def _chain(node: Chain, scope: Scope) -> Code:
-    before = _Before(node.base.span, scope.nulls_of(node.base))
-    return _links(lower(node.base, scope), before, node.links, scope)
+    receiver = _Receiver(node.base.span, scope.origins_of(node.base))
+    return _links(lower(node.base, scope), receiver, node.links, scope)
 
 
 def _links(
-    code: Code, before: _Before, links: Sequence[Link], scope: Scope, bang: Bang | None = None
+    code: Code, receiver: _Receiver, links: Sequence[Link], scope: Scope, bang: Bang | None = None
 ) -> Code:
     """Apply links in order; a null before `?.` skips the rest up to the next `!`.
 
@@ -412,79 +415,83 @@ def _links(
             end = next(
                 (n for n in range(number, len(links)) if isinstance(links[n], Bang)), len(links)
             )
-            behind = next((link for link in links[end:] if isinstance(link, Bang)), bang)
+            next_bang = next((link for link in links[end:] if isinstance(link, Bang)), bang)
             skip = _optional if link.optional else _optional_call
-            code = skip(code, before, links[number:end], scope, behind)
+            code = skip(code, receiver, links[number:end], scope, next_bang)
             for skipped in links[number:end]:
-                before = _behind(skipped, before, scope)
-            return _links(code, before, links[end:], scope, bang)
-        code = _LINKS[type(link)](code, before, link, scope)
-        before = _behind(link, before, scope)
+                receiver = _receiver_after(skipped, receiver, scope)
+            return _links(code, receiver, links[end:], scope, bang)
+        code = _LINKS[type(link)](code, receiver, link, scope)
+        receiver = _receiver_after(link, receiver, scope)
     return code
 
 
-def _behind(link: Link, before: _Before, scope: Scope) -> _Before:
-    return _Before(link.span, nulls_behind(link, scope.source, before.nulls))
+def _receiver_after(link: Link, receiver: _Receiver, scope: Scope) -> _Receiver:
+    return _Receiver(link.span, null_origins_after(link, scope.source, receiver.nulls))
 
 
 def _optional(
-    code: Code, before: _Before, links: Sequence[Link], scope: Scope, bang: Bang | None
+    code: Code, receiver: _Receiver, links: Sequence[Link], scope: Scope, bang: Bang | None
 ) -> Code:
-    place = scope.add("_")
+    slot = scope.add("_")
     first = links[0]
-    made: Code = lambda rt, frame: frame[place]  # noqa: E731
+    first_code: Code = lambda rt, frame: frame[slot]  # noqa: E731
     if isinstance(first, Method) and first.call_optional:
         links = (msgspec.structs.replace(first, optional=False), *links[1:])
-        rest = _links(made, before, links, scope, bang)
+        rest = _links(first_code, receiver, links, scope, bang)
     else:
-        made = _LINKS[type(first)](made, before, first, scope)
-        got = made
+        first_code = _LINKS[type(first)](first_code, receiver, first, scope)
+        first_result = first_code
         if isinstance(first, Index):  # what it gives tells whether the rest is skipped
             inner = scope.add("_")
-            got = lambda rt, frame: frame[inner]  # noqa: E731
-        rest = _links(got, _behind(first, before, scope), links[1:], scope, bang)
-    refused = None if bang is None else _bang(lambda rt, frame: frame[place], before, bang, scope)
+            first_result = lambda rt, frame: frame[inner]  # noqa: E731
+        rest = _links(first_result, _receiver_after(first, receiver, scope), links[1:], scope, bang)
+    raise_null = (
+        None if bang is None else _bang(lambda rt, frame: frame[slot], receiver, bang, scope)
+    )
     name = first.name if isinstance(first, Field | Method) else ""
     called = isinstance(first, Method)
 
     def run_index(rt: Runtime, frame: Frame) -> Any:
-        value = frame[place] = code(rt, frame)
-        found = frame[inner] = made(rt, frame)  # the key is looked at in any case
+        value = frame[slot] = code(rt, frame)
+        found = frame[inner] = first_code(rt, frame)  # the key is looked at in any case
         if found is None and is_null(rt, value):
-            return None if refused is None else refused(rt, frame)
+            return None if raise_null is None else raise_null(rt, frame)
         return rest(rt, frame)
 
     def run(rt: Runtime, frame: Frame) -> Any:
-        value = frame[place] = code(rt, frame)
+        value = frame[slot] = code(rt, frame)
         if (
             (value is None or type(value) is Doc)
             and not has_anyway(value, name, called=called)
             and is_null(rt, value)
         ):
             # What is said is why that was null, not what was skipped.
-            return None if refused is None else refused(rt, frame)
+            return None if raise_null is None else raise_null(rt, frame)
         return rest(rt, frame)
 
     return run_index if isinstance(first, Index) else run
 
 
 def _optional_call(
-    code: Code, before: _Before, links: Sequence[Link], scope: Scope, bang: Bang | None
+    code: Code, receiver: _Receiver, links: Sequence[Link], scope: Scope, bang: Bang | None
 ) -> Code:
     """`.name?.(arguments)`: a field that is null skips the rest, a method is called as ever."""
-    place = scope.add("_")
+    slot = scope.add("_")
     first = links[0]
     assert isinstance(first, Method)
     name = first.name
     plain = (msgspec.structs.replace(first, call_optional=False), *links[1:])
-    rest = _links(lambda rt, frame: frame[place], before, plain, scope, bang)
-    callee = _behind(Field(name, first.dot, optional=False, span=first.name_span), before, scope)
-    refused = None if bang is None else _bang(lambda rt, frame: None, callee, bang, scope)
+    rest = _links(lambda rt, frame: frame[slot], receiver, plain, scope, bang)
+    callee = _receiver_after(
+        Field(name, first.dot, optional=False, span=first.name_span), receiver, scope
+    )
+    raise_null = None if bang is None else _bang(lambda rt, frame: None, callee, bang, scope)
 
     def run(rt: Runtime, frame: Frame) -> Any:
-        this = frame[place] = code(rt, frame)
+        this = frame[slot] = code(rt, frame)
         if lacks(rt, this, name):
-            return None if refused is None else refused(rt, frame)
+            return None if raise_null is None else raise_null(rt, frame)
         return rest(rt, frame)
 
     return run
@@ -500,11 +507,14 @@ def _arguments(link: Method | Call, scope: Scope) -> list[Code]:
     return codes
 
 
-_ABSENT = ("document_not_found", "permission_denied")  # of a document: what was before the dot
-_AT_NAME = ("invalid_function_invocation", "invalid_null_access")
+_RECEIVER_ERRORS = (
+    "document_not_found",
+    "permission_denied",
+)  # of a document: what was before the dot
+_NAME_ERRORS = ("invalid_function_invocation", "invalid_null_access")
 
 
-def _field(code: Code, before: _Before, link: Field, scope: Scope) -> Code:
+def _field(code: Code, receiver: _Receiver, link: Field, scope: Scope) -> Code:
     name, site = link.name, scope.site(link.span)
 
     def run(rt: Runtime, frame: Frame) -> Any:
@@ -516,17 +526,17 @@ def _field(code: Code, before: _Before, link: Field, scope: Scope) -> Code:
         try:
             value = get_member(rt, this, name)
         except QueryError as error:
-            if error.span == NOWHERE and type(this) is Doc and error.code in _ABSENT:
-                raise placed(error, scope.site(before.span)) from None
-            raise left(met_null(error, before.nulls), site) from None
+            if error.span == NO_SPAN and type(this) is Doc and error.code in _RECEIVER_ERRORS:
+                raise with_site(error, scope.site(receiver.span)) from None
+            raise add_frame(with_null_origin(error, receiver.nulls), site) from None
         if value is None:
-            rt.null_of[site] = this
+            rt.null_receivers[site] = this
         return value
 
     return run
 
 
-def _hinted(code: Code, name: str, site: Site) -> Code:
+def _with_hints(code: Code, name: str, site: Site) -> Code:
     """Give what has a method that may read much; who asks for hints is told."""
 
     def run(rt: Runtime, frame: Frame) -> Any:
@@ -538,40 +548,40 @@ def _hinted(code: Code, name: str, site: Site) -> Code:
     return run
 
 
-def _method(code: Code, before: _Before, link: Method, scope: Scope) -> Code:
+def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code:
     name, name_site, site = link.name, scope.site(link.name_span), scope.site(link.span)
     codes = _arguments(link, scope)
-    table_of = METHODS.get
-    no_function = "The function `", f"`{name}`: Expected a function"
+    methods_for = METHODS.get
+    not_a_function = "The function `", f"`{name}`: Expected a function"
     if name in HINTED_CALLS:
-        code = _hinted(code, name, site)
-    ends, of_array = name in NULL_ENDS, name in ENDS
+        code = _with_hints(code, name, site)
+    may_find_nothing, null_if_empty = name in NULL_IF_NO_ELEMENT, name in NULL_IF_EMPTY
 
-    def blame(error: QueryError) -> None:
-        if error.span == NOWHERE and error.code == "document_not_found":
-            error.source, error.span = scope.site(before.span)
-        elif error.span == NOWHERE and error.message.startswith(no_function):
+    def locate_error(error: QueryError) -> None:
+        if error.span == NO_SPAN and error.code == "document_not_found":
+            error.source, error.span = scope.site(receiver.span)
+        elif error.span == NO_SPAN and error.message.startswith(not_a_function):
             error.source, error.span = name_site
         else:
-            left(error, site)
+            add_frame(error, site)
 
     def look_up(rt: Runtime, this: Any) -> Any:
         try:
             return function_of(rt, this, name)
         except QueryError as error:
-            if error.span == NOWHERE and type(this) is Doc and error.code in _ABSENT:
-                raise placed(error, scope.site(before.span)) from None
-            if error.span == NOWHERE and error.code in _AT_NAME:
-                raise placed(met_null(error, before.nulls), name_site) from None
-            blame(error)
+            if error.span == NO_SPAN and type(this) is Doc and error.code in _RECEIVER_ERRORS:
+                raise with_site(error, scope.site(receiver.span)) from None
+            if error.span == NO_SPAN and error.code in _NAME_ERRORS:
+                raise with_site(with_null_origin(error, receiver.nulls), name_site) from None
+            locate_error(error)
             raise
 
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)
         kind = type(this)
         if this is None and name != "toString":
-            raise placed(met_null(null_access(name), before.nulls), name_site)
-        table = table_of(kind) if kind is not Doc else None
+            raise with_site(with_null_origin(null_access(name), receiver.nulls), name_site)
+        table = methods_for(kind) if kind is not Doc else None
         method = table.get(name) if table is not None else None
         function = look_up(rt, this) if method is None else None
         args = [argument(rt, frame) for argument in codes]
@@ -581,56 +591,56 @@ def _method(code: Code, before: _Before, link: Method, scope: Scope) -> Code:
                 return value if rt.hints is None else rt.hints.made(this, value, site)
             value = method(rt, this, args)
         except QueryError as error:
-            blame(error)
+            locate_error(error)
             raise
-        if ends and value is None and (kind is list) is of_array:
-            rt.null_of[site] = this
+        if may_find_nothing and value is None and (kind is list) is null_if_empty:
+            rt.null_receivers[site] = this
         return value
 
-    return _defining(run, site) if name in _DEFINING else run
+    return _track_definition_site(run, site) if name in _DEFINITION_WRITES else run
 
 
-def _defining(code: Code, site: Site) -> Code:
+def _track_definition_site(code: Code, site: Site) -> Code:
     """Remember the call that wrote a definition last: what no longer fits together is its fault."""
 
     def run(rt: Runtime, frame: Frame) -> Any:
         value = code(rt, frame)
-        if rt.definer is None and rt.redefined:
-            rt.definer = site
+        if rt.definition_site is None and rt.redefined:
+            rt.definition_site = site
         return value
 
     return run
 
 
-def _call(code: Code, before: _Before, link: Call, scope: Scope) -> Code:
+def _call(code: Code, receiver: _Receiver, link: Call, scope: Scope) -> Code:
     codes, site = _arguments(link, scope), scope.site(link.span)
 
     def run(rt: Runtime, frame: Frame) -> Any:
         function = code(rt, frame)
         if type(function) is not Lambda and not is_callable(function):
-            raise _no_function(rt, function, before.nulls, site)
+            raise _not_callable_error(rt, function, receiver.nulls, site)
         args = [argument(rt, frame) for argument in codes]
         try:
             value = call_value(rt, function, args)
         except QueryError as error:
-            left(error, site)
+            add_frame(error, site)
             raise
-        if rt.log and rt.log[-1].span == NOWHERE:
+        if rt.log and rt.log[-1].span == NO_SPAN:
             rt.log[-1].source, rt.log[-1].span = site
         return value
 
     return run
 
 
-def _no_function(rt: Runtime, value: Any, nulls: Nulls, site: Site) -> QueryError:
+def _not_callable_error(rt: Runtime, value: Any, nulls: NullOrigins, site: Site) -> QueryError:
     """Return what a call says of what cannot be called: a missing field was to be a function."""
-    if value is None and isinstance(nulls, Origin) and nulls.field:
-        owner = type_name(rt.null_of.get(nulls.site, {}))
-        return placed(no_function(nulls.field, owner), nulls.site)
-    return placed(type_mismatch("Function", type_name(value)), site)
+    if value is None and isinstance(nulls, NullOrigin) and nulls.field:
+        owner = type_name(rt.null_receivers.get(nulls.site, {}))
+        return with_site(unknown_function(nulls.field, owner), nulls.site)
+    return with_site(type_mismatch("Function", type_name(value)), site)
 
 
-def _index(code: Code, before: _Before, link: Index, scope: Scope) -> Code:
+def _index(code: Code, receiver: _Receiver, link: Index, scope: Scope) -> Code:
     codes = [lower(argument, scope) for argument in link.arguments]
     site = scope.site(link.span)
 
@@ -645,43 +655,51 @@ def _index(code: Code, before: _Before, link: Index, scope: Scope) -> Code:
         try:
             return get_index(rt, this, args)
         except QueryError as error:
-            if error.code == "document_not_found" and error.span == NOWHERE:
-                raise placed(error, scope.site(before.span)) from None
-            raise left(met_null(error, before.nulls), site) from None
+            if error.code == "document_not_found" and error.span == NO_SPAN:
+                raise with_site(error, scope.site(receiver.span)) from None
+            raise add_frame(with_null_origin(error, receiver.nulls), site) from None
 
     return run
 
 
-def _bang(code: Code, before: _Before, link: Bang, scope: Scope) -> Code:
-    nulls, site, made = before.nulls, scope.site(link.span), scope.site(before.span)
+def _bang(code: Code, receiver: _Receiver, link: Bang, scope: Scope) -> Code:
+    nulls, site, receiver_site = receiver.nulls, scope.site(link.span), scope.site(receiver.span)
 
     def run(rt: Runtime, frame: Frame) -> Any:
         value = code(rt, frame)
         if value is None:
-            of = None
-            if isinstance(nulls, Origin) and not nulls.field:
-                of = rt.null_of.get(nulls.site)
-                if type(of) is Doc:  # a projection of it
-                    raise _not_there(missing(rt, of), site, nulls.site)
-            found_in = "" if of is None else "empty array" if type(of) is list else "empty set"
-            raise null_value(site, nulls, found_in)
+            container = None
+            if isinstance(nulls, NullOrigin) and not nulls.field:
+                container = rt.null_receivers.get(nulls.site)
+                if type(container) is Doc:  # a projection of it
+                    raise _locate_missing_document(
+                        missing_document_error(rt, container), site, nulls.site
+                    )
+            reason = (
+                ""
+                if container is None
+                else "empty array"
+                if type(container) is list
+                else "empty set"
+            )
+            raise null_value_error(site, nulls, reason)
         if type(value) is Doc:
             try:
-                existing(rt, value, None)
+                read_existing(rt, value, None)
             except QueryError as error:
-                raise _not_there(error, site, made) from None
+                raise _locate_missing_document(error, site, receiver_site) from None
         return value
 
     return run
 
 
-def _not_there(error: QueryError, site: Site, made: Site) -> QueryError:
-    if error.span == NOWHERE and not overlap(site, made):
-        error.null = made
-    return placed(error, site)
+def _locate_missing_document(error: QueryError, site: Site, origin: Site) -> QueryError:
+    if error.span == NO_SPAN and not overlaps(site, origin):
+        error.null = origin
+    return with_site(error, site)
 
 
-_LINKS: dict[type, Callable[[Code, _Before, Any, Scope], Code]] = {
+_LINKS: dict[type, Callable[[Code, _Receiver, Any, Scope], Code]] = {
     Field: _field,
     Method: _method,
     Call: _call,
@@ -695,14 +713,16 @@ _LINKS: dict[type, Callable[[Code, _Before, Any, Scope], Code]] = {
 
 def _unary(node: Unary, scope: Scope) -> Code:
     code, operator = lower(node.operand, scope), node.operator
-    nulls, site = scope.nulls_of(node.operand), scope.site(node.operator_span)
+    nulls, site = scope.origins_of(node.operand), scope.site(node.operator_span)
 
     def run(rt: Runtime, frame: Frame) -> Any:
         value = code(rt, frame)
         try:
             return unary(rt, operator, value)
         except QueryError as error:
-            raise placed(met_null(error, nulls if value is None else None), site) from None
+            raise with_site(
+                with_null_origin(error, nulls if value is None else None), site
+            ) from None
 
     return run
 
@@ -710,7 +730,7 @@ def _unary(node: Unary, scope: Scope) -> Code:
 def _binary(node: Binary, scope: Scope) -> Code:
     first, second = lower(node.left, scope), lower(node.right, scope)
     sites = scope.site(node.operator_span), scope.site(node.right.span)
-    return between(node.operator, first, second, scope.nulls_of(node.left), sites)
+    return lower_binary(node.operator, first, second, scope.origins_of(node.left), sites)
 
 
 def _logical(node: Logical, scope: Scope) -> Code:
@@ -728,14 +748,14 @@ def _logical(node: Logical, scope: Scope) -> Code:
             if value is stop:
                 return stop
             if type(value) is not bool:
-                _refuse_boolean(value, site)
+                _raise_not_boolean(value, site)
         return value
 
     return run
 
 
-def _refuse_boolean(value: Any, site: Site) -> NoReturn:
-    raise placed(type_mismatch("Boolean", type_name(value)), site)
+def _raise_not_boolean(value: Any, site: Site) -> NoReturn:
+    raise with_site(type_mismatch("Boolean", type_name(value)), site)
 
 
 def _coalesce(codes: list[Code]) -> Code:
@@ -751,8 +771,8 @@ def _coalesce(codes: list[Code]) -> Code:
     return run
 
 
-def _refused(node: Any, scope: Scope) -> Code:
-    raise fail("invalid_query", f"{type(node).__name__} cannot be evaluated")
+def _unused(node: Any, scope: Scope) -> Code:
+    raise query_error("invalid_query", f"{type(node).__name__} cannot be evaluated")
 
 
 _LOWER: dict[type, Callable[[Any, Scope], Code]] = {

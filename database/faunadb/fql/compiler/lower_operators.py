@@ -8,30 +8,34 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.runtime.operators import OPERATORS, RECEIVERS, Operator, unknown_operator
-from faunadb.fql.runtime.stack_traces import Nulls, Site, met_null, placed
+from faunadb.fql.runtime.operators import LEFT_OPERAND_TYPES, OPERATORS, Operator, unknown_operator
+from faunadb.fql.runtime.stack_traces import NullOrigins, Site, with_null_origin, with_site
 from faunadb.fql.runtime.state import Code, Frame, Runtime
 from faunadb.model.values import INT_MAX, INT_MIN
 
 
-def between(name: str, first: Code, second: Code, nulls: Nulls, sites: tuple[Site, Site]) -> Code:
+def lower_binary(
+    name: str, first: Code, second: Code, nulls: NullOrigins, sites: tuple[Site, Site]
+) -> Code:
     """Return the code of `first name second`; `sites` are those of the operator and of `second`.
 
     `nulls` is the null that `first` may be.
     """
-    slow = _guarded(OPERATORS.get(name) or unknown_operator(name), nulls, sites)
-    fast = _FAST.get(name)
+    slow = _with_error_sites(OPERATORS.get(name) or unknown_operator(name), nulls, sites)
+    fast = _FAST_PATHS.get(name)
     if fast is not None:
         return fast(first, second, slow)
-    if name not in RECEIVERS:
+    if name not in LEFT_OPERAND_TYPES:
         return lambda rt, frame: slow(rt, first(rt, frame), second(rt, frame))
-    go_on = _with_receiver(name, second, slow)
-    return lambda rt, frame: go_on(rt, frame, first(rt, frame))
+    evaluate_rest = _check_left_operand(name, second, slow)
+    return lambda rt, frame: evaluate_rest(rt, frame, first(rt, frame))
 
 
-def _with_receiver(name: str, second: Code, slow: Operator) -> Callable[[Runtime, Frame, Any], Any]:
+def _check_left_operand(
+    name: str, second: Code, slow: Operator
+) -> Callable[[Runtime, Frame, Any], Any]:
     """Return what goes on with the first value: one without the operator is refused at once."""
-    kinds = RECEIVERS[name]
+    kinds = LEFT_OPERAND_TYPES[name]
 
     def run(rt: Runtime, frame: Frame, value: Any) -> Any:
         if type(value) not in kinds:
@@ -41,45 +45,47 @@ def _with_receiver(name: str, second: Code, slow: Operator) -> Callable[[Runtime
     return run
 
 
-def _guarded(operate: Operator, nulls: Nulls, sites: tuple[Site, Site]) -> Operator:
+def _with_error_sites(operate: Operator, nulls: NullOrigins, sites: tuple[Site, Site]) -> Operator:
     operator_site, right_site = sites
 
     def run(rt: Runtime, first: Any, second: Any) -> Any:
-        rt.left -= 1
-        if rt.left < 0:
+        rt.steps_left -= 1
+        if rt.steps_left < 0:
             raise OverBudget
         try:
             return operate(rt, first, second)
         except QueryError as error:
             if error.code != "invalid_function_invocation":
-                raise placed(error, right_site) from None
-            raise placed(met_null(error, nulls if first is None else None), operator_site) from None
+                raise with_site(error, right_site) from None
+            raise with_site(
+                with_null_origin(error, nulls if first is None else None), operator_site
+            ) from None
 
     return run
 
 
 def _add(left: Code, right: Code, slow: Operator) -> Code:
-    go_on = _with_receiver("+", right, slow)
+    evaluate_rest = _check_left_operand("+", right, slow)
 
     def run(rt: Runtime, frame: Frame) -> Any:
         a = left(rt, frame)
         if type(a) is int:
             b = right(rt, frame)
             return a + b if type(b) is int and INT_MIN <= a + b <= INT_MAX else slow(rt, a, b)
-        return go_on(rt, frame, a)
+        return evaluate_rest(rt, frame, a)
 
     return run
 
 
 def _minus(left: Code, right: Code, slow: Operator) -> Code:
-    go_on = _with_receiver("-", right, slow)
+    evaluate_rest = _check_left_operand("-", right, slow)
 
     def run(rt: Runtime, frame: Frame) -> Any:
         a = left(rt, frame)
         if type(a) is int:
             b = right(rt, frame)
             return a - b if type(b) is int and INT_MIN <= a - b <= INT_MAX else slow(rt, a, b)
-        return go_on(rt, frame, a)
+        return evaluate_rest(rt, frame, a)
 
     return run
 
@@ -111,7 +117,7 @@ def _greater(left: Code, right: Code, slow: Operator) -> Code:
     return run
 
 
-_FAST: dict[str, Callable[[Code, Code, Operator], Code]] = {
+_FAST_PATHS: dict[str, Callable[[Code, Code, Operator], Code]] = {
     "+": _add,
     "-": _minus,
     "==": _equals,

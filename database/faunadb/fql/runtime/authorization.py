@@ -26,13 +26,13 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.errors import denied
+from faunadb.fql.runtime.errors import permission_denied
 from faunadb.fql.runtime.state import READ, Context, Doc, Lambda, LambdaCode, Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.model.schema import FunctionDefinition, SystemCollection
 
 BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
-SERVER_ONLY_DENIED = frozenset(
+ADMIN_ONLY_COLLECTIONS = frozenset(
     {
         SystemCollection.DATABASE,
         SystemCollection.KEY,
@@ -51,7 +51,7 @@ SYSTEM_NAMES = {
     SystemCollection.CREDENTIAL: "Credential",
 }
 READ_ACTIONS = frozenset({"read", "history_read"})
-_BASELINE: dict[int, tuple[str, ...]] = {
+_OWNER_ACTIONS: dict[int, tuple[str, ...]] = {
     SystemCollection.TOKEN: ("read", "delete"),
     SystemCollection.CREDENTIAL: ("read",),
 }
@@ -68,8 +68,8 @@ class Grant(msgspec.Struct, frozen=True):
         return not self.always and not self.predicates
 
 
-NOTHING = Grant(always=False, predicates=())
-EVERYTHING = Grant(always=True, predicates=())
+DENY_ALL = Grant(always=False, predicates=())
+ALLOW_ALL = Grant(always=True, predicates=())
 
 
 def may_read(rt: Runtime, doc: Doc, document: Document) -> bool:
@@ -82,25 +82,25 @@ def may_read(rt: Runtime, doc: Doc, document: Document) -> bool:
     if role == "admin":
         return True
     if role:
-        return _built_in(role, "read", document.coll) or doc.extra is not None
-    judged = doc.judged
-    if judged is not None and judged[0] is context and judged[1] is document:
-        return bool(judged[2])
+        return _built_in_role_allows(role, "read", document.coll) or doc.extra is not None
+    cached = doc.read_decision
+    if cached is not None and cached[0] is context and cached[1] is document:
+        return bool(cached[2])
     allowed = (
         doc.extra is not None  # the secret that this very query has drawn
-        or _is_own(context, "read", document)
-        or _holds(rt, _of_collection(rt, _reading(rt, doc.at), document.coll), (doc,))
+        or _owner_may(context, "read", document)
+        or _grant_allows(rt, _collection_grant(rt, _read_action(rt, doc.at), document.coll), (doc,))
     )
-    doc.judged = (context, document, allowed)
+    doc.read_decision = (context, document, allowed)
     return allowed
 
 
-def may_miss(rt: Runtime, doc: Doc) -> bool:
+def may_know_missing(rt: Runtime, doc: Doc) -> bool:
     """Return whether the caller may know that a document is not there.
 
     Its predicates are asked, too: to most of them a document that is not there is an error.
     """
-    return _holds(rt, _of_collection(rt, _reading(rt, doc.at), doc.coll), (doc,))
+    return _grant_allows(rt, _collection_grant(rt, _read_action(rt, doc.at), doc.coll), (doc,))
 
 
 def may_list(rt: Runtime, coll: int) -> bool:
@@ -108,45 +108,45 @@ def may_list(rt: Runtime, coll: int) -> bool:
 
     That takes the right to read, also under `at()`: of what is found there each document is asked.
     """
-    return not _of_collection(rt, "read", coll).never
+    return not _collection_grant(rt, "read", coll).never
 
 
-def may_see_some(rt: Runtime, coll: int, at: int | None) -> bool:
+def may_read_any(rt: Runtime, coll: int, at: int | None) -> bool:
     """Return whether a scan of a collection at `at` can give the caller anything."""
     if coll in (SystemCollection.TOKEN, SystemCollection.CREDENTIAL) and rt.context.identity:
         return True
-    return not _of_collection(rt, _reading(rt, at), coll).never
+    return not _collection_grant(rt, _read_action(rt, at), coll).never
 
 
-def require(rt: Runtime, action: str, coll: int) -> None:
+def require_privilege(rt: Runtime, action: str, coll: int) -> None:
     """Raise `permission_denied` unless some role allows `action`, be it under a condition."""
-    if not _of_collection(rt, action, coll).never:
+    if not _collection_grant(rt, action, coll).never:
         return
-    if action == "create_with_id" and not _of_collection(rt, "history_write", coll).never:
+    if action == "create_with_id" and not _collection_grant(rt, "history_write", coll).never:
         return  # who may write the past may name documents (`writes.permit_id`)
     if action != "delete" or coll != SystemCollection.TOKEN or rt.context.identity is None:
-        raise denied()
+        raise permission_denied()
 
 
-def permit(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> None:
+def authorize(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> None:
     """Raise `permission_denied` unless the caller may do exactly this."""
-    if not allows(rt, action, coll, args):
-        raise denied()
+    if not is_authorized(rt, action, coll, args):
+        raise permission_denied()
 
 
-def allows(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> bool:
+def is_authorized(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> bool:
     """Return whether the caller may do exactly this.
 
     `args` gives what the predicate is shown, with their content: the document; for a write the
     old and the new one.
     """
-    grant = _of_collection(rt, action, coll)
+    grant = _collection_grant(rt, action, coll)
     if grant.always:
         return True
-    shown = args()
-    document = shown[0].version
-    own = document is not None and _is_own(rt.context, action, document)
-    return own or _holds(rt, grant, shown)
+    arguments = args()
+    document = arguments[0].version
+    is_owner = document is not None and _owner_may(rt.context, action, document)
+    return is_owner or _grant_allows(rt, grant, arguments)
 
 
 def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> bool:
@@ -154,10 +154,10 @@ def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> 
     if rt.context.role:
         return rt.context.role in ("admin", "server")
     names = (function.name, function.alias)
-    return _holds(rt, _granted(rt, "call", names, -function.id), args)
+    return _grant_allows(rt, _cached_grant(rt, "call", names, -function.id), args)
 
 
-def shown_as(rt: Runtime, doc: Doc, document: Document) -> Doc:
+def predicate_document(rt: Runtime, doc: Doc, document: Document) -> Doc:
     """Return a document with content that need not be in the database, for predicates."""
     found = Doc(doc.coll, doc.id, name=doc.name)
     found.version, found.epoch = document, rt.epoch
@@ -167,46 +167,46 @@ def shown_as(rt: Runtime, doc: Doc, document: Document) -> Doc:
 # ---------------------------------------------------------------- what roles say
 
 
-def _reading(rt: Runtime, at: int | None) -> str:
+def _read_action(rt: Runtime, at: int | None) -> str:
     """Return the action of a read; a page that goes on is no look into the past."""
     return "read" if at is None or at == rt.base_at else "history_read"
 
 
-def _built_in(role: str, action: str, coll: int) -> bool:
+def _built_in_role_allows(role: str, action: str, coll: int) -> bool:
     if role == "admin":
         return True
-    if coll in SERVER_ONLY_DENIED:
+    if coll in ADMIN_ONLY_COLLECTIONS:
         return False
     return role == "server" or (role == "server-readonly" and action in READ_ACTIONS)
 
 
-def _of_collection(rt: Runtime, action: str, coll: int) -> Grant:
+def _collection_grant(rt: Runtime, action: str, coll: int) -> Grant:
     role = rt.context.role
     if role:
-        return EVERYTHING if _built_in(role, action, coll) else NOTHING
+        return ALLOW_ALL if _built_in_role_allows(role, action, coll) else DENY_ALL
     system = SYSTEM_NAMES.get(coll)  # type: ignore[call-overload]
     if system is not None:
-        return _granted(rt, action, (str(system), None), coll)
+        return _cached_grant(rt, action, (str(system), None), coll)
     definition = rt.schema.collections.get(coll)
     if definition is None:
-        return NOTHING
-    return _granted(rt, action, (definition.name, definition.alias), coll)
+        return DENY_ALL
+    return _cached_grant(rt, action, (definition.name, definition.alias), coll)
 
 
-def _granted(rt: Runtime, action: str, names: tuple[str, str | None], number: int) -> Grant:
+def _cached_grant(rt: Runtime, action: str, names: tuple[str, str | None], number: int) -> Grant:
     """Return what the caller's roles say together; found once a query."""
     key = (rt.context.roles, action, number)
     found = rt.grants.get(key)
     if found is None:
-        found = rt.grants[key] = _find(rt, action, names)
+        found = rt.grants[key] = _find_grant(rt, action, names)
     return found
 
 
-def _find(rt: Runtime, action: str, names: tuple[str, str | None]) -> Grant:
+def _find_grant(rt: Runtime, action: str, names: tuple[str, str | None]) -> Grant:
     always, predicates = False, []
     for role in rt.context.roles:
-        rt.tick(1)
-        for privilege in listed(rt.schema.roles.get(role, {}).get("privileges")):
+        rt.charge(1)
+        for privilege in as_object_list(rt.schema.roles.get(role, {}).get("privileges")):
             if privilege.get("resource") not in names or privilege.get("resource") is None:
                 continue
             actions = privilege.get("actions")
@@ -218,24 +218,24 @@ def _find(rt: Runtime, action: str, names: tuple[str, str | None]) -> Grant:
     return Grant(always, tuple(predicates))
 
 
-def listed(value: Any) -> list[dict[str, Any]]:
+def as_object_list(value: Any) -> list[dict[str, Any]]:
     """Return what a role's definition has as one object or an array of them."""
     items = value if isinstance(value, list) else [value]
     return [item for item in items if isinstance(item, dict)]
 
 
-def _is_own(context: Context, action: str, document: Document) -> bool:
+def _owner_may(context: Context, action: str, document: Document) -> bool:
     """Return whether an identity may do this to its own credential or tokens, roles or not."""
     if context.identity is None:
         return False
-    allowed = action in _BASELINE.get(document.coll, ())
+    allowed = action in _OWNER_ACTIONS.get(document.coll, ())
     return allowed and document.data.get("document") == context.identity
 
 
 # ---------------------------------------------------------------- predicates
 
 
-def _holds(rt: Runtime, grant: Grant, args: Sequence[Any]) -> bool:
+def _grant_allows(rt: Runtime, grant: Grant, args: Sequence[Any]) -> bool:
     if grant.always:
         return True
     return any(predicate_holds(rt, code, args) for code in grant.predicates)
@@ -245,9 +245,9 @@ def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
     """Return whether a predicate gives true, evaluated as schema.md §6 says."""
     if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
         return False
-    saved = rt.context, rt.limit, rt.place, rt.at, rt.base_at, rt.hints
+    saved = rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints
     rt.context = msgspec.structs.replace(rt.context, role="server", roles=())
-    rt.limit, rt.place = min(rt.limit, READ), "predicates"
+    rt.effect_limit, rt.effect_scope = min(rt.effect_limit, READ), "predicates"
     rt.at = rt.base_at = rt.hints = None
     logged = len(rt.log)
     try:
@@ -255,5 +255,5 @@ def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
     except QueryError:
         return False
     finally:
-        rt.context, rt.limit, rt.place, rt.at, rt.base_at, rt.hints = saved
+        rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints = saved
         del rt.log[logged:]

@@ -20,16 +20,16 @@ ROW_STEPS = 20  # a row of a scan: read, decoded, its rights asked
 READ_STEPS = 10  # a document by id
 WRITE_STEPS = 20
 ENTRY_STEPS = 20  # one of many entries of a document in one index
-MISFIT_STEPS = 20  # a field that does not fit its type: told in the answer and in its summary
+TYPE_ERROR_STEPS = 20  # a field that does not fit its type: told in the answer and in its summary
 STEPS_IN_WORKER = 100_000_000
 
 
 class OverBudget(Exception):
     """The query needs more than it was given: "steps" or "stack". Nothing of it was applied."""
 
-    def __init__(self, what: str = "steps") -> None:
-        super().__init__(f"over the budget of {what}")
-        self.what = what
+    def __init__(self, resource: str = "steps") -> None:
+        super().__init__(f"over the budget of {resource}")
+        self.resource = resource
 
 
 class Budget(msgspec.Struct, eq=False, gc=False):

@@ -12,9 +12,20 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, may_call
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.errors import denied, expected_argument, type_mismatch, wrong_arity
-from faunadb.fql.runtime.registry import CONSTRUCTORS, FUNCTION_TYPES, MISFIT, coerce_id, user_code
-from faunadb.fql.runtime.stack_traces import left
+from faunadb.fql.runtime.errors import (
+    expected_argument,
+    permission_denied,
+    type_mismatch,
+    wrong_arity,
+)
+from faunadb.fql.runtime.registry import (
+    CONSTRUCTORS,
+    FUNCTION_TYPES,
+    MISMATCH,
+    coerce_id,
+    user_function_code,
+)
+from faunadb.fql.runtime.stack_traces import add_frame
 from faunadb.fql.runtime.state import (
     READ,
     BoundMethod,
@@ -40,14 +51,14 @@ def call_value(rt: Runtime, function: Any, args: Sequence[Any]) -> Any:
     if kind is BoundMethod:
         return function.method(rt, function.this, args)
     if kind is UserFunction:
-        return call_user(rt, function, args)
+        return call_user_function(rt, function, args)
     if kind is Collection:
         if len(args) != 1:
             raise wrong_arity((1,), len(args))
         doc_id = coerce_id(args[0])
-        if doc_id is MISFIT:
+        if doc_id is MISMATCH:
             raise expected_argument("id", "ID", type_name(args[0]))
-        return Doc(function.id, doc_id, rt.own_at)
+        return Doc(function.id, doc_id, rt.explicit_at)
     if not is_callable(function):
         raise type_mismatch("Function", type_name(function))
     return CONSTRUCTORS[function.name](rt, function, args)
@@ -61,12 +72,12 @@ def is_callable(value: Any) -> bool:
     return kind in FUNCTION_TYPES or kind is Collection
 
 
-def call_user(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> Any:
+def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> Any:
     """Call a function of the schema; it runs with its own role when it has one."""
     definition = function.definition
     if rt.computing or not may_call(rt, definition, args):
-        raise denied()
-    code = user_code(rt, function)
+        raise permission_denied()
+    code = user_function_code(rt, function)
     if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
         raise wrong_arity((code.parameters,), len(args), variadic=code.variadic)
     context = rt.context
@@ -86,36 +97,36 @@ def _as_role(context: Context, definition: FunctionDefinition) -> Context:
     return msgspec.structs.replace(context, role="", roles=(definition.role,))
 
 
-def apply(rt: Runtime, function: Any, args: Sequence[Any], at: int | None) -> Any:
+def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int | None) -> Any:
     """Call a callback of a set: it may read, as of the time that the set keeps."""
-    limit, place, saved = rt.limit, rt.place, rt.at
+    limit, scope, saved_at = rt.effect_limit, rt.effect_scope, rt.at
     if limit >= READ:
-        rt.limit, rt.place = READ, "set functions"
+        rt.effect_limit, rt.effect_scope = READ, "set functions"
     rt.at = at if at is not None else rt.base_at
     try:
         return call_value(rt, function, args)
     except QueryError as error:
-        raise made_by(error, function) from None
+        raise add_callback_frame(error, function) from None
     finally:
-        rt.limit, rt.place, rt.at = limit, place, saved
+        rt.effect_limit, rt.effect_scope, rt.at = limit, scope, saved_at
 
 
-def made_by(error: QueryError, function: Any) -> QueryError:
+def add_callback_frame(error: QueryError, function: Any) -> QueryError:
     """Note that an error came out of the callback of a set."""
     site = function.code.site if type(function) is Lambda else None
-    return error if site is None else left(error, site)
+    return error if site is None else add_frame(error, site)
 
 
-def holds(rt: Runtime, predicate: Any, value: Any, at: int | None) -> bool:
+def set_predicate_holds(rt: Runtime, predicate: Any, value: Any, at: int | None) -> bool:
     """Return whether the predicate of a set keeps a value."""
-    found = apply(rt, predicate, (value,), at)
+    found = call_set_callback(rt, predicate, (value,), at)
     try:
-        return truth(found)
+        return predicate_result(found)
     except QueryError as error:
-        raise made_by(error, predicate) from None
+        raise add_callback_frame(error, predicate) from None
 
 
-def truth(value: Any) -> bool:
+def predicate_result(value: Any) -> bool:
     """Return what a predicate says: null is false, others than Booleans are refused."""
     if value is True:
         return True

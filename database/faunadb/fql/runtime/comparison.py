@@ -44,13 +44,13 @@ def equal(rt: Runtime, left: Any, right: Any) -> bool:
         other = right if left is None else left
         return type(other) is Doc and read(rt, other) is None
     if (a is Id and b in _NUMBERS) or (b is Id and a in _NUMBERS):
-        return equal(rt, _number_of(left), _number_of(right))
+        return equal(rt, _as_number(left), _as_number(right))
     if a is float or b is float:
         return _equal_doubles(left, right)
     if a in _INTEGERS and b in _INTEGERS:
         return bool(left == right)
     if a is Id or b is Id:
-        return _id_of(left) == _id_of(right) is not None
+        return _as_id(left) == _as_id(right) is not None
     if a is not b:
         return False
     return _equal_containers(rt, left, right)
@@ -67,12 +67,12 @@ def _equal_doubles(left: Any, right: Any) -> bool:
     return a == b and math.copysign(1.0, a) == math.copysign(1.0, b)
 
 
-def _number_of(value: Any) -> Any:
+def _as_number(value: Any) -> Any:
     """Return an ID as the number that it is."""
     return value.value if type(value) is Id else value
 
 
-def _id_of(value: Any) -> int | None:
+def _as_id(value: Any) -> int | None:
     """Return the id that a value spells: an ID or a numeric string."""
     kind = type(value)
     if kind is Id:
@@ -86,7 +86,7 @@ def _id_of(value: Any) -> int | None:
 
 
 def _equal_containers(rt: Runtime, left: Any, right: Any) -> bool:
-    rt.tick(1)
+    rt.charge(1)
     match left:
         case list():
             return len(left) == len(right) and all(
@@ -107,7 +107,7 @@ def _equal_containers(rt: Runtime, left: Any, right: Any) -> bool:
     return bool(left == right)
 
 
-def same(rt: Runtime, left: Any, right: Any) -> bool:
+def structurally_equal(rt: Runtime, left: Any, right: Any) -> bool:
     """Structural equality of `includes`, `indexOf`, `distinct`."""
     a, b = type(left), type(right)
     if a is b and (a is str or a is int or a is bool):
@@ -119,17 +119,17 @@ def same(rt: Runtime, left: Any, right: Any) -> bool:
     if a in (int, Long, float) and b in (int, Long, float):
         return bool(left == right)
     if a is Id or b is Id:
-        return _id_of(left) == _id_of(right) is not None
+        return _as_id(left) == _as_id(right) is not None
     if a is not b:
         return False
-    rt.tick(1)
+    rt.charge(1)
     if a is list:
         return len(left) == len(right) and all(
-            same(rt, x, y) for x, y in zip(left, right, strict=True)
+            structurally_equal(rt, x, y) for x, y in zip(left, right, strict=True)
         )
     if a is dict:
         return bool(left.keys() == right.keys()) and all(
-            same(rt, value, right[key]) for key, value in left.items()
+            structurally_equal(rt, value, right[key]) for key, value in left.items()
         )
     return left is right or bool(left == right)
 
@@ -163,36 +163,36 @@ def compare(rt: Runtime, left: Any, right: Any) -> int | None:
     a, b = type(left), type(right)
     if a is b:
         if a is int:
-            return _three(left, right)
+            return _three_way(left, right)
         if a is str:
             if left.isascii() and right.isascii():
-                return _three(left, right)
-            return _three(utf16(left), utf16(right))
+                return _three_way(left, right)
+            return _three_way(utf16(left), utf16(right))
     if (a in _NUMBERS or a is Id) and (b in _NUMBERS or b is Id):
-        return _three(_number_key(_number_of(left)), _number_key(_number_of(right)))
+        return _three_way(_number_key(_as_number(left)), _number_key(_as_number(right)))
     if a is Id or b is Id:
-        x, y = _id_of(left), _id_of(right)
-        return None if x is None or y is None else _three(x, y)
+        x, y = _as_id(left), _as_id(right)
+        return None if x is None or y is None else _three_way(x, y)
     if left is right:
         return 0
     if a in _NAMED and b in _NAMED:
-        return _three(left.name, right.name)
+        return _three_way(left.name, right.name)
     if a is not b:
         return None
     if a in (list, dict):
-        return _three(sort_key(rt, left), sort_key(rt, right)) or -1
+        return _three_way(sort_key(rt, left), sort_key(rt, right)) or -1
     if a is Uuid:
-        return _three(_uuid_key(left), _uuid_key(right))
+        return _three_way(_uuid_key(left), _uuid_key(right))
     if a is Cursor:
-        return _three(left.text, right.text)
+        return _three_way(left.text, right.text)
     if a is Doc:
-        return _three((left.id, left.name or ""), (right.id, right.name or ""))
+        return _three_way((left.id, left.name or ""), (right.id, right.name or ""))
     if a in _SCALARS:
         return 0 if left == right else (-1 if left < right else 1)
     return None
 
 
-def _three(left: Any, right: Any) -> int:
+def _three_way(left: Any, right: Any) -> int:
     return int(left > right) - int(left < right)
 
 
@@ -226,7 +226,7 @@ def sort_key(rt: Runtime, value: Any) -> Any:
         return (2, utf16(value))
     if kind in (int, Long, float):
         return (0, _number_key(value))
-    rt.tick(1)
+    rt.charge(1)
     rank = _SET_RANK if isinstance(value, SetValue) else _RANKS[kind]
     match value:
         case list():

@@ -39,14 +39,14 @@ def uuid_text(value: Uuid) -> str:
     return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
 
-def units(text: str) -> int:
+def utf16_length(text: str) -> int:
     """Return the length in UTF-16 units."""
     if text.isascii():
         return len(text)
     return len(text) + sum(char > "\uffff" for char in text)
 
 
-def sized(rt: Runtime, text: str) -> str:
+def checked_string(rt: Runtime, text: str) -> str:
     """Return the text, paid for; raises `value_too_large` beyond 16 Mi units.
 
     Halves of a surrogate pair that have met again are one character.
@@ -58,9 +58,9 @@ def sized(rt: Runtime, text: str) -> str:
             text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
     length = len(text)
     if length > 64:
-        rt.tick(length >> 6)
-        if length > STRING_UNITS_MAX // 2 and units(text) > STRING_UNITS_MAX:
-            raise too_large(f"string size {units(text)} exceeds limit {STRING_UNITS_MAX}")
+        rt.charge(length >> 6)
+        if length > STRING_UNITS_MAX // 2 and utf16_length(text) > STRING_UNITS_MAX:
+            raise too_large(f"string size {utf16_length(text)} exceeds limit {STRING_UNITS_MAX}")
     return text
 
 
@@ -77,7 +77,7 @@ def display(rt: Runtime, value: Any) -> str:
 
 def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
     """Return the text that shows the type; `nested` documents are named, not read."""
-    rt.tick(1)
+    rt.charge(1)
     write = _DEBUG.get(type(value))
     if write is not None:
         return write(value)
@@ -92,7 +92,7 @@ def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
             return "[set]"
         case _:
             raise AssertionError(f"no text for {type(value).__name__}")
-    return sized(rt, text)
+    return checked_string(rt, text)
 
 
 def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:

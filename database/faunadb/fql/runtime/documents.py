@@ -11,9 +11,9 @@ remembered and the effect is checked.
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.authorization import SYSTEM_NAMES, may_miss, may_read
+from faunadb.fql.runtime.authorization import SYSTEM_NAMES, may_know_missing, may_read
 from faunadb.fql.runtime.budget import READ_STEPS
-from faunadb.fql.runtime.errors import fail, null_access
+from faunadb.fql.runtime.errors import null_access, query_error
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
     READ,
@@ -34,7 +34,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import TRANSACTION_TIME, Ref, Time, TransactionTime
 
-RESERVED = frozenset(
+RESERVED_FIELDS = frozenset(
     {
         "id",
         "coll",
@@ -48,13 +48,13 @@ RESERVED = frozenset(
         "replaceData",
     }
 )
-SPECIAL = RESERVED | {"ttl"}
+SPECIAL_FIELDS = RESERVED_FIELDS | {"ttl"}
 SYSTEM_BY_NAME = {name: int(number) for number, name in SYSTEM_NAMES.items()} | {
     "Credentials": int(SystemCollection.CREDENTIAL)
 }
 MODULES = {name: Module(name) for name in SYSTEM_NAMES.values()}
 DELETED_COLLECTION = Module("Collection.Deleted")
-HIDDEN = frozenset({"secret_hash", "password_hash", "ttl"})  # ttl stands beside the fields
+HIDDEN_FIELDS = frozenset({"secret_hash", "password_hash", "ttl"})  # ttl stands beside the fields
 
 
 def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
@@ -63,10 +63,10 @@ def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
     if kind is Ref:
         return Doc(value.coll, value.id, at)
     if kind is dict:
-        rt.tick(1 + (len(value) >> 2))
+        rt.charge(1 + (len(value) >> 2))
         return {key: from_stored(item, rt, at) for key, item in value.items()}
     if kind is list:
-        rt.tick(1 + (len(value) >> 2))
+        rt.charge(1 + (len(value) >> 2))
         return [from_stored(item, rt, at) for item in value]
     return value
 
@@ -87,16 +87,16 @@ def collection_value(rt: Runtime, coll: int) -> Any:
     return MODULES.get(name, DELETED_COLLECTION)
 
 
-def by_name(rt: Runtime, coll: int, name: str, at: int | None = None) -> Document | None:
+def find_definition(rt: Runtime, coll: int, name: str, at: int | None = None) -> Document | None:
     """Find a definition by name or alias, as of now with this query's own writes."""
     if coll == DATABASES.id:  # there may be thousands, and each may change at any time
         (index,) = DATABASES.indexes
         for entry in rt.view.scan_index(index, coll, [name], at=at):
-            rt.tick(READ_STEPS)
+            rt.charge(READ_STEPS)
             return rt.view.get(coll, entry.id, at=at)
         return None
     for document in rt.view.scan(coll, at=at):
-        rt.tick(READ_STEPS)
+        rt.charge(READ_STEPS)
         if document.data.get("name") == name:
             return document
     return None
@@ -105,33 +105,33 @@ def by_name(rt: Runtime, coll: int, name: str, at: int | None = None) -> Documen
 def lookup(rt: Runtime, doc: Doc) -> Document | None:
     """Return the version, unseen by rights: None when missing. Use `read`."""
     at = doc.at if doc.at is not None else rt.at
-    if doc.epoch == rt.epoch and doc.seen_at == at:
+    if doc.epoch == rt.epoch and doc.version_at == at:
         return doc.version
-    rt.tick(READ_STEPS)
+    rt.charge(READ_STEPS)
     rt.reads += 1
     document: Document | None
     if doc.cause == "deleted":
         document = None
     elif doc.name is not None and not doc.id:
-        document = by_name(rt, doc.coll, doc.name, at)
+        document = find_definition(rt, doc.coll, doc.name, at)
         if document is not None:
             doc.id = document.id
     elif doc.id < 0 or (doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections):
         document = None
     else:
         document = rt.view.get(doc.coll, doc.id, at=at)
-        rt.weigh()
+        rt.charge_bytes_read()
     doc.version = document
-    doc.epoch, doc.seen_at = rt.epoch, at
+    doc.epoch, doc.version_at = rt.epoch, at
     if document is not None and document.ttl is not None:
-        rt.saw_expiry(document.ttl)
+        rt.record_expiry(document.ttl)
     return document
 
 
 def read(rt: Runtime, doc: Doc) -> Document | None:
     """Return the version that the caller may see; None when missing or not readable."""
-    if rt.limit < READ:
-        rt.need(READ, "Reading a document")
+    if rt.effect_limit < READ:
+        rt.require_effect(READ, "Reading a document")
     document = lookup(rt, doc)
     if document is None or not may_read(rt, doc, document):
         return None
@@ -144,87 +144,87 @@ def missing_cause(rt: Runtime, doc: Doc) -> str:
         return doc.cause
     if doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections:
         return "collection deleted"
-    known = lookup(rt, doc) is None and may_miss(rt, doc)
-    return "not found" if known else "permission denied"
+    may_disclose = lookup(rt, doc) is None and may_know_missing(rt, doc)
+    return "not found" if may_disclose else "permission denied"
 
 
-def missing(rt: Runtime, doc: Doc, field: str | None = None) -> QueryError:
+def missing_document_error(rt: Runtime, doc: Doc, field: str | None = None) -> QueryError:
     """Return the error of using a document that is not there; `field` is None for `!`."""
     cause = missing_cause(rt, doc)
     if cause == "deleted" and field is not None:
         return null_access(field)
     if cause == "permission denied":
         if field is None:
-            return fail("null_value", "Null value, due to permission denied")
-        return fail("permission_denied", "Insufficient privileges to perform the action.")
-    return not_found(rt, doc)
+            return query_error("null_value", "Null value, due to permission denied")
+        return query_error("permission_denied", "Insufficient privileges to perform the action.")
+    return not_found_error(rt, doc)
 
 
-def not_found(rt: Runtime, doc: Doc) -> QueryError:
+def not_found_error(rt: Runtime, doc: Doc) -> QueryError:
     """Return the error that says nothing of why."""
     if doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections:
-        return fail(
+        return query_error(
             "document_not_found",
             f"Document with id {doc.id} does not exist because the collection was deleted.",
         )
     coll = collection_name(rt, doc.coll)
     if doc.name is not None:
-        return fail("document_not_found", f"{coll} `{doc.name}` not found.")
-    return fail(
+        return query_error("document_not_found", f"{coll} `{doc.name}` not found.")
+    return query_error(
         "document_not_found", f"Collection `{coll}` does not contain document with id {doc.id}."
     )
 
 
-def existing(rt: Runtime, doc: Doc, field: str | None) -> Document:
+def read_existing(rt: Runtime, doc: Doc, field: str | None) -> Document:
     """Return the version; raises the error that fits when there is none."""
     document = read(rt, doc)
     if document is None:
-        raise missing(rt, doc, field)
+        raise missing_document_error(rt, doc, field)
     return document
 
 
-def time_of(document: Document) -> Time | TransactionTime:
+def document_ts(document: Document) -> Time | TransactionTime:
     """Return `ts` as a value."""
     return TRANSACTION_TIME if document.ts is None else Time.from_micros(document.ts)
 
 
-def stamped(document: Document, value: Any) -> Any:
+def resolve_txn_time(document: Document, value: Any) -> Any:
     """Show a stored TransactionTime as the time of the version that holds it."""
     if type(value) is TransactionTime and document.ts is not None:
         return Time.from_micros(document.ts)
     if type(value) is dict:
-        return {key: stamped(document, item) for key, item in value.items()}
+        return {key: resolve_txn_time(document, item) for key, item in value.items()}
     if type(value) is list:
-        return [stamped(document, item) for item in value]
+        return [resolve_txn_time(document, item) for item in value]
     return value
 
 
-def computed(rt: Runtime, coll: int) -> tuple[str, ...]:
+def computed_field_names(rt: Runtime, coll: int) -> tuple[str, ...]:
     definition = rt.schema.collections.get(coll)
     if definition is None:
         return ()
     return tuple(field.name for field in definition.computed_fields)
 
 
-def compute(rt: Runtime, doc: Doc, definition: CollectionDefinition, name: str) -> Any:
+def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name: str) -> Any:
     """Evaluate a computed field: at most reads, with the caller's rights."""
     field = next(field for field in definition.computed_fields if field.name == name)
     if rt.computing:
-        raise fail("invalid_computed_field_access", "invalid access of computed field")
+        raise query_error("invalid_computed_field_access", "invalid access of computed field")
     source = f"*computed_field:{definition.name}:{name}*"
     code = rt.compiler.function(field.body, source)
-    limit, place = rt.limit, rt.place
-    if rt.limit >= READ:
-        rt.limit, rt.place = READ, "computed fields"
+    limit, scope = rt.effect_limit, rt.effect_scope
+    if rt.effect_limit >= READ:
+        rt.effect_limit, rt.effect_scope = READ, "computed fields"
     at = rt.at
     rt.at = at if doc.at is None else doc.at
     try:
         return rt.call(Lambda(code, []), [doc])
     finally:
-        rt.limit, rt.place, rt.at = limit, place, at
+        rt.effect_limit, rt.effect_scope, rt.at = limit, scope, at
 
 
-def field(rt: Runtime, doc: Doc, name: str) -> Any:
+def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
     """Return `doc.name`; methods were looked for before."""
     if name == "id" and doc.name is None:
         return Id(doc.id)
@@ -233,16 +233,18 @@ def field(rt: Runtime, doc: Doc, name: str) -> Any:
         return document.data["name"] if document is not None else doc.name
     if name == "coll":
         return collection_value(rt, doc.coll)
-    if rt.limit < READ:
-        rt.need(READ, "Reading a field")
-    document = existing(rt, doc, name)
+    if rt.effect_limit < READ:
+        rt.require_effect(READ, "Reading a field")
+    document = read_existing(rt, doc, name)
     if doc.extra is not None and name in doc.extra:
         return doc.extra[name]
     match name:
         case "ts":
             if rt.computing:
-                raise fail("invalid_timestamp_field_access", "invalid access of timestamp field")
-            return time_of(document)
+                raise query_error(
+                    "invalid_timestamp_field_access", "invalid access of timestamp field"
+                )
+            return document_ts(document)
         case "ttl":
             return document.ttl
     if doc.coll in SYSTEM_NAMES:
@@ -251,41 +253,41 @@ def field(rt: Runtime, doc: Doc, name: str) -> Any:
     if definition is not None and definition.computed_fields:
         for computed_field in definition.computed_fields:
             if computed_field.name == name:
-                return compute(rt, doc, definition, name)
+                return compute_field(rt, doc, definition, name)
     if name == "data":
-        return stamped(document, from_stored(document.data, rt, doc.at))
-    if name in SPECIAL:
+        return resolve_txn_time(document, from_stored(document.data, rt, doc.at))
+    if name in SPECIAL_FIELDS:
         return None
     value = document.data.get(name)
     kind = type(value)
     if kind is str or kind is int:
         return value
-    return stamped(document, from_stored(value, rt, doc.at))
+    return resolve_txn_time(document, from_stored(value, rt, doc.at))
 
 
 def system_field(rt: Runtime, doc: Doc, document: Document, name: str) -> Any:
     """Return a field of a definition or secret."""
-    if name in HIDDEN:
+    if name in HIDDEN_FIELDS:
         return None
     if name == "data":
         return from_stored(document.data.get("data"), rt, doc.at)
-    return shown(rt, document).get(name)
+    return definition_fields(rt, document).get(name)
 
 
-def shown(rt: Runtime, document: Document) -> dict[str, Any]:
+def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
     """Return the fields of a definition as people see them."""
     fields = {
         key: from_stored(value, rt, None)
         for key, value in document.data.items()
-        if key not in HIDDEN and (value is not None or key == "history_days")
+        if key not in HIDDEN_FIELDS and (value is not None or key == "history_days")
     }
     if document.coll == SystemCollection.COLLECTION:
-        written = rt.redefined.get((document.coll, document.id))
-        _with_status(written or rt.schema.collections.get(document.id), fields)
+        redefined = rt.redefined.get((document.coll, document.id))
+        _add_collection_status(redefined or rt.schema.collections.get(document.id), fields)
     return fields
 
 
-def _with_status(definition: CollectionDefinition | None, fields: dict[str, Any]) -> None:
+def _add_collection_status(definition: CollectionDefinition | None, fields: dict[str, Any]) -> None:
     """Add what a collection's definition shows beside what was written.
 
     Values of indexes tell their order, unique constraints come before checks, and history that is
@@ -295,25 +297,25 @@ def _with_status(definition: CollectionDefinition | None, fields: dict[str, Any]
         del fields["history_days"]
     indexes = {}
     for name, index in fields.get("indexes", {}).items():
-        known = None if definition is None else definition.index(name)
-        status = "complete" if known is None else known.status.value
+        built = None if definition is None else definition.index(name)
+        status = "complete" if built is None else built.status.value
         queryable = index.get("queryable", status == "complete")
         indexes[name] = {**index, "queryable": queryable, "status": status}
         if "values" in index:
             values = [{"field": "", "order": "asc", **value} for value in index["values"]]
             indexes[name]["values"] = values
     fields["indexes"] = indexes
-    known_indexes = () if definition is None else definition.indexes
-    uniques = iter([_CONSTRAINT_STATUS[index.status] for index in known_indexes if index.unique])
+    built_indexes = () if definition is None else definition.indexes
+    uniques = iter([_CONSTRAINT_STATUS[index.status] for index in built_indexes if index.unique])
     constraints = fields.get("constraints", [])
     fields["constraints"] = [
-        {"unique": _terms(item["unique"]), "status": next(uniques, "active")}
+        {"unique": _unique_terms(item["unique"]), "status": next(uniques, "active")}
         for item in constraints
         if "unique" in item
     ] + [item for item in constraints if "unique" not in item]
 
 
-def _terms(terms: list[Any]) -> list[Any]:
+def _unique_terms(terms: list[Any]) -> list[Any]:
     """Return the paths of a unique constraint: as objects only if one says something of `mva`."""
     paths = [term if isinstance(term, str) else term["field"] for term in terms]
     plain = all(isinstance(term, str) or "mva" not in term for term in terms)
@@ -332,7 +334,7 @@ def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
     if rt.hints is not None:
         rt.hints.read_whole(doc)
     if doc.coll in SYSTEM_NAMES:
-        fields = shown(rt, document)
+        fields = definition_fields(rt, document)
         fields.pop("name", None)
         if doc.extra:
             fields.update(doc.extra)
@@ -341,14 +343,14 @@ def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
     fields = {}
     if definition is not None:
         for computed_field in definition.computed_fields:
-            fields[computed_field.name] = compute(rt, doc, definition, computed_field.name)
+            fields[computed_field.name] = compute_field(rt, doc, definition, computed_field.name)
     names = frozenset(fields)
     clashing = {}
     for key, stored in document.data.items():
         value = stored
         if type(value) is not str and type(value) is not int:
-            value = stamped(document, from_stored(value, rt, doc.at))
-        if key in SPECIAL or key in names:
+            value = resolve_txn_time(document, from_stored(value, rt, doc.at))
+        if key in SPECIAL_FIELDS or key in names:
             clashing[key] = value
         else:
             fields[key] = value
@@ -359,16 +361,16 @@ def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
 
 def as_object(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
     """Return the whole document as `Object.entries` and `dbg` see it."""
-    top: dict[str, Any] = {}
+    metadata: dict[str, Any] = {}
     if doc.name is None:
-        top["id"] = Id(doc.id)
+        metadata["id"] = Id(doc.id)
     else:
-        top["name"] = document.data.get("name", doc.name)
-    top["coll"] = collection_value(rt, doc.coll)
-    top["ts"] = time_of(document)
+        metadata["name"] = document.data.get("name", doc.name)
+    metadata["coll"] = collection_value(rt, doc.coll)
+    metadata["ts"] = document_ts(document)
     if document.ttl is not None:
-        top["ttl"] = document.ttl
-    return top | all_fields(rt, doc, document)
+        metadata["ttl"] = document.ttl
+    return metadata | all_fields(rt, doc, document)
 
 
 def function_definition(rt: Runtime, name: str) -> FunctionDefinition | None:
@@ -377,16 +379,16 @@ def function_definition(rt: Runtime, name: str) -> FunctionDefinition | None:
 
 
 def document_value(
-    rt: Runtime, document: Document, at: int | None, seen_at: int | None = None
+    rt: Runtime, document: Document, at: int | None, version_at: int | None = None
 ) -> Doc:
-    """Return the handle of a version that was just read, as of `seen_at` if it keeps no time."""
+    """Return the handle of a version that was just read, as of `version_at` if it keeps no time."""
     name = None
     if document.coll in NAMED_COLLECTIONS:
         name = str(document.data.get("name", ""))
     doc = Doc(document.coll, document.id, at, name=name)
     doc.version = document
-    doc.epoch, doc.seen_at = rt.epoch, at if at is not None else seen_at
+    doc.epoch, doc.version_at = rt.epoch, at if at is not None else version_at
     rt.reads += 1
     if document.ttl is not None:
-        rt.saw_expiry(document.ttl)
+        rt.record_expiry(document.ttl)
     return doc

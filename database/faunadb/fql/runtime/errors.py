@@ -8,18 +8,18 @@ from collections.abc import Iterable, Sequence
 
 from faunadb.errors import QueryError
 
-Failure = tuple[tuple[tuple[str | int, ...], ...], str]
+ConstraintFailure = tuple[tuple[tuple[str | int, ...], ...], str]
 """One element of `constraint_failures`: paths, message."""
 
 
-def fail(code: str, message: str) -> QueryError:
+def query_error(code: str, message: str) -> QueryError:
     """Return the error, for the caller to raise."""
     return QueryError(code, message)
 
 
 def invalid_cursor() -> QueryError:
     """Return why a cursor cannot be used: it was changed, or what it reads is gone."""
-    return fail("invalid_cursor", "Cursor cursor is invalid or expired.")
+    return query_error("invalid_cursor", "Cursor cursor is invalid or expired.")
 
 
 def invalid_argument(name: str, reason: str) -> QueryError:
@@ -36,13 +36,13 @@ def type_mismatch(expected: str, actual: str) -> QueryError:
     return QueryError("type_mismatch", f"expected type: {expected}, received {actual}")
 
 
-def no_function(name: str, owner: str) -> QueryError:
+def unknown_function(name: str, owner: str) -> QueryError:
     return QueryError(
         "invalid_function_invocation", f"The function `{name}` does not exist on `{owner}`"
     )
 
 
-def not_built(name: str) -> QueryError:
+def not_supported(name: str) -> QueryError:
     """Say that we know it and have not made it."""
     return QueryError("disabled_feature", f"{name} is not supported by this server yet.")
 
@@ -55,21 +55,22 @@ def out_of_bounds(index: int, length: int) -> QueryError:
     return QueryError("index_out_of_bounds", f"index {index} out of bounds for length {length}")
 
 
-def too_large(what: str) -> QueryError:
-    return QueryError("value_too_large", f"Value too large: {what}.")
+def too_large(reason: str) -> QueryError:
+    return QueryError("value_too_large", f"Value too large: {reason}.")
 
 
-def denied(collection: str | None = None) -> QueryError:
-    what = f"read from collection {collection}" if collection else "perform the action"
-    return QueryError("permission_denied", f"Insufficient privileges to {what}.")
+def permission_denied(collection: str | None = None) -> QueryError:
+    action = f"read from collection {collection}" if collection else "perform the action"
+    return QueryError("permission_denied", f"Insufficient privileges to {action}.")
 
 
-EFFECTS = ("nothing", "an observation", "a read", "a write")
+EFFECT_NAMES = ("nothing", "an observation", "a read", "a write")
 
 
-def invalid_effect(action: str, effect: int, place: str) -> QueryError:
+def invalid_effect(action: str, effect: int, scope: str) -> QueryError:
     return QueryError(
-        "invalid_effect", f"{action} performs {EFFECTS[effect]}, which is not allowed in {place}."
+        "invalid_effect",
+        f"{action} performs {EFFECT_NAMES[effect]}, which is not allowed in {scope}.",
     )
 
 
@@ -81,11 +82,13 @@ def unique_failure(paths: Sequence[tuple[str | int, ...]]) -> QueryError:
     )
 
 
-def constraint(action: str, what: str, failures: Iterable[Failure]) -> QueryError:
-    """`action` is create, update or delete; `what` as in "Failed to create Collection."."""
+def constraint_error(
+    action: str, subject: str, failures: Iterable[ConstraintFailure]
+) -> QueryError:
+    """`action` is create, update or delete; `subject` as in "Failed to create Collection."."""
     return QueryError(
         "constraint_failure",
-        f"Failed to {action} {what}.",
+        f"Failed to {action} {subject}.",
         constraint_failures=tuple(failures),
     )
 
@@ -93,18 +96,18 @@ def constraint(action: str, what: str, failures: Iterable[Failure]) -> QueryErro
 def arity_text(counts: Sequence[int], noun: str, *, variadic: bool) -> str:
     """Say which numbers of arguments are accepted: "exactly 1 argument", "1 or 2 arguments"."""
     if variadic:
-        least = min(counts)
+        minimum = min(counts)
         return (
-            f"at least {least} {noun}{'' if least == 1 else 's'}"
-            if least
+            f"at least {minimum} {noun}{'' if minimum == 1 else 's'}"
+            if minimum
             else (f"any number of {noun}s")
         )
     if list(counts) == [0]:
         return f"no {noun}s"
     if len(counts) == 1:
         return f"exactly {counts[0]} {noun}{'' if counts[0] == 1 else 's'}"
-    listed = ", ".join(str(n) for n in counts[:-1])
-    return f"{listed} or {counts[-1]} {noun}s"
+    leading = ", ".join(str(n) for n in counts[:-1])
+    return f"{leading} or {counts[-1]} {noun}s"
 
 
 def wrong_arity(counts: Sequence[int], given: int, *, variadic: bool = False) -> QueryError:

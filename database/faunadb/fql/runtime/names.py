@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any
 
-from faunadb.fql.runtime.documents import MODULES, RESERVED, SYSTEM_BY_NAME
-from faunadb.fql.runtime.errors import Failure
+from faunadb.fql.runtime.documents import MODULES, RESERVED_FIELDS, SYSTEM_BY_NAME
+from faunadb.fql.runtime.errors import ConstraintFailure
 from faunadb.fql.runtime.registry import FIELDS, GLOBALS, METHODS
 from faunadb.fql.runtime.state import Collection, Runtime
 from faunadb.fql.runtime.view import Document
@@ -17,7 +17,7 @@ from faunadb.fql.syntax.lexer import KEYWORDS
 from faunadb.model.schema import SystemCollection
 
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*", re.ASCII)
-_WORDS = frozenset(
+_RESERVED_NAMES = frozenset(
     ("Any", "Never", "struct", "interface", "type", "function", "collection", "FQL", "_",
      "Credentials")
 )  # fmt: skip
@@ -43,20 +43,24 @@ def type_names() -> frozenset[str]:
     return frozenset(found)
 
 
-def identifier_failure(name: str, path: tuple[str | int, ...]) -> Failure | None:
+def identifier_failure(name: str, path: tuple[str | int, ...]) -> ConstraintFailure | None:
     return None if is_identifier(name) and name != "_" else ((path,), "Invalid identifier.")
 
 
-def global_failure(rt: Runtime, name: str, field: str, own: int | None) -> Failure | None:
-    """Check the name or alias of a collection or function; `own` is the definition's number."""
-    if any(name in known for known in (KEYWORDS, _WORDS, MODULES, GLOBALS, type_names())):
+def global_failure(
+    rt: Runtime, name: str, field: str, own_id: int | None
+) -> ConstraintFailure | None:
+    """Check the name or alias of a collection or function; `own_id` is the definition's number."""
+    if any(
+        name in reserved for reserved in (KEYWORDS, _RESERVED_NAMES, MODULES, GLOBALS, type_names())
+    ):
         return (((field,),), f"The identifier `{name}` is reserved.")
-    return identifier_failure(name, (field,)) or taken(rt, name, field, own)
+    return identifier_failure(name, (field,)) or duplicate_name_failure(rt, name, field, own_id)
 
 
 def names_failures(
     rt: Runtime, kind: str, data: dict[str, Any], old: Document | None
-) -> Iterator[Failure]:
+) -> Iterator[ConstraintFailure]:
     """Check name and alias of a collection or function; unchanged ones are not asked again."""
     for field in ("name", "alias"):
         name = data.get(field)
@@ -69,40 +73,42 @@ def names_failures(
         yield ((("alias",),), f"A {kind} already exists with the name `{data['name']}`")
 
 
-def taken(rt: Runtime, name: str, field: str, own: int | None) -> Failure | None:
+def duplicate_name_failure(
+    rt: Runtime, name: str, field: str, own_id: int | None
+) -> ConstraintFailure | None:
     """Say who has the name already, own writes of this query included."""
     for coll, kind in (
         (SystemCollection.COLLECTION, "Collection"),
         (SystemCollection.FUNCTION, "Function"),
     ):
         for document in rt.view.scan(coll):
-            rt.tick(1)
-            if document.id == own:
+            rt.charge(1)
+            if document.id == own_id:
                 continue
-            for has in ("name", "alias"):
-                if document.data.get(has) == name:
-                    return (((field,),), f"A {kind} already exists with the {has} `{name}`")
+            for attribute in ("name", "alias"):
+                if document.data.get(attribute) == name:
+                    return (((field,),), f"A {kind} already exists with the {attribute} `{name}`")
     return None
 
 
-def role_failure(name: str) -> Failure | None:
+def role_failure(name: str) -> ConstraintFailure | None:
     if name in _BUILT_IN_ROLES:
         return ((("name",),), f"The identifier `{name}` is reserved.")
     return identifier_failure(name, ("name",))
 
 
-def field_failure(name: str, where: str) -> Failure | None:
-    """Check the name of a defined or computed field, one of `where`."""
-    return _member_failure(name, where, reserved=name in RESERVED or name == "ttl")
+def field_failure(name: str, section: str) -> ConstraintFailure | None:
+    """Check the name of a defined or computed field, one of `section`."""
+    return _member_failure(name, section, reserved=name in RESERVED_FIELDS or name == "ttl")
 
 
-def index_failure(name: str) -> Failure | None:
+def index_failure(name: str) -> ConstraintFailure | None:
     """Check the name of an index: it becomes a member of the collection."""
     reserved = name in METHODS[Collection] or name in FIELDS[Collection] or name == "createAll"
     return _member_failure(name, "indexes", reserved=reserved)
 
 
-def _member_failure(name: str, where: str, *, reserved: bool) -> Failure | None:
+def _member_failure(name: str, section: str, *, reserved: bool) -> ConstraintFailure | None:
     if not is_identifier(name):
-        return (((where,),), "Invalid identifier.")
-    return (((where,),), f"The name '{name}' is reserved.") if reserved else None
+        return (((section,),), "Invalid identifier.")
+    return (((section,),), f"The name '{name}' is reserved.") if reserved else None

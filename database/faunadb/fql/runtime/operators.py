@@ -20,13 +20,13 @@ from faunadb.fql.runtime.arithmetic import (
     to_long,
 )
 from faunadb.fql.runtime.comparison import compare, equal
-from faunadb.fql.runtime.display import display, sized, type_name
+from faunadb.fql.runtime.display import checked_string, display, type_name
 from faunadb.fql.runtime.errors import (
     expected_argument,
-    fail,
     invalid_argument,
-    no_function,
+    query_error,
     too_large,
+    unknown_function,
 )
 from faunadb.fql.runtime.state import (
     STRING_UNITS_MAX,
@@ -48,18 +48,18 @@ from faunadb.model.values import LONG_MIN, Date, Long, Time, TransactionTime, Uu
 Operator = Callable[[Runtime, Any, Any], Any]
 
 
-def concatenated(rt: Runtime, left: str, right: str) -> str:
+def concatenate(rt: Runtime, left: str, right: str) -> str:
     """Join two strings; raises `value_too_large`."""
     if len(left) + len(right) > STRING_UNITS_MAX:
         raise too_large(f"string size {len(left) + len(right)} exceeds limit {STRING_UNITS_MAX}")
-    return sized(rt, left + right)
+    return checked_string(rt, left + right)
 
 
 def add(rt: Runtime, left: Any, right: Any) -> Any:
     if type(left) is str:
-        return concatenated(rt, left, right if type(right) is str else display(rt, right))
+        return concatenate(rt, left, right if type(right) is str else display(rt, right))
     if type(left) not in NUMBERS:
-        raise no_function("+", type_name(left))
+        raise unknown_function("+", type_name(left))
     if type(right) not in NUMBERS:
         raise expected_argument("other", "Number", type_name(right))
     if type(left) is float or type(right) is float:
@@ -70,19 +70,19 @@ def add(rt: Runtime, left: Any, right: Any) -> Any:
 def _arithmetic(name: str, run: Callable[[Any, Any], Any]) -> Operator:
     def operate(rt: Runtime, left: Any, right: Any) -> Any:
         if type(left) not in NUMBERS:
-            raise no_function(name, type_name(left))
+            raise unknown_function(name, type_name(left))
         if type(right) not in NUMBERS:
-            raise _no_number(name, type_name(right))
+            raise _right_operand_error(name, type_name(right))
         return run(left, right)
 
     return operate
 
 
-def _no_number(name: str, received: str) -> QueryError:
+def _right_operand_error(name: str, received: str) -> QueryError:
     """Refuse a right side; `-` is also a sign, so it has the wording of overloaded functions."""
     if name == "-":
         text = f"expected arguments to `-` of type (Number), received ({received})"
-        return fail("invalid_argument", text)
+        return query_error("invalid_argument", text)
     return expected_argument("exponent" if name == "**" else "other", "Number", received)
 
 
@@ -98,7 +98,7 @@ def _multiply(left: Any, right: Any) -> Any:
     return narrow(left * right)
 
 
-def _compared(name: str, accept: Callable[[int], bool]) -> Operator:
+def _comparison(name: str, accept: Callable[[int], bool]) -> Operator:
     def operate(rt: Runtime, left: Any, right: Any) -> bool:
         order = compare(rt, left, right)
         return order is not None and accept(order)
@@ -106,7 +106,7 @@ def _compared(name: str, accept: Callable[[int], bool]) -> Operator:
     return operate
 
 
-_KINDS: dict[str, frozenset[type]] = {
+_ISA_TYPES: dict[str, frozenset[type]] = {
     "Null": frozenset({type(None)}),
     "Boolean": frozenset({bool}),
     "Number": NUMBERS,
@@ -126,7 +126,7 @@ _KINDS: dict[str, frozenset[type]] = {
     "Struct": frozenset({dict}),
     "Doc": frozenset({Doc}),
 }
-_SYSTEM = {
+_ISA_SYSTEM_COLLECTIONS = {
     "Collection": SystemCollection.COLLECTION,
     "Role": SystemCollection.ROLE,
     "AccessProvider": SystemCollection.ACCESS_PROVIDER,
@@ -145,7 +145,7 @@ def isa(rt: Runtime, value: Any, module: Any) -> bool:
     if type(module) is not Module:
         raise invalid_argument("type_object", "expected a module object")
     name = module.name
-    kinds = _KINDS.get(name)
+    kinds = _ISA_TYPES.get(name)
     if kinds is not None:
         return kind in kinds
     if name in ("Int", "Long"):
@@ -155,8 +155,8 @@ def isa(rt: Runtime, value: Any, module: Any) -> bool:
     if name == "Function":
         is_definition = kind is Doc and value.coll == SystemCollection.FUNCTION
         return kind in (Lambda, UserFunction, BoundMethod) or is_definition
-    if name in _SYSTEM:
-        return kind is Doc and value.coll == _SYSTEM[name]
+    if name in _ISA_SYSTEM_COLLECTIONS:
+        return kind is Doc and value.coll == _ISA_SYSTEM_COLLECTIONS[name]
     return kind is Module and value.name == name
 
 
@@ -172,15 +172,15 @@ OPERATORS: dict[str, Operator] = {
     "^": _arithmetic("^", lambda a, b: narrow(to_long(a) ^ to_long(b))),
     "==": equal,
     "!=": lambda rt, a, b: not equal(rt, a, b),
-    "<": _compared("<", lambda order: order < 0),
-    "<=": _compared("<=", lambda order: order <= 0),
-    ">": _compared(">", lambda order: order > 0),
-    ">=": _compared(">=", lambda order: order >= 0),
+    "<": _comparison("<", lambda order: order < 0),
+    "<=": _comparison("<=", lambda order: order <= 0),
+    ">": _comparison(">", lambda order: order > 0),
+    ">=": _comparison(">=", lambda order: order >= 0),
     "isa": isa,
 }
 
 
-RECEIVERS: dict[str, frozenset[type]] = {
+LEFT_OPERAND_TYPES: dict[str, frozenset[type]] = {
     **dict.fromkeys("-*/%&|^", NUMBERS),
     "**": NUMBERS,
     "+": NUMBERS | {str},
@@ -194,7 +194,7 @@ def unknown_operator(name: str) -> Operator:
     """Return what `=~` and `!~` do: they parse and nobody has them."""
 
     def operate(rt: Runtime, left: Any, right: Any) -> Any:
-        raise no_function(name, type_name(left))
+        raise unknown_function(name, type_name(left))
 
     return operate
 
@@ -207,7 +207,7 @@ def unary(rt: Runtime, operator: str, value: Any) -> Any:
             return not value
     elif kind in NUMBERS:
         return negate(value) if operator == "-" else narrow(~to_long(value))
-    raise no_function(operator, type_name(value))
+    raise unknown_function(operator, type_name(value))
 
 
 def at_time(rt: Runtime, value: Any) -> int | None:
@@ -217,7 +217,7 @@ def at_time(rt: Runtime, value: Any) -> int | None:
     if type(value) is not Time:
         raise QueryError("type_mismatch", f"expected type: Time, received {type_name(value)}")
     if value.micros > rt.view.snapshot_ts:
-        raise fail(
+        raise query_error(
             "invalid_argument", "invalid argument `at_time`: cannot evaluate `at` in the future"
         )
     if value.micros == rt.view.snapshot_ts:

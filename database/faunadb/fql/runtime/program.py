@@ -20,25 +20,25 @@ WRITE_NAMES = frozenset(
     {"create", "createData", "update", "updateData", "replace", "replaceData", "delete",
      "login", "evalV4", "eventSource", "toStream", "eventsOn", "changesOn"}
 )  # fmt: skip
-_TAINTED = frozenset({"Function", "newId", "FQL"})
+_MAY_WRITE_GLOBALS = frozenset({"Function", "newId", "FQL"})
 
 
 class Program(msgspec.Struct, frozen=True):
     """Compiled code of one text. `names` are the request's arguments, in the frame's order.
 
-    `places` are the spans of the placeholders, by number; `span` is the whole.
+    `placeholder_spans` are the spans of the placeholders, by number; `span` is the whole.
     """
 
     body: Code
     slots: int
     span: tuple[int, int]
-    places: tuple[tuple[int, int], ...]
+    placeholder_spans: tuple[tuple[int, int], ...]
     names: tuple[str, ...]
     read_only: bool
     compiler: Compiler
 
 
-def nodes(root: Any) -> Iterator[Node]:
+def walk_nodes(root: Any) -> Iterator[Node]:
     """Yield every node of a tree, in no particular order."""
     pending: list[Any] = [root]
     while pending:
@@ -52,33 +52,33 @@ def nodes(root: Any) -> Iterator[Node]:
 
 def is_read_only(root: Any, schema: Schema, parse: Any, seen: frozenset[int] = frozenset()) -> bool:
     """Prove that a tree writes nothing; `parse` reads the bodies of functions."""
-    plain: set[int] = set()
-    for node in nodes(root):
+    member_accesses: set[int] = set()
+    for node in walk_nodes(root):
         match node:
             case Chain(base=Variable(name="Function") as base, links=(Field() | Method(), *_)):
-                plain.add(id(base))
+                member_accesses.add(id(base))
             case Field(name=name) | Method(name=name):
                 if name in WRITE_NAMES or name == "Function":
                     return False
             case Index(arguments=arguments):
-                if not all(_safe_key(key) for key in arguments):
+                if not all(_is_read_only_key(key) for key in arguments):
                     return False
-    for node in nodes(root):
+    for node in walk_nodes(root):
         if isinstance(node, Variable):
-            if node.name in _TAINTED and id(node) not in plain:
+            if node.name in _MAY_WRITE_GLOBALS and id(node) not in member_accesses:
                 return False
-            if not _safe_name(node.name, schema.names, schema, parse, seen):
+            if not _is_read_only_name(node.name, schema.names, schema, parse, seen):
                 return False
     return True
 
 
-def _safe_key(key: Any) -> bool:
+def _is_read_only_key(key: Any) -> bool:
     if not isinstance(key, Literal):
         return False
     return not isinstance(key.value, str) or key.value not in WRITE_NAMES
 
 
-def _safe_name(
+def _is_read_only_name(
     name: str, names: Mapping[str, Any], schema: Schema, parse: Any, seen: frozenset[int]
 ) -> bool:
     definition = names.get(name)

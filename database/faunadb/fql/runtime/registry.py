@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.errors import arity_text, expected_argument, fail, wrong_arity
+from faunadb.fql.runtime.errors import arity_text, expected_argument, query_error, wrong_arity
 from faunadb.fql.runtime.state import (
     PURE,
     BoundMethod,
@@ -47,7 +47,7 @@ from faunadb.model.values import (
 
 Implementation = Callable[..., Any]
 Function = TypeVar("Function", bound=Implementation)
-MISFIT = object()
+MISMATCH = object()
 
 # ---------------------------------------------------------------- types of parameters
 
@@ -55,13 +55,13 @@ MISFIT = object()
 def coerce_int(value: Any) -> Any:
     kind = type(value)
     if kind is int or kind is Long:
-        return int(value) if INT_MIN <= value <= INT_MAX else MISFIT
+        return int(value) if INT_MIN <= value <= INT_MAX else MISMATCH
     if kind is float and value.is_integer() and INT_MIN <= value <= INT_MAX:
         return int(value)
-    return MISFIT
+    return MISMATCH
 
 
-def _long(value: Any) -> Any:
+def _coerce_long(value: Any) -> Any:
     kind = type(value)
     if kind is int or kind is Long:
         return value
@@ -72,11 +72,11 @@ def _long(value: Any) -> Any:
         and (LONG_MIN <= value <= LONG_MAX)
     ):
         return int(value)
-    return MISFIT
+    return MISMATCH
 
 
-def _number(value: Any) -> Any:
-    return value if type(value) in (int, Long, float) else MISFIT
+def _coerce_number(value: Any) -> Any:
+    return value if type(value) in (int, Long, float) else MISMATCH
 
 
 def coerce_id(value: Any) -> Any:
@@ -86,12 +86,12 @@ def coerce_id(value: Any) -> Any:
     if kind is int or kind is Long:
         return int(value)
     if kind is str:
-        number = decimal(value)
-        return MISFIT if number is None else number
-    return MISFIT
+        number = parse_decimal(value)
+        return MISMATCH if number is None else number
+    return MISMATCH
 
 
-def decimal(text: str) -> int | None:
+def parse_decimal(text: str) -> int | None:
     """Read a signed 64-bit decimal without blanks, None for anything else."""
     digits = text[1:] if text[:1] in ("+", "-") else text
     if not digits.isdecimal() or not digits.isascii() or len(digits) > 30:
@@ -103,18 +103,18 @@ def decimal(text: str) -> int | None:
 def _exactly(*kinds: type) -> Callable[[Any], Any]:
     if len(kinds) == 1:
         only = kinds[0]
-        return lambda value: value if type(value) is only else MISFIT
-    return lambda value: value if type(value) in kinds else MISFIT
+        return lambda value: value if type(value) is only else MISMATCH
+    return lambda value: value if type(value) in kinds else MISMATCH
 
 
 FUNCTION_TYPES = (Lambda, UserFunction, BoundMethod)
-_function = _exactly(*FUNCTION_TYPES)
+_coerce_function = _exactly(*FUNCTION_TYPES)
 
 COERCE: dict[str, Callable[[Any], Any] | None] = {
     "Any": None,
     "Int": coerce_int,
-    "Long": _long,
-    "Number": _number,
+    "Long": _coerce_long,
+    "Number": _coerce_number,
     "ID": coerce_id,
     "String": _exactly(str),
     "Boolean": _exactly(bool),
@@ -123,15 +123,15 @@ COERCE: dict[str, Callable[[Any], Any] | None] = {
     "Date": _exactly(Date),
     "UUID": _exactly(Uuid),
     "Array": _exactly(list),
-    "Set": lambda value: value if isinstance(value, SetValue) else MISFIT,
+    "Set": lambda value: value if isinstance(value, SetValue) else MISMATCH,
     "SetCursor": _exactly(Cursor),
     "EventSource": _exactly(EventSource),
     "Struct": _exactly(dict),
     "Object": _exactly(dict, Doc, Module, Collection),
     "Doc": _exactly(Doc),
-    "Function": _function,
-} | {f"F{n}": _function for n in range(4)}
-SHOWN = {"Array": "Array<Any>", "Set": "Set<Any>", "EventSource": "EventSource<Any>",
+    "Function": _coerce_function,
+} | {f"F{n}": _coerce_function for n in range(4)}
+DISPLAY_TYPES = {"Array": "Array<Any>", "Set": "Set<Any>", "EventSource": "EventSource<Any>",
          "Struct": "{ *: Any }", "Object": "{ *: Any }"} | {
     f"F{n}": "Function" for n in range(4)
 }  # fmt: skip
@@ -139,7 +139,7 @@ SHOWN = {"Array": "Array<Any>", "Set": "Set<Any>", "EventSource": "EventSource<A
 
 class Parameter(msgspec.Struct, frozen=True):
     name: str
-    called: str  # in arity errors of functions
+    callback_name: str  # in arity errors of functions
     type: str
     variadic: bool = False
 
@@ -149,10 +149,10 @@ class Overload(msgspec.Struct, frozen=True):
     coercers: tuple[Callable[[Any], Any] | None, ...]
     arities: tuple[int | None, ...]  # of functions given as arguments
     variadic: bool
-    plain: bool  # nothing to convert or check
+    unchecked: bool  # nothing to convert or check
 
     @property
-    def least(self) -> int:
+    def min_arguments(self) -> int:
         return len(self.parameters) - self.variadic
 
 
@@ -164,16 +164,16 @@ def parse_signature(text: str) -> Overload:
         name, _, kind = part.strip().partition(":")
         kind = kind.strip()
         variadic = name.endswith("...")
-        name, _, called = name.removesuffix("...").partition("/")
+        name, _, callback_name = name.removesuffix("...").partition("/")
         assert kind in COERCE, f"unknown type {kind}"
-        parameters.append(Parameter(name, called or name, kind, variadic))
+        parameters.append(Parameter(name, callback_name or name, kind, variadic))
     coercers = tuple(COERCE[p.type] for p in parameters)
     arities = tuple(
         int(p.type[1]) if p.type[0] == "F" and p.type[1:].isdigit() else None for p in parameters
     )
     variadic = bool(parameters) and parameters[-1].variadic
-    plain = not variadic and all(c is None for c in coercers)
-    return Overload(tuple(parameters), coercers, arities, variadic, plain)
+    unchecked = not variadic and all(c is None for c in coercers)
+    return Overload(tuple(parameters), coercers, arities, variadic, unchecked)
 
 
 # ---------------------------------------------------------------- functions
@@ -194,24 +194,24 @@ class Method:
         self._only = overloads[0] if len(overloads) == 1 and not overloads[0].variadic else None
 
     def __call__(self, rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
-        rt.left -= 1
-        if rt.left < 0:
-            rt.tick(0)
+        rt.steps_left -= 1
+        if rt.steps_left < 0:
+            rt.charge(0)
         only = self._only
         if only is not None and len(only.coercers) == len(args):
-            if self.effect > rt.limit:
-                rt.need(self.effect, f"`{self.name}`")
-            if only.plain:
+            if self.effect > rt.effect_limit:
+                rt.require_effect(self.effect, f"`{self.name}`")
+            if only.unchecked:
                 return self.implementation(rt, this, *args)
             return self.implementation(rt, this, *self._convert(rt, only, args))
         overload = self._select(args)
-        if self.effect > rt.limit:
-            rt.need(self.effect, f"`{self.name}`")
+        if self.effect > rt.effect_limit:
+            rt.require_effect(self.effect, f"`{self.name}`")
         return self.implementation(rt, this, *self._convert(rt, overload, args))
 
     def arity(self) -> tuple[tuple[int, ...], bool]:
         return (
-            tuple(sorted({overload.least for overload in self.overloads})),
+            tuple(sorted({overload.min_arguments for overload in self.overloads})),
             any(overload.variadic for overload in self.overloads),
         )
 
@@ -221,25 +221,28 @@ class Method:
 
     def _select(self, args: Sequence[Any]) -> Overload:
         count = len(args)
-        fitting = [
-            o for o in self.overloads if o.least == count or (o.variadic and count >= o.least)
+        candidates = [
+            o
+            for o in self.overloads
+            if o.min_arguments == count or (o.variadic and count >= o.min_arguments)
         ]
-        if not fitting:
+        if not candidates:
             counts, variadic = self.arity()
             raise wrong_arity(counts, count, variadic=variadic)
         if len(self.overloads) == 1:
-            return fitting[0]
-        for overload in fitting:
+            return candidates[0]
+        for overload in candidates:
             if all(
-                coerce is None or coerce(value) is not MISFIT
+                coerce is None or coerce(value) is not MISMATCH
                 for coerce, value in zip(overload.coercers, args, strict=False)
             ):
                 return overload
         signatures = " | ".join(
-            f"({', '.join(SHOWN.get(p.type, p.type) for p in o.parameters)})" for o in fitting
+            f"({', '.join(DISPLAY_TYPES.get(p.type, p.type) for p in o.parameters)})"
+            for o in candidates
         )
         received = ", ".join(type_name(value) for value in args)
-        raise fail(
+        raise query_error(
             "invalid_argument",
             f"expected arguments to `{self.name}` of type {signatures}, received ({received})",
         )
@@ -247,22 +250,22 @@ class Method:
     def _convert(self, rt: Runtime, overload: Overload, args: Sequence[Any]) -> list[Any]:
         converted, last = [], len(overload.parameters) - 1
         for position, value in enumerate(args):
-            nth = min(last, position)
-            coerce = overload.coercers[nth]
+            index = min(last, position)
+            coerce = overload.coercers[index]
             if coerce is None:
                 converted.append(value)
                 continue
             result = coerce(value)
-            parameter = overload.parameters[nth]
-            if result is MISFIT:
+            parameter = overload.parameters[index]
+            if result is MISMATCH:
                 name = parameter.name
                 if parameter.variadic:
-                    name += str(position - nth)
-                shown = SHOWN.get(parameter.type, parameter.type)
-                raise expected_argument(name, shown, type_name(value))
-            arity = overload.arities[nth]
+                    name += str(position - index)
+                expected = DISPLAY_TYPES.get(parameter.type, parameter.type)
+                raise expected_argument(name, expected, type_name(value))
+            arity = overload.arities[index]
             if arity is not None:
-                check_function(rt, result, parameter.called, arity)
+                check_callback_arity(rt, result, parameter.callback_name, arity)
             converted.append(result)
         return converted
 
@@ -272,13 +275,13 @@ def function_arity(rt: Runtime, function: Any) -> tuple[tuple[int, ...], bool]:
     if type(function) is Lambda:
         return (function.code.parameters,), function.code.variadic
     if type(function) is UserFunction:
-        code = user_code(rt, function)
+        code = user_function_code(rt, function)
         return (code.parameters,), code.variadic
     counts, variadic = function.method.arity()
     return counts, variadic
 
 
-def user_code(rt: Runtime, function: UserFunction) -> Any:
+def user_function_code(rt: Runtime, function: UserFunction) -> Any:
     definition = function.definition
     code = rt.functions.get(definition.id)
     if code is None:
@@ -287,14 +290,14 @@ def user_code(rt: Runtime, function: UserFunction) -> Any:
     return code
 
 
-def check_function(rt: Runtime, function: Any, name: str, arity: int) -> None:
+def check_callback_arity(rt: Runtime, function: Any, name: str, arity: int) -> None:
     """Raise `invalid_argument` unless the function takes `arity` arguments."""
     counts, variadic = function_arity(rt, function)
     if arity in counts or (variadic and arity >= min(counts)):
         return
     required = arity_text(counts, "parameter", variadic=variadic)
     noun = "parameter" if arity == 1 else "parameters"
-    raise fail(
+    raise query_error(
         "invalid_argument",
         f"`{name}` should accept {arity} {noun}, provided function requires {required}.",
     )
@@ -338,16 +341,16 @@ def method(
 
     def declare(run: Function) -> Function:
         overloads = tuple(parse_signature(text) for text in signatures or ("()",))
-        made = Method("apply" if name == "()" else name, effect, overloads, run)
+        builtin = Method("apply" if name == "()" else name, effect, overloads, run)
         if name == "()":
-            CONSTRUCTORS[owner] = made
+            CONSTRUCTORS[owner] = builtin
         elif owner == "":
-            GLOBALS[name] = BoundMethod(None, made)
+            GLOBALS[name] = BoundMethod(None, builtin)
         elif owner.endswith("#"):
             for kind in INSTANCES[owner]:
-                METHODS.setdefault(kind, {})[name] = made
+                METHODS.setdefault(kind, {})[name] = builtin
         else:
-            STATICS.setdefault(owner, {})[name] = made
+            STATICS.setdefault(owner, {})[name] = builtin
         return run
 
     return declare

@@ -8,7 +8,7 @@
     UserFunction BoundMethod Native
     SetValue    base of `sets.py`: what a set is, never how far it was read
 
-House rules: values are never changed in place; state is in `Runtime`, one a query.
+House rules: values are never changed in effect_scope; state is in `Runtime`, one a query.
 Trap: a `Doc` remembers the version it read only until the query writes anything (`epoch`).
 """
 
@@ -35,7 +35,7 @@ PAGE_SIZE = 16
 PAGE_SIZE_MAX = 16_000
 ELEMENTS_MAX = 16_000
 STRING_UNITS_MAX = 16_777_216
-LIGHT_BYTES = 1024  # read for the steps of a document
+FREE_READ_BYTES = 1024  # read for the steps of a document
 
 
 class Id:
@@ -83,13 +83,22 @@ class Doc:
 
     `id` is set for documents of users and for keys, tokens, credentials; `name` for the other
     definitions. `at` is the snapshot in microseconds that it keeps, or None: then it is read as of
-    the time that counts where it is read, and `seen_at` is that of `version`. `cause` is "deleted"
+    the time that counts where it is read, and `version_at` is that of `version`. `cause` is "deleted"
     for the very value that `delete()` returned. `extra` is what only this value shows (a new
-    secret). `judged` is `rights`' own: who was told what about which version.
+    secret). `read_decision` is `rights`' own: who was told what about which version.
     """
 
     __slots__ = (
-        "at", "cause", "coll", "epoch", "extra", "id", "judged", "name", "seen_at", "version",
+        "at",
+        "cause",
+        "coll",
+        "epoch",
+        "extra",
+        "id",
+        "name",
+        "read_decision",
+        "version",
+        "version_at",
     )  # fmt: skip
 
     def __init__(
@@ -109,8 +118,8 @@ class Doc:
         self.extra: dict[str, Any] | None = None
         self.version: Document | None = None
         self.epoch = -1
-        self.seen_at: int | None = None
-        self.judged: tuple[Context, Document, bool] | None = None
+        self.version_at: int | None = None
+        self.read_decision: tuple[Context, Document, bool] | None = None
 
     def __eq__(self, other: object) -> bool:
         return type(other) is Doc and other.key == self.key
@@ -266,7 +275,7 @@ class Context(msgspec.Struct, frozen=True):
     """Who asks, and what the member lends to an evaluation.
 
     `role` is a built-in one, or "" for the rights of `roles` (of the schema) alone; only `rights`
-    looks at them. `draw` gives random bytes (secrets of keys); `cursor_key` seals cursors,
+    looks at them. `random_bytes` gives random bytes (secrets of keys); `cursor_key` seals cursors,
     `incarnation` is in them (SAFETY 25). `identity` is the document of the token in use,
     `payload` what a JWT says.
     """
@@ -278,7 +287,7 @@ class Context(msgspec.Struct, frozen=True):
     payload: dict[str, Any] | None = None
     cursor_key: bytes = bytes(32)
     incarnation: bytes = b""
-    draw: Callable[[int], bytes] | None = None
+    random_bytes: Callable[[int], bytes] | None = None
     typechecked: bool = False
     protected: bool = False
     hints: bool = False  # tell what makes the query read more than it needs
@@ -291,21 +300,21 @@ class Compiler(Protocol):
 
     def expression(self, text: str, source: str) -> LambdaCode: ...
 
-    def closed(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode: ...
+    def closure(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode: ...
 
 
 class Runtime(msgspec.Struct, eq=False):
-    """One query that is running; `left` are the steps that it may still take."""
+    """One query that is running; `steps_left` are the steps that it may still take."""
 
     view: View
     context: Context
     compiler: Compiler
-    left: int
+    steps_left: int
     schema: Schema = EMPTY_SCHEMA  # always the view's
-    definer: tuple[str, tuple[int, int]] | None = None  # the call that defined last
+    definition_site: tuple[str, tuple[int, int]] | None = None  # the call that defined last
     depth: int = 0
-    limit: int = WRITE
-    place: str = ""
+    effect_limit: int = WRITE
+    effect_scope: str = ""
     at: int | None = None
     base_at: int | None = None
     epoch: int = 0
@@ -316,49 +325,48 @@ class Runtime(msgspec.Struct, eq=False):
     hints: Any = None  # `hints.Hints`, for who asks what makes a query slow
     log: list["LogLine"] = []
     # what gave the null that stands there: an empty array, a missing document, no such field
-    null_of: dict[tuple[str, tuple[int, int]], Any] = {}
+    null_receivers: dict[tuple[str, tuple[int, int]], Any] = {}
     reads: int = 0
     # definitions written, by (collection, number); a collection's with its indexes as they are
     redefined: dict[tuple[int, int], CollectionDefinition | None] = {}
     writes: int = 0
     valid_before: int | None = None
-    weighed: int = 0
-    shift: int = 0
+    bytes_charged: int = 0
 
     def __post_init__(self) -> None:
         self.schema = self.view.schema
 
     @property
-    def own_at(self) -> int | None:
+    def explicit_at(self) -> int | None:
         """The time of an `at()` around, in microseconds: what documents and sets keep.
 
         That of a page which goes on counts for what is in it, not for what is taken from it.
         """
         return None if self.at == self.base_at else self.at
 
-    def tick(self, steps: int) -> None:
+    def charge(self, steps: int) -> None:
         """Pay for work; raises `OverBudget`."""
-        self.left -= steps
-        if self.left < 0:
+        self.steps_left -= steps
+        if self.steps_left < 0:
             raise OverBudget
 
-    def weigh(self) -> None:
+    def charge_bytes_read(self) -> None:
         """Pay for the size of what the view gave since the last time."""
-        weight = self.view.bytes_read - self.weighed
-        if weight > LIGHT_BYTES:
-            self.weighed += weight
-            self.tick(weight >> 8)
+        new_bytes = self.view.bytes_read - self.bytes_charged
+        if new_bytes > FREE_READ_BYTES:
+            self.bytes_charged += new_bytes
+            self.charge(new_bytes >> 8)
 
-    def need(self, effect: int, action: str) -> None:
+    def require_effect(self, effect: int, action: str) -> None:
         """Raise `invalid_effect` where this effect is not allowed."""
-        if effect > self.limit:
-            raise invalid_effect(action, effect, self.place)
+        if effect > self.effect_limit:
+            raise invalid_effect(action, effect, self.effect_scope)
 
     def call(self, function: Lambda, args: Sequence[Any]) -> Any:
         """Apply a lambda to as many values as it has parameters (the caller checked)."""
         code = function.code
-        self.left -= 1
-        if self.left < 0:
+        self.steps_left -= 1
+        if self.steps_left < 0:
             raise OverBudget
         self.depth += 1
         if self.depth > FRAMES_MAX:
@@ -376,7 +384,7 @@ class Runtime(msgspec.Struct, eq=False):
     def user_collection(self, coll_id: int) -> CollectionDefinition | None:
         return self.schema.collections.get(coll_id)
 
-    def saw_expiry(self, ttl: Time) -> None:
+    def record_expiry(self, ttl: Time) -> None:
         """Remember that the answer changes when this document expires (SAFETY 12)."""
         micros = ttl.micros
         if self.valid_before is None or micros < self.valid_before:
@@ -384,7 +392,7 @@ class Runtime(msgspec.Struct, eq=False):
 
 
 class LogLine(msgspec.Struct):
-    """One entry of the summary: `log` has one line, `dbg` and hints the long form with its place.
+    """One entry of the summary: `log` has one line, `dbg` and hints the long form with its effect_scope.
 
     The calling node fills in where it stands; `source` is "*query*" or names a stored body.
     """
@@ -393,4 +401,4 @@ class LogLine(msgspec.Struct):
     span: tuple[int, int]
     long: bool
     source: str = "*query*"
-    word: str = "info"
+    severity: str = "info"

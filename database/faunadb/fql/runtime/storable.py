@@ -10,12 +10,14 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.errors import fail
+from faunadb.fql.runtime.errors import query_error
 from faunadb.fql.runtime.state import Doc, Lambda, Runtime
-from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, whole
+from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, replace_surrogates
 
-_PLAIN = frozenset({type(None), bool, int, float, str, bytes, Time, Date, Uuid, TransactionTime})
-_MAY_BE_OR_HOLD_NULL = frozenset({type(None), dict, list})
+_SCALAR_TYPES = frozenset(
+    {type(None), bool, int, float, str, bytes, Time, Date, Uuid, TransactionTime}
+)
+_NULL_OR_CONTAINER_TYPES = frozenset({type(None), dict, list})
 Path = tuple[str | int, ...]
 
 
@@ -27,13 +29,13 @@ def path_text(path: Path) -> str:
     return text
 
 
-def refused(value: Any, path: Path) -> QueryError:
+def _not_storable_error(value: Any, path: Path) -> QueryError:
     if type(value) is Lambda:
-        return fail(
+        return query_error(
             "invalid_type",
             "Anonymous functions cannot be stored. Use a string of FQL instead.",
         )
-    return fail(
+    return query_error(
         "invalid_type",
         f"Value at `{path_text(path)}` has type {type_name(value)}, which cannot be persisted.",
     )
@@ -44,34 +46,36 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
     kind = type(value)
     if kind is str:
         if len(value) > 64:
-            rt.tick(len(value) >> 6)
-        return whole(value)
-    if kind in _PLAIN:
+            rt.charge(len(value) >> 6)
+        return replace_surrogates(value)
+    if kind in _SCALAR_TYPES:
         return value
     if kind is Long:
         return int(value)
     if kind is dict:
-        rt.tick(1 + (len(value) >> 2))
+        rt.charge(1 + (len(value) >> 2))
         fields = {}
         for key, item in value.items():
             if keep_nulls or item is not None:
-                fields[whole(key)] = to_stored(rt, item, (*path, key), keep_nulls=keep_nulls)
+                fields[replace_surrogates(key)] = to_stored(
+                    rt, item, (*path, key), keep_nulls=keep_nulls
+                )
         return fields
     if kind is list:
-        rt.tick(1 + (len(value) >> 2))
+        rt.charge(1 + (len(value) >> 2))
         return [
-            to_stored(rt, item, (*path, place), keep_nulls=keep_nulls)
-            for place, item in enumerate(value)
+            to_stored(rt, item, (*path, index), keep_nulls=keep_nulls)
+            for index, item in enumerate(value)
         ]
     if kind is Doc and value.name is None:
         return Ref(value.coll, value.id)
-    raise refused(value, path)
+    raise _not_storable_error(value, path)
 
 
 def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
     """Drop null fields of objects at any depth, and nulls of arrays unless `in_arrays`."""
     if type(value) is dict:
-        if _MAY_BE_OR_HOLD_NULL.isdisjoint(map(type, value.values())):
+        if _NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value.values())):
             return value.copy()
         return {
             key: without_nulls(item, in_arrays=in_arrays)
@@ -87,14 +91,14 @@ def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
     return value
 
 
-def patched(old: Any, patch: dict[str, Any]) -> dict[str, Any]:
+def apply_patch(old: Any, patch: dict[str, Any]) -> dict[str, Any]:
     """Merge deeply: objects merge, null removes, others replace (nulls in new arrays go)."""
     merged = dict(old) if type(old) is dict else {}
     for key, item in patch.items():
         if item is None:
             merged.pop(key, None)
         elif type(item) is dict:
-            merged[key] = patched(merged.get(key), item)
+            merged[key] = apply_patch(merged.get(key), item)
         elif type(item) is list:
             merged[key] = without_nulls(item, in_arrays=False)
         else:

@@ -14,49 +14,53 @@ from faunadb.fql.runtime.state import LogLine
 from faunadb.fql.syntax.diagnostics import Diagnostic
 from faunadb.fql.syntax.error_summary import DRAWN_CHARS_MAX, Frame, Source, draw, log_line, summary
 from faunadb.model.schema import Schema
-from faunadb.model.values import whole
+from faunadb.model.values import replace_surrogates
 
 QUERY = "*query*"
 DECODED = "*decoded_set*"
 """What a cursor carries: the caller's own, but nobody has its text any more."""
 
 
-def explain(error: QueryError, text: str, schema: Schema, *, everything: bool = True) -> str:
+def summarize_error(
+    error: QueryError, text: str, schema: Schema, *, include_stored: bool = True
+) -> str:
     """Return the summary of an error, with the calls that it left and the lines that it logged.
 
-    `text` is the query's; `everything` shows also what happened in functions of the schema.
+    `text` is the query's; `include_stored` shows also what happened in functions of the schema.
     """
     sites = [
         site
         for site in ((error.source, error.span), *error.frames)
-        if site[0] == QUERY or (everything and site[0] != DECODED)
+        if site[0] == QUERY or (include_stored and site[0] != DECODED)
     ]
-    places = [Frame(_source(name, text, schema), span) for name, span in sites]
-    own, *frames = places or [Frame(Source(None), (0, 0))]
-    error.span = own.span
+    locations = [Frame(_source(name, text, schema), span) for name, span in sites]
+    location, *frames = locations or [Frame(Source(None), (0, 0))]
+    error.span = location.span
     null = None
-    if error.null is not None and (everything or error.null[0] == QUERY):
+    if error.null is not None and (include_stored or error.null[0] == QUERY):
         null = Frame(_source(error.null[0], text, schema), error.null[1])
-    drawn = summary(error, own.source, (), frames, null)
-    said = notes(error.log, text, schema, everything=everything)
-    return whole(f"{drawn}\n\n{said}" if said else drawn)
+    rendered = summary(error, location.source, (), frames, null)
+    logged = summarize_log(error.log, text, schema, include_stored=include_stored)
+    return replace_surrogates(f"{rendered}\n\n{logged}" if logged else rendered)
 
 
-def notes(log: Sequence[LogLine], text: str, schema: Schema, *, everything: bool = True) -> str:
-    """Return the summary of a log; `text` is the query's, `everything` shows functions' too."""
+def summarize_log(
+    log: Sequence[LogLine], text: str, schema: Schema, *, include_stored: bool = True
+) -> str:
+    """Return the summary of a log; `text` is the query's, `include_stored` shows functions' too."""
     if not log:
         return ""
-    shown, chars = list[str](), 0
+    entries, chars = list[str](), 0
     for line in log:
-        if line.source != QUERY and not everything:
+        if line.source != QUERY and not include_stored:
             continue
         source = _source(line.source, text, schema)
         if line.long and chars <= DRAWN_CHARS_MAX:
-            shown.append(draw(Diagnostic(line.text, line.span), source, line.word))
-            chars += len(shown[-1]) - len(line.text)
+            entries.append(draw(Diagnostic(line.text, line.span), source, line.severity))
+            chars += len(entries[-1]) - len(line.text)
         else:
-            shown.append(log_line(line.text, source, line.span))
-    return whole("\n\n".join(shown))
+            entries.append(log_line(line.text, source, line.span))
+    return replace_surrogates("\n\n".join(entries))
 
 
 def _source(name: str, text: str, schema: Schema) -> Source:
@@ -64,10 +68,10 @@ def _source(name: str, text: str, schema: Schema) -> Source:
     if name == QUERY:
         return Source(text)
     kind, *names = name.strip("*").split(":")
-    return Source(_stored(kind, names, schema), name)
+    return Source(_stored_text(kind, names, schema), name)
 
 
-def _stored(kind: str, names: list[str], schema: Schema) -> str | None:
+def _stored_text(kind: str, names: list[str], schema: Schema) -> str | None:
     found: list[str | None] = []
     colls = schema.collections.values()
     match kind, *names:
@@ -75,10 +79,16 @@ def _stored(kind: str, names: list[str], schema: Schema) -> str | None:
             found = [f.body for f in schema.functions.values() if f.name == name]
         case "check_constraint", name:
             found = [check.body for c in colls for check in c.checks if check.name == name]
-        case "computed_field", of, name:
+        case "computed_field", collection, name:
             found = [
-                f.body for c in colls if c.name == of for f in c.computed_fields if f.name == name
+                f.body
+                for c in colls
+                if c.name == collection
+                for f in c.computed_fields
+                if f.name == name
             ]
-        case "field", of, name:
-            found = [f.default for c in colls if c.name == of for f in c.fields if f.name == name]
+        case "field", collection, name:
+            found = [
+                f.default for c in colls if c.name == collection for f in c.fields if f.name == name
+            ]
     return found[0] if found else None

@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from typing import Any
 
 from faunadb.fql.executor.sets import ArraySet, distinct, ordered
-from faunadb.fql.runtime.calls import call_value, truth
-from faunadb.fql.runtime.comparison import same
+from faunadb.fql.runtime.calls import call_value, predicate_result
+from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import debug, type_name
 from faunadb.fql.runtime.errors import expected_argument, out_of_bounds, too_large, type_mismatch
-from faunadb.fql.runtime.registry import FUNCTION_TYPES, check_function, getter, method
+from faunadb.fql.runtime.registry import FUNCTION_TYPES, check_callback_arity, getter, method
 from faunadb.fql.runtime.state import ELEMENTS_MAX, Runtime
 
 A = "Array#"
@@ -27,7 +27,7 @@ def length(rt: Runtime, this: Items) -> int:
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
     if until - start > ELEMENTS_MAX:
         raise too_large(f"range size {until - start} exceeds limit {ELEMENTS_MAX}")
-    rt.tick(max(0, until - start) >> 4)
+    rt.charge(max(0, until - start) >> 4)
     return list(range(start, until))
 
 
@@ -40,10 +40,12 @@ def at(rt: Runtime, this: Items, index: int) -> Any:
 
 @method(A, "aggregate", "(seed: Any, combiner: F2)")
 def aggregate(rt: Runtime, this: Items, seed: Any, combiner: Any) -> Any:
-    return seed if not this else call_value(rt, combiner, (tree(rt, this, combiner), seed))
+    return (
+        seed if not this else call_value(rt, combiner, (combine_pairwise(rt, this, combiner), seed))
+    )
 
 
-def tree(rt: Runtime, items: Items, combiner: Any) -> Any:
+def combine_pairwise(rt: Runtime, items: Items, combiner: Any) -> Any:
     """Combine neighbours in rounds until one value is left."""
     while len(items) > 1:
         items = [
@@ -55,33 +57,33 @@ def tree(rt: Runtime, items: Items, combiner: Any) -> Any:
 
 @method(A, "any", "(predicate: F1)")
 def any_(rt: Runtime, this: Items, predicate: Any) -> bool:
-    return any(truth(call_value(rt, predicate, (item,))) for item in this)
+    return any(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
 @method(A, "every", "(predicate: F1)")
 def every(rt: Runtime, this: Items, predicate: Any) -> bool:
-    return all(truth(call_value(rt, predicate, (item,))) for item in this)
+    return all(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
-def build(rt: Runtime, items: Items) -> Items:
+def _charge_array(rt: Runtime, items: Items) -> Items:
     """Pay for an array that was made."""
-    rt.tick(len(items) >> 4)
+    rt.charge(len(items) >> 4)
     return items
 
 
 @method(A, "append", "(element: Any)")
 def append(rt: Runtime, this: Items, element: Any) -> Items:
-    return build(rt, [*this, element])
+    return _charge_array(rt, [*this, element])
 
 
 @method(A, "prepend", "(element: Any)")
 def prepend(rt: Runtime, this: Items, element: Any) -> Items:
-    return build(rt, [element, *this])
+    return _charge_array(rt, [element, *this])
 
 
 @method(A, "concat", "(other: Array)")
 def concat(rt: Runtime, this: Items, other: Items) -> Items:
-    return build(rt, [*this, *other])
+    return _charge_array(rt, [*this, *other])
 
 
 @method(A, "distinct")
@@ -91,18 +93,18 @@ def distinct_(rt: Runtime, this: Items) -> Items:
 
 @method(A, "drop", "(amount: Int)")
 def drop(rt: Runtime, this: Items, amount: int) -> Items:
-    return build(rt, this[max(0, amount) :])
+    return _charge_array(rt, this[max(0, amount) :])
 
 
 @method(A, "take", "(limit: Int)")
 def take(rt: Runtime, this: Items, limit: int) -> Items:
-    return build(rt, this[: max(0, limit)])
+    return _charge_array(rt, this[: max(0, limit)])
 
 
 @method(A, "entries")
 def entries(rt: Runtime, this: Items) -> Items:
-    rt.tick(len(this))
-    return [[place, item] for place, item in enumerate(this)]
+    rt.charge(len(this))
+    return [[index, item] for index, item in enumerate(this)]
 
 
 @method(A, "filter", "(predicate: F1)")
@@ -119,7 +121,7 @@ def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
 
 @method(A, "where", "(predicate/pred: F1)")
 def where(rt: Runtime, this: Items, predicate: Any) -> Items:
-    return [item for item in this if truth(call_value(rt, predicate, (item,)))]
+    return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
 @method(A, "first")
@@ -144,23 +146,23 @@ def last_where(rt: Runtime, this: Items, predicate: Any) -> Any:
 
 @method(A, "flatten")
 def flatten(rt: Runtime, this: Items) -> Items:
-    return joined(rt, this)
+    return _flatten(rt, this)
 
 
-def joined(rt: Runtime, arrays: Iterable[Any]) -> Items:
+def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
     """Put arrays together; the first that is none ends it, before the next is made."""
     flat: Items = []
     for item in arrays:
         if type(item) is not list:
             raise type_mismatch("Array<Any>", type_name(item))
-        rt.tick(1 + (len(item) >> 4))
+        rt.charge(1 + (len(item) >> 4))
         flat.extend(item)
     return flat
 
 
 @method(A, "flatMap", "(mapper: F1)")
 def flat_map(rt: Runtime, this: Items, mapper: Any) -> Items:
-    return joined(rt, (call_value(rt, mapper, (item,)) for item in this))
+    return _flatten(rt, (call_value(rt, mapper, (item,)) for item in this))
 
 
 @method(A, "fold", "(seed: Any, reducer: F2)")
@@ -181,37 +183,37 @@ def for_each(rt: Runtime, this: Items, callback: Any) -> None:
         call_value(rt, callback, (item,))
 
 
-def check_place(place: int | None, items: Items) -> None:
-    if place is not None and not 0 <= place < len(items):
-        raise out_of_bounds(place, len(items))
+def _check_index(index: int | None, items: Items) -> None:
+    if index is not None and not 0 <= index < len(items):
+        raise out_of_bounds(index, len(items))
 
 
 @method(A, "indexOf", "(element: Any)", "(element: Any, start: Int)")
 def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -> int | None:
-    check_place(start, this)
-    for place in range(start or 0, len(this)):
-        rt.tick(1)
-        if same(rt, this[place], element):
-            return place
+    _check_index(start, this)
+    for index in range(start or 0, len(this)):
+        rt.charge(1)
+        if structurally_equal(rt, this[index], element):
+            return index
     return None
 
 
 @method(A, "lastIndexOf", "(element: Any)", "(element: Any, end: Int)")
 def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None) -> int | None:
-    check_place(end, this)
-    for place in range(len(this) - 1 if end is None else end, -1, -1):
-        rt.tick(1)
-        if same(rt, this[place], element):
-            return place
+    _check_index(end, this)
+    for index in range(len(this) - 1 if end is None else end, -1, -1):
+        rt.charge(1)
+        if structurally_equal(rt, this[index], element):
+            return index
     return None
 
 
 @method(A, "indexWhere", "(predicate: F1)", "(predicate: F1, start: Int)")
 def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = None) -> int | None:
-    check_place(start, this)
-    for place in range(start or 0, len(this)):
-        if truth(call_value(rt, predicate, (this[place],))):
-            return place
+    _check_index(start, this)
+    for index in range(start or 0, len(this)):
+        if predicate_result(call_value(rt, predicate, (this[index],))):
+            return index
     return None
 
 
@@ -219,10 +221,10 @@ def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = No
 def last_index_where(
     rt: Runtime, this: Items, predicate: Any, end: int | None = None
 ) -> int | None:
-    check_place(end, this)
-    for place in range(len(this) - 1 if end is None else end, -1, -1):
-        if truth(call_value(rt, predicate, (this[place],))):
-            return place
+    _check_index(end, this)
+    for index in range(len(this) - 1 if end is None else end, -1, -1):
+        if predicate_result(call_value(rt, predicate, (this[index],))):
+            return index
     return None
 
 
@@ -259,14 +261,14 @@ def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any,
             descending = key == "desc"
         if type(function) not in FUNCTION_TYPES:
             raise expected_argument(name, "Function", type_name(ordering))
-        check_function(rt, function, name, 1)
+        check_callback_arity(rt, function, name, 1)
         parsed.append((function, descending))
     return tuple(parsed)
 
 
 @method(A, "order", "(ordering...: Any)")
 def order(rt: Runtime, this: Items, *orderings: Any) -> Items:
-    return ordered(rt, this, parse_orderings(rt, orderings), rt.own_at)
+    return ordered(rt, this, parse_orderings(rt, orderings), rt.explicit_at)
 
 
 @method(A, "reduce", "(reducer: F2)")
@@ -281,13 +283,13 @@ def reduce_right(rt: Runtime, this: Items, reducer: Any) -> Any:
 
 @method(A, "reverse")
 def reverse(rt: Runtime, this: Items) -> Items:
-    return build(rt, this[::-1])
+    return _charge_array(rt, this[::-1])
 
 
 @method(A, "slice", "(from: Int)", "(from: Int, until: Int)")
 def slice_(rt: Runtime, this: Items, start: int, until: int | None = None) -> Items:
     start = max(0, start)
-    return build(rt, this[start:] if until is None else this[start : max(start, until)])
+    return _charge_array(rt, this[start:] if until is None else this[start : max(start, until)])
 
 
 @method(A, "toSet")

@@ -10,7 +10,7 @@ from faunadb.fql.catalog import system_collections
 from faunadb.fql.documents import writes
 from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.sets import WhereSet, iterate
-from faunadb.fql.runtime.calls import holds
+from faunadb.fql.runtime.calls import set_predicate_holds
 from faunadb.fql.runtime.registry import getter, method
 from faunadb.fql.runtime.state import READ, WRITE, Collection, Doc, Runtime
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
@@ -67,7 +67,7 @@ def create_data(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
 
 @method(C, "byId", "(id: ID)", effect=READ)
 def by_id(rt: Runtime, this: Collection, doc_id: int) -> Doc:
-    return Doc(this.id, doc_id, rt.own_at)
+    return Doc(this.id, doc_id, rt.explicit_at)
 
 
 @method(C, "all", "()", "(range: Any)", effect=READ)
@@ -78,13 +78,13 @@ def all_(rt: Runtime, this: Collection, *bounds: Any) -> Any:
 @method(C, "where", "(pred: F1)", effect=READ)
 def where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     source = all_documents(rt, this.id)
-    return WhereSet(source, predicate, rt.own_at, source.size)
+    return WhereSet(source, predicate, rt.explicit_at, source.size)
 
 
 @method(C, "firstWhere", "(pred: F1)", effect=READ)
 def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     for item in iterate(rt, all_documents(rt, this.id)):
-        if holds(rt, predicate, item, rt.own_at):
+        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
     return None
 
@@ -94,4 +94,4 @@ def definition(rt: Runtime, this: Collection) -> Any:
     found = rt.schema.collections.get(this.id)
     if found is None:
         return None
-    return Doc(SystemCollection.COLLECTION, found.id, rt.own_at, name=found.name)
+    return Doc(SystemCollection.COLLECTION, found.id, rt.explicit_at, name=found.name)

@@ -7,7 +7,7 @@ nanoseconds, `Time.epoch` with all of it and rounds.
 import math
 
 from faunadb.errors import QueryError
-from faunadb.model.times import TIME_MAX, TIME_MIN, date_of, days_of
+from faunadb.model.times import TIME_MAX, TIME_MIN, date_to_days, days_to_date
 from faunadb.model.values import Time
 
 NANOS = 1_000_000_000
@@ -38,9 +38,9 @@ def offset_nanos(amount: float, unit: str, bound: str = "maximum") -> int:
     nanos = unit_nanos(unit)
     if isinstance(amount, float):
         if not math.isfinite(amount):
-            raise exceeded(bound)
-        part, whole = math.modf(abs(amount))
-        offset = int(whole) * nanos + int(part * nanos)
+            raise time_range_error(bound)
+        fraction, integral = math.modf(abs(amount))
+        offset = int(integral) * nanos + int(fraction * nanos)
         return -offset if amount < 0 else offset
     return amount * nanos
 
@@ -51,12 +51,12 @@ def epoch_nanos(amount: float, unit: str) -> int:
     if not isinstance(nanos, float):
         return nanos
     if not math.isfinite(nanos):
-        raise exceeded("maximum")
-    whole = math.floor(nanos)
-    return whole + (nanos - whole >= 0.5)
+        raise time_range_error("maximum")
+    integral = math.floor(nanos)
+    return integral + (nanos - integral >= 0.5)
 
 
-def exceeded(bound: str) -> QueryError:
+def time_range_error(bound: str) -> QueryError:
     """`bound` is minimum or maximum."""
     return QueryError("invalid_time", f"Time exceeds the {bound} value.")
 
@@ -64,9 +64,9 @@ def exceeded(bound: str) -> QueryError:
 def checked_time(nanos: int) -> Time:
     """Return the time; raises `invalid_time` beyond the year 999,999,999."""
     if nanos > TIME_MAX.nanos:
-        raise exceeded("maximum")
+        raise time_range_error("maximum")
     if nanos < TIME_MIN.nanos:
-        raise exceeded("minimum")
+        raise time_range_error("minimum")
     return Time(nanos)
 
 
@@ -77,4 +77,4 @@ def day_of_week(days: int) -> int:
 
 def day_of_year(days: int) -> int:
     """Return 1 for the first of January."""
-    return days - days_of(date_of(days)[0], 1, 1) + 1
+    return days - date_to_days(days_to_date(days)[0], 1, 1) + 1

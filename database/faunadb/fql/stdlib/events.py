@@ -35,7 +35,7 @@ from faunadb.fql.stdlib.sets import S
 from faunadb.fql.syntax.nodes import Tuple, field_path
 from faunadb.fql.syntax.parser import parse_expression
 
-_PLAIN_REASONS: dict[type[SetValue], str] = {
+_UNSUPPORTED_SETS: dict[type[SetValue], str] = {
     DistinctSet: "streaming is not supported on distinct sets.",
     DropSet: "streaming is not supported on sets returned from `.drop()`.",
     TakeSet: "streaming is not supported on sets returned from `.take()`.",
@@ -48,20 +48,20 @@ _PLAIN_REASONS: dict[type[SetValue], str] = {
 }
 
 
-_PAST = "streaming is not supported for sets created within an `at()` expression."
+_AT_REASON = "streaming is not supported for sets created within an `at()` expression."
 
 
-def refused(name: str, reason: str) -> QueryError:
+def _invalid_receiver(name: str, reason: str) -> QueryError:
     return QueryError("invalid_receiver", f"can't call `.{name}()` because {reason}")
 
 
 def check_source(rt: Runtime, source: SetValue, name: str) -> None:
     """Raise `invalid_receiver` or `permission_denied` for what cannot be followed."""
     if source.at is not None:
-        raise refused(name, _PAST)
-    reason = _PLAIN_REASONS.get(type(source))
+        raise _invalid_receiver(name, _AT_REASON)
+    reason = _UNSUPPORTED_SETS.get(type(source))
     if reason is not None:
-        raise refused(name, reason)
+        raise _invalid_receiver(name, reason)
     match source:
         case WhereSet() | MapSet():
             check_source(rt, source.source, name)
@@ -69,32 +69,36 @@ def check_source(rt: Runtime, source: SetValue, name: str) -> None:
             _check_indexed(rt, source, name)
         case SingleSet(value=Doc() as doc):
             if doc.coll < 1024:
-                raise refused(name, "only collections and user defined indexes are streamable.")
+                raise _invalid_receiver(
+                    name, "only collections and user defined indexes are streamable."
+                )
             if doc.at is not None:
-                raise refused(name, _PAST)
-            if not may_follow(rt, doc):
+                raise _invalid_receiver(name, _AT_REASON)
+            if not _may_subscribe(rt, doc):
                 raise QueryError(
                     "permission_denied",
                     "Insufficient privileges to create a stream on the source document.",
                 )
         case _:
-            raise refused(
+            raise _invalid_receiver(
                 name, "streaming on `Set.single()` is only supported if its element is a document."
             )
 
 
-def may_follow(rt: Runtime, doc: Doc) -> bool:
+def _may_subscribe(rt: Runtime, doc: Doc) -> bool:
     """Return whether a document's events are open to the caller; it need not exist yet."""
     return read(rt, doc) is not None or missing_cause(rt, doc) == "not found"
 
 
 def _check_indexed(rt: Runtime, source: AllSet | IndexSet, name: str) -> None:
     if source.backward:
-        raise refused(name, "streaming is not supported on sets that have been reversed.")
+        raise _invalid_receiver(name, "streaming is not supported on sets that have been reversed.")
     if source.lower is not None or source.upper is not None:
-        raise refused(name, "range queries are not supported yet, use `.where()` method instead.")
+        raise _invalid_receiver(
+            name, "range queries are not supported yet, use `.where()` method instead."
+        )
     if source.coll < 1024:
-        raise refused(name, "only collections and user defined indexes are streamable.")
+        raise _invalid_receiver(name, "only collections and user defined indexes are streamable.")
     permit_list(rt, source.coll)
 
 
@@ -106,7 +110,7 @@ def _source(name: str) -> None:
     method(S, name, effect=READ)(make)
 
 
-def path_of(function: Lambda) -> tuple[str | int, ...] | None:
+def _accessor_path(function: Lambda) -> tuple[str | int, ...] | None:
     """Return the path that a short lambda spells, None when it is something else."""
     text = function.code.text()
     node = parse_expression(text, short=True)
@@ -118,14 +122,14 @@ def path_of(function: Lambda) -> tuple[str | int, ...] | None:
 def _on(name: str) -> None:
     def make(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
         paths = []
-        for place, field in enumerate(fields):
-            path = path_of(field) if type(field) is Lambda else None
+        for position, field in enumerate(fields):
+            path = _accessor_path(field) if type(field) is Lambda else None
             if path is None:
-                raise invalid_argument(str(place), "invalid field path given")
+                raise invalid_argument(str(position), "invalid field path given")
             paths.append(path)
         check_source(rt, this, name)
         if isinstance(this, WhereSet | MapSet) or this.size != PAGE_SIZE:
-            raise refused("changesOn", "it was not called on the source set.")
+            raise _invalid_receiver("changesOn", "it was not called on the source set.")
         if isinstance(this, IndexSet):
             _check_covered(rt, this, paths)
         return EventSource(this, tuple(paths))
@@ -139,10 +143,10 @@ def _check_covered(rt: Runtime, source: IndexSet, paths: list[tuple[str | int, .
     covered = {path.parts for path in index.terms} | {v.path.parts for v in index.values}
     if ("ts",) in covered:
         return
-    missing = [path for path in paths if path not in covered and path != ("id",)]
-    if missing:
-        listed = ", ".join("`." + ".".join(map(str, path)) + "`" for path in missing)
-        raise invalid_argument("fields", f"{listed} not covered by the `{source.index}` index.")
+    uncovered = [path for path in paths if path not in covered and path != ("id",)]
+    if uncovered:
+        names = ", ".join("`." + ".".join(map(str, path)) + "`" for path in uncovered)
+        raise invalid_argument("fields", f"{names} not covered by the `{source.index}` index.")
 
 
 _source("eventSource")
@@ -154,10 +158,10 @@ _on("changesOn")
 @method("EventSource#", "where", "(predicate/pred: F1)")
 def where(rt: Runtime, this: EventSource, predicate: Any) -> EventSource:
     source = this.source
-    return EventSource(WhereSet(source, predicate, rt.own_at, source.size), this.fields)
+    return EventSource(WhereSet(source, predicate, rt.explicit_at, source.size), this.fields)
 
 
 @method("EventSource#", "map", "(mapper: F1)")
 def map_(rt: Runtime, this: EventSource, mapper: Any) -> EventSource:
     source = this.source
-    return EventSource(MapSet(source, mapper, rt.own_at, source.size), this.fields)
+    return EventSource(MapSet(source, mapper, rt.explicit_at, source.size), this.fields)

@@ -5,7 +5,7 @@ end, `^` and `$` are the text's ends. Flags are followed here (`m`, `s`, `x`) or
 their own (`i`), because Java lets them begin anywhere. A class with unions or intersections is
 a lookahead: `[a-z&&[^b]]` is `(?:(?=[a-z])[^b])`. A look-behind has one of its own for each
 alternative, because the engine wants them of one length. `\\G` in front of everything is told to
-the caller (`Translated.goes_on`).
+the caller (`Translated.contiguous`).
 
 What the engine cannot do is refused with `disabled_feature`, never guessed.
 """
@@ -19,7 +19,7 @@ from functools import lru_cache
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.runtime.errors import not_built
+from faunadb.fql.runtime.errors import not_supported
 
 _LINE_END = r"\n\r\u0085\u2028\u2029"
 _ANY = r"[\s\S]"
@@ -85,7 +85,7 @@ _BLOCKS = {
 _PROPERTY = re.compile(r"\\[pP](?:\{([\w-]+)(?:=(\w+))?\}|(\w))")
 _COUNT = re.compile(r"\{(\d+)(,(\d*))?\}")
 _NAMED = re.compile(r"\\N\{([^}]*)\}")
-_BEHIND = {"(?<=": ")|(?<=", "(?<!": ")(?<!"}  # what stands between alternatives
+_LOOKBEHIND_SEPARATORS = {"(?<=": ")|(?<=", "(?<!": ")(?<!"}  # what stands between alternatives
 _GROUP = re.compile(r"\((?:\?(?:[:=!>]|<[=!]|<([a-zA-Z][a-zA-Z0-9]*)>))?")
 _CODES = {
     "x": (re.compile(r"\\x(?:([0-9a-fA-F]{2})|\{([0-9a-fA-F]+)\})"), 16, "hexadecimal escape"),
@@ -95,35 +95,35 @@ _CODES = {
 _INLINE = re.compile(r"\(\?([a-zA-Z]*)(?:-([a-zA-Z]+))?([:)])")
 
 
-def invalid(description: str, at: int) -> QueryError:
+def invalid_regex(description: str, at: int) -> QueryError:
     text = f"Invalid regular expression. {description} at index {max(0, at)}"
     return QueryError("invalid_regex", text)
 
 
-class Translated(msgspec.Struct, frozen=True):
+class Translation(msgspec.Struct, frozen=True):
     """A pattern for `re` with the flag ASCII.
 
-    `goes_on`: a match begins where the last one ended, and nowhere else.
+    `contiguous`: a match begins where the last one ended, and nowhere else.
     """
 
     text: str
-    goes_on: bool = False
+    contiguous: bool = False
 
 
-def translate(pattern: str) -> Translated:
+def translate(pattern: str) -> Translation:
     """Write a pattern for `re`; raises `invalid_regex`."""
     translator = _Translator(pattern)
-    return Translated(translator.run(), translator.goes_on)
+    return Translation(translator.run(), translator.contiguous)
 
 
 class _Group(msgspec.Struct):
     """An open group: the flags around it, and the groups that flags inside of it have opened."""
 
     flags: frozenset[str]
-    opened: list[str]
+    flag_groups: list[str]
     start: int = 0  # its place in what is written
-    behind: str = ""  # what opens a look-behind
-    endless: bool = False  # what is in it may have any length
+    lookbehind: str = ""  # what opens a look-behind
+    unbounded: bool = False  # what is in it may have any length
 
 
 class _Translator:
@@ -137,16 +137,16 @@ class _Translator:
         self.names: set[str] = set()
         self.repeatable = False  # whether a quantifier may follow
         self.atom = 0  # where in `out` what it repeats begins
-        self.goes_on = False
+        self.contiguous = False
 
     def run(self) -> str:
         while self.at < len(self.pattern):
             self._step(self.pattern[self.at])
         if len(self.groups) > 1:
-            raise invalid("Unclosed group", len(self.pattern))
-        return "".join([*self.out, ")" * len(self.groups[0].opened)])
+            raise invalid_regex("Unclosed group", len(self.pattern))
+        return "".join([*self.out, ")" * len(self.groups[0].flag_groups)])
 
-    def _put(self, text: str, width: int, *, repeatable: bool = True) -> None:
+    def _emit(self, text: str, width: int, *, repeatable: bool = True) -> None:
         self.atom = len(self.out)
         self.out.append(text)
         self.at += width
@@ -166,29 +166,29 @@ class _Translator:
             self._close()
         elif char == "|":
             group = self.groups[-1]
-            if self.goes_on and len(self.groups) == 1:
-                raise not_built("\\G in one alternative of a regular expression")
-            between = _BEHIND.get(group.behind, "|")
-            text = f"{')' * len(group.opened)}{between}{''.join(group.opened)}"
-            self._put(text, 1, repeatable=False)
+            if self.contiguous and len(self.groups) == 1:
+                raise not_supported("\\G in one alternative of a regular expression")
+            between = _LOOKBEHIND_SEPARATORS.get(group.lookbehind, "|")
+            text = f"{')' * len(group.flag_groups)}{between}{''.join(group.flag_groups)}"
+            self._emit(text, 1, repeatable=False)
         elif char == "\\":
             self._escape()
         elif char == "[":
             self.at += 1
-            self._put(self._class(), 0)
+            self._emit(self._class(), 0)
         else:
-            self._put(self._literal(char), 1)
+            self._emit(self._literal(char), 1)
 
     def _literal(self, char: str) -> str:
-        many = "m" in self.flags
+        multiline = "m" in self.flags
         match char:
             case ".":
                 return _ANY if "s" in self.flags else f"[^{_LINE_END}]"
-            case "^" if many:
+            case "^" if multiline:
                 return r"(?:(?!\Z)(?:\A|(?<=[\n\u0085\u2028\u2029])|(?<=\r)(?!\n)))"
             case "^":
                 return r"(?:\A)"
-            case "$" if many:
+            case "$" if multiline:
                 return r"(?:(?=[\r\u0085\u2028\u2029])|(?<!\r)(?=\n)|\Z)"
             case "$":
                 return _ANCHORS["Z"]
@@ -198,30 +198,30 @@ class _Translator:
 
     def _quantifier(self, text: str, width: int) -> None:
         if not self.repeatable:
-            raise invalid(f"Dangling meta character '{text[0]}'", self.at)
+            raise invalid_regex(f"Dangling meta character '{text[0]}'", self.at)
         if text in ("*", "+") or text.endswith(",}"):
-            self.groups[-1].endless = True
+            self.groups[-1].unbounded = True
         suffix = self.pattern[self.at + width : self.at + width + 1]
         if suffix == "+":  # an atomic group: Python 3.11 gets possessive groups wrong
             self.out.insert(self.atom, "(?>")
             text, width = f"{text})", width + 1
         elif suffix == "?":
             text, width = f"{text}?", width + 1
-        self._put(text, width, repeatable=False)
+        self._emit(text, width, repeatable=False)
 
     def _count(self) -> None:
         found = _COUNT.match(self.pattern, self.at)
         if found is None:
             digits = self.pattern[self.at + 1 : self.at + 2].isdigit()
             if digits:
-                raise invalid("Unclosed counted closure", len(self.pattern))
-            raise invalid("Illegal repetition", self.at + 1)
+                raise invalid_regex("Unclosed counted closure", len(self.pattern))
+            raise invalid_regex("Illegal repetition", self.at + 1)
         counts = [int(count) for count in (found[1], found[3]) if count]
         if max(counts) >= 2**31 or counts[-1] < counts[0]:
-            raise invalid("Illegal repetition range", found.end() - 1)
+            raise invalid_regex("Illegal repetition range", found.end() - 1)
         if not self.repeatable:  # it repeats the nothing behind the last quantifier
             suffix = self.pattern[found.end() : found.end() + 1]
-            self._put("", len(found[0]) + (suffix in ("?", "+")), repeatable=False)
+            self._emit("", len(found[0]) + (suffix in ("?", "+")), repeatable=False)
             return
         self._quantifier(found[0], len(found[0]))
 
@@ -238,24 +238,26 @@ class _Translator:
         if text == "(" or group[1]:
             self.captures += 1
         if group[1] in self.names:
-            raise invalid(f"Named capturing group <{group[1]}> is already defined", group.end() - 1)
+            raise invalid_regex(
+                f"Named capturing group <{group[1]}> is already defined", group.end() - 1
+            )
         self.names.update(filter(None, (group[1],)))
-        behind = text if text in _BEHIND else ""
-        self.groups.append(_Group(self.flags, [], len(self.out), behind))
-        name = f"(?P<{group[1]}>" if group[1] else f"(?:{text}" if behind else text
-        self._put(name, len(text), repeatable=False)
+        lookbehind = text if text in _LOOKBEHIND_SEPARATORS else ""
+        self.groups.append(_Group(self.flags, [], len(self.out), lookbehind))
+        name = f"(?P<{group[1]}>" if group[1] else f"(?:{text}" if lookbehind else text
+        self._emit(name, len(text), repeatable=False)
 
     def _bad_group(self) -> QueryError:
         """Say what is wrong behind `(?`."""
         rest = self.pattern[self.at + 2 :]
         if not rest.startswith("<"):
             known = len(rest) - len(rest.lstrip(_FLAGS + "-"))
-            return invalid("Unknown inline modifier", self.at + 2 + known)
+            return invalid_regex("Unknown inline modifier", self.at + 2 + known)
         if not rest[1:2].isalpha():
             text = "capturing group name does not start with a Latin letter"
-            return invalid(text, self.at + 3)
+            return invalid_regex(text, self.at + 3)
         text = "named capturing group is missing trailing '>'"
-        return invalid(text, min(len(self.pattern), self.at + 4))
+        return invalid_regex(text, min(len(self.pattern), self.at + 4))
 
     def _inline(self, found: re.Match[str]) -> None:
         added, removed = set(found[1]), set(found[2] or "")
@@ -263,26 +265,26 @@ class _Translator:
             raise self._bad_group()
         before, after = self.flags, (self.flags | added) - removed
         if "U" in added:
-            raise not_built("The flag U of a regular expression")
+            raise not_supported("The flag U of a regular expression")
         change = "-i" if "i" not in after else "iu" if "u" in after else "i"
         opening = "(?:" if before & {"i", "u"} == after & {"i", "u"} else f"(?{change}:"
         if found[3] == ":":
             self.groups.append(_Group(before, [], len(self.out)))
         else:
-            self.groups[-1].opened.append(opening)
+            self.groups[-1].flag_groups.append(opening)
         self.flags = frozenset(after)
-        self._put(opening, len(found[0]), repeatable=False)
+        self._emit(opening, len(found[0]), repeatable=False)
 
     def _close(self) -> None:
         if len(self.groups) == 1:
-            raise invalid("Unmatched closing ')'", self.at - 1)
+            raise invalid_regex("Unmatched closing ')'", self.at - 1)
         group = self.groups.pop()
-        if group.behind and group.endless:
+        if group.lookbehind and group.unbounded:
             text = "Look-behind group does not have an obvious maximum length"
-            raise invalid(text, self.at - 1)
-        self.groups[-1].endless |= group.endless
+            raise invalid_regex(text, self.at - 1)
+        self.groups[-1].unbounded |= group.unbounded
         self.flags = group.flags
-        self._put(")" * (len(group.opened) + 1 + bool(group.behind)), 1)
+        self._emit(")" * (len(group.flag_groups) + 1 + bool(group.lookbehind)), 1)
         self.atom = group.start
 
     # ------------------------------------------------------------ escapes
@@ -290,34 +292,36 @@ class _Translator:
     def _escape(self) -> None:
         following = self.pattern[self.at + 1 : self.at + 2]
         if not following:
-            raise invalid("Unexpected internal error", self.at + 1)
+            raise invalid_regex("Unexpected internal error", self.at + 1)
         if following == "Q":
             end = self.pattern.find("\\E", self.at + 2)
             end = len(self.pattern) if end < 0 else end
-            self._put(re.escape(self.pattern[self.at + 2 : end]), end + 2 - self.at)
+            self._emit(re.escape(self.pattern[self.at + 2 : end]), end + 2 - self.at)
         elif following in _ANCHORS:
-            self._put(_ANCHORS[following], 2)
+            self._emit(_ANCHORS[following], 2)
         elif following == "G" and not self.out:
-            self.goes_on = True
-            self._put("", 2, repeatable=False)
+            self.contiguous = True
+            self._emit("", 2, repeatable=False)
         elif following == "k":
-            self.groups[-1].endless = True
+            self.groups[-1].unbounded = True
             found = re.compile(r"\\k<(\w+)>").match(self.pattern, self.at)
             if found is None:
-                raise invalid("\\k is not followed by '<' for named capturing group", self.at + 2)
+                raise invalid_regex(
+                    "\\k is not followed by '<' for named capturing group", self.at + 2
+                )
             if found[1] not in self.names:
                 text = f"named capturing group <{found[1]}> does not exist"
-                raise invalid(text, found.end() - 1)
-            self._put(f"(?P={found[1]})", len(found[0]))
+                raise invalid_regex(text, found.end() - 1)
+            self._emit(f"(?P={found[1]})", len(found[0]))
         elif following in "123456789":
             self._reference()
         else:
             inside, width, _ = self._character()
-            self._put(inside if inside.startswith("(") else f"[{inside}]", width)
+            self._emit(inside if inside.startswith("(") else f"[{inside}]", width)
 
     def _reference(self) -> None:
         """A group by number: as many digits as there are groups."""
-        self.groups[-1].endless = True
+        self.groups[-1].unbounded = True
         end = self.at + 2
         while self.pattern[end : end + 1].isdigit() and (
             int(self.pattern[self.at + 1 : end + 1]) <= self.captures
@@ -325,7 +329,7 @@ class _Translator:
             end += 1
         number = int(self.pattern[self.at + 1 : end])
         known = number <= self.captures
-        self._put(f"(?:\\{number})" if known else "(?!)", end - self.at)
+        self._emit(f"(?:\\{number})" if known else "(?!)", end - self.at)
 
     def _character(self) -> tuple[str, int, int | None]:
         """Return what an escape is inside of brackets, its width, and its code if it is one
@@ -340,7 +344,7 @@ class _Translator:
         if letter == "N":
             return self._named()
         if letter in ("X", "G"):
-            raise not_built(f"\\{letter} in a regular expression")
+            raise not_supported(f"\\{letter} in a regular expression")
         code, width = self._code(letter)
         return re.escape(chr(code)), width, code
 
@@ -349,12 +353,12 @@ class _Translator:
         found = _NAMED.match(self.pattern, self.at)
         if found is None:
             if self.pattern[self.at + 2 : self.at + 3] == "{":
-                raise invalid("Unclosed character name escape sequence", len(self.pattern))
-            raise invalid("Illegal character name escape sequence", self.at + 1)
+                raise invalid_regex("Unclosed character name escape sequence", len(self.pattern))
+            raise invalid_regex("Illegal character name escape sequence", self.at + 1)
         try:
             code = ord(unicodedata.lookup(found[1].strip()))
         except (KeyError, TypeError):
-            raise invalid(f"Unknown character name [{found[1]}]", found.end() - 1) from None
+            raise invalid_regex(f"Unknown character name [{found[1]}]", found.end() - 1) from None
         return re.escape(chr(code)), len(found[0]), code
 
     def _code(self, letter: str) -> tuple[int, int]:
@@ -366,28 +370,28 @@ class _Translator:
             if found is None:
                 digits = re.compile("[0-9a-fA-F]*").match(self.pattern, self.at + 2)
                 end = self.at + 2 if radix == 8 or digits is None else digits.end()
-                raise invalid(f"Illegal {name} sequence", end)
+                raise invalid_regex(f"Illegal {name} sequence", end)
             code = int(found[1] or found[2], radix)
             if code > sys.maxunicode:
-                raise invalid("Hexadecimal codepoint is too big", found.end() - 1)
+                raise invalid_regex("Hexadecimal codepoint is too big", found.end() - 1)
             return code, len(found[0])
         control = self.pattern[self.at + 2 : self.at + 3]
         if letter == "c" and control:
             return ord(control) ^ 64, 3
         if letter == "c" or not letter:
-            raise invalid("Illegal control escape sequence", self.at + 1)
+            raise invalid_regex("Illegal control escape sequence", self.at + 1)
         if letter.isascii() and letter.isalnum():
-            raise invalid("Illegal/unsupported escape sequence", self.at + 1)
+            raise invalid_regex("Illegal/unsupported escape sequence", self.at + 1)
         return ord(letter), 2
 
     def _property(self) -> tuple[str, int]:
         found = _PROPERTY.match(self.pattern, self.at)
         if found is None:
-            raise invalid("Unclosed character family", len(self.pattern))
+            raise invalid_regex("Unclosed character family", len(self.pattern))
         name = found[3] or found[2] or found[1]
-        inside = _POSIX.get(name) or _unicode(name.removeprefix("Is"))
+        inside = _POSIX.get(name) or _unicode_ranges(name.removeprefix("Is"))
         if inside is None:
-            raise invalid(f"Unknown character property name {{{name}}}", found.end() - 1)
+            raise invalid_regex(f"Unknown character property name {{{name}}}", found.end() - 1)
         if self.pattern[self.at + 1] == "P":
             return f"(?:[^{inside}])", len(found[0])
         return inside, len(found[0])
@@ -404,17 +408,17 @@ class _Translator:
         while True:
             char = self.pattern[self.at : self.at + 1]
             if not char:
-                raise invalid("Unclosed character class", len(self.pattern) - 1)
+                raise invalid_regex("Unclosed character class", len(self.pattern) - 1)
             if char == "]" and not first:
                 self.at += 1
-                parts += _either(plain, others)
+                parts += _class_union(plain, others)
                 if not parts:
-                    raise invalid("Bad class syntax", self.at - 2)
-                return _all_of(parts, negated=negated)
+                    raise invalid_regex("Bad class syntax", self.at - 2)
+                return _class_intersection(parts, negated=negated)
             first = False
             if self.pattern.startswith("&&", self.at):
                 self.at += 2
-                parts += _either(plain, others)
+                parts += _class_union(plain, others)
                 plain, others = "", []
             elif char == "[":
                 self.at += 1
@@ -442,7 +446,7 @@ class _Translator:
         self.at += 1
         high, high_code = self._member()
         if high_code is None or high_code < low_code:
-            raise invalid("Illegal character range", self.at - 1)
+            raise invalid_regex("Illegal character range", self.at - 1)
         return f"{low}-{high}"
 
     def _member(self) -> tuple[str, int | None]:
@@ -452,7 +456,7 @@ class _Translator:
         return inside, code
 
 
-def _either(plain: str, others: list[str]) -> list[str]:
+def _class_union(plain: str, others: list[str]) -> list[str]:
     """Return the union as a pattern of one character, nothing for an empty one."""
     every = ([f"[{plain}]"] if plain else []) + others
     if not every:
@@ -460,7 +464,7 @@ def _either(plain: str, others: list[str]) -> list[str]:
     return [every[0] if len(every) == 1 else f"(?:{'|'.join(every)})"]
 
 
-def _all_of(parts: list[str], *, negated: bool) -> str:
+def _class_intersection(parts: list[str], *, negated: bool) -> str:
     *first, last = parts
     if negated and not first and last.startswith("[") and not last.startswith("[^"):
         return f"[^{last[1:]}"
@@ -469,7 +473,7 @@ def _all_of(parts: list[str], *, negated: bool) -> str:
 
 
 @lru_cache(64)
-def _unicode(name: str) -> str | None:
+def _unicode_ranges(name: str) -> str | None:
     """Return the ranges of a category, a script, a block or a property; None when unknown."""
     block = _BLOCKS.get(name[2:].replace("_", "").lower()) if name.startswith("In") else None
     if block is not None:

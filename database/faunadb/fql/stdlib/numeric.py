@@ -52,7 +52,7 @@ def abs_(rt: Runtime, this: Any, x: Number) -> Number:
     return absolute(x)
 
 
-def _java(run: Callable[..., float], *args: float) -> float:
+def _ieee_call(run: Callable[..., float], *args: float) -> float:
     """Evaluate where Python raises and Java answers NaN or Infinity."""
     try:
         return run(*args)
@@ -63,7 +63,7 @@ def _java(run: Callable[..., float], *args: float) -> float:
 
 
 def _plain(name: str, run: Callable[[float], float]) -> None:
-    method(M, name, "(x: Number)")(lambda rt, this, x: _java(run, to_double(x)))
+    method(M, name, "(x: Number)")(lambda rt, this, x: _ieee_call(run, to_double(x)))
 
 
 def _sinh(x: float) -> float:
@@ -81,7 +81,7 @@ for _name, _run in (
     _plain(_name, _run)
 
 
-def _within_one(x: Number) -> float:
+def _check_unit_range(x: Number) -> float:
     value = to_double(x)
     if abs(value) > 1.0:
         raise invalid_argument("x", "argument must lie in [-1, 1]")
@@ -90,12 +90,12 @@ def _within_one(x: Number) -> float:
 
 @method(M, "acos", "(x: Number)")
 def acos(rt: Runtime, this: Any, x: Number) -> float:
-    return math.acos(_within_one(x))
+    return math.acos(_check_unit_range(x))
 
 
 @method(M, "asin", "(x: Number)")
 def asin(rt: Runtime, this: Any, x: Number) -> float:
-    return math.asin(_within_one(x))
+    return math.asin(_check_unit_range(x))
 
 
 @method(M, "hypot", "(x: Number, y: Number)")
@@ -103,7 +103,7 @@ def hypot(rt: Runtime, this: Any, x: Number, y: Number) -> float:
     return math.hypot(to_double(x), to_double(y))
 
 
-def _positive(x: Number) -> float:
+def _check_positive(x: Number) -> float:
     value = to_double(x)
     if value <= 0.0:
         raise invalid_argument("x", "x must be positive")
@@ -112,12 +112,12 @@ def _positive(x: Number) -> float:
 
 @method(M, "log", "(x: Number)")
 def log(rt: Runtime, this: Any, x: Number) -> float:
-    return math.log(_positive(x))
+    return math.log(_check_positive(x))
 
 
 @method(M, "log10", "(x: Number)")
 def log10(rt: Runtime, this: Any, x: Number) -> float:
-    return math.log10(_positive(x))
+    return math.log10(_check_positive(x))
 
 
 @method(M, "sqrt", "(x: Number)")
@@ -135,15 +135,15 @@ def pow_(rt: Runtime, this: Any, x: Number, power: Number) -> float:
 
 @method(M, "ceil", "(x: Number)")
 def ceil(rt: Runtime, this: Any, x: Number) -> Number:
-    return _whole(x, math.ceil)
+    return _to_integral(x, math.ceil)
 
 
 @method(M, "floor", "(x: Number)")
 def floor(rt: Runtime, this: Any, x: Number) -> Number:
-    return _whole(x, math.floor)
+    return _to_integral(x, math.floor)
 
 
-def _whole(x: Number, run: Callable[[float], int]) -> Number:
+def _to_integral(x: Number, run: Callable[[float], int]) -> Number:
     if type(x) is not float or not math.isfinite(x):
         return x
     return math.copysign(float(run(x)), x)
@@ -151,28 +151,28 @@ def _whole(x: Number, run: Callable[[float], int]) -> Number:
 
 @method(M, "round", "(x: Number, precision: Int)")
 def round_(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
-    return _at_place(x, precision, 0.5)
+    return _round_to_precision(x, precision, 0.5)
 
 
 @method(M, "trunc", "(x: Number, precision: Int)")
 def trunc(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
-    return _at_place(x, precision, 0.0)
+    return _round_to_precision(x, precision, 0.0)
 
 
-def _at_place(x: Number, precision: int, half: float) -> Number:
-    """Add `half` a unit of the place and cut; behind the point only the fraction is scaled."""
+def _round_to_precision(x: Number, precision: int, bias: float) -> Number:
+    """Add `bias` a unit of the place and cut; behind the point only the fraction is scaled."""
     scale = float_power(10.0, float(precision))
     if precision > 0:
-        return _fraction_at(x, min(scale, float(INT_MAX)), half) if type(x) is float else Long(x)
-    placed = divide(float(to_long(to_double(x) * scale + half)), scale)
+        return _round_fraction(x, min(scale, float(INT_MAX)), bias) if type(x) is float else Long(x)
+    rounded = divide(float(to_long(to_double(x) * scale + bias)), scale)
     if type(x) is not float:
-        return Long(to_long(placed))
-    return float(to_long(placed)) if half else placed
+        return Long(to_long(rounded))
+    return float(to_long(rounded)) if bias else rounded
 
 
-def _fraction_at(x: float, scale: float, half: float) -> float:
-    whole = to_long(x)
-    return whole + to_long((x - whole + half / scale) * scale) / scale
+def _round_fraction(x: float, scale: float, bias: float) -> float:
+    integral = to_long(x)
+    return integral + to_long((x - integral + bias / scale) * scale) / scale
 
 
 @method(M, "sign", "(x: Number)")
@@ -201,17 +201,17 @@ def _items(rt: Runtime, numbers: Any) -> Any:
 def _total(rt: Runtime, numbers: Any) -> tuple[Number, int, bool]:
     """Return (sum, count, whether all were integers)."""
     if isinstance(numbers, SetValue):
-        rt.need(READ, "`sum`")
+        rt.require_effect(READ, "`sum`")
     total: Number = 0
-    count, whole = 0, True
+    count, all_integers = 0, True
     for value in _items(rt, numbers):
         if type(value) not in NUMBERS:
             raise invalid_argument("numbers", "all array elements must be numbers")
-        rt.tick(1)
+        rt.charge(1)
         total = OPERATORS["+"](rt, total, value)
         count += 1
-        whole = whole and type(value) is not float
-    return total, count, whole
+        all_integers = all_integers and type(value) is not float
+    return total, count, all_integers
 
 
 @method(M, "sum", "(numbers: Array)", "(numbers: Set)")
@@ -221,10 +221,10 @@ def sum_(rt: Runtime, this: Any, numbers: Any) -> Number:
 
 @method(M, "mean", "(numbers: Array)", "(numbers: Set)")
 def mean(rt: Runtime, this: Any, numbers: Any) -> Number:
-    total, count, whole = _total(rt, numbers)
+    total, count, all_integers = _total(rt, numbers)
     if isinstance(numbers, SetValue):
         if count == 0:
             raise divided_by_zero()
         result: Number = OPERATORS["/"](rt, total, count)
-        return result if whole else to_double(result)
+        return result if all_integers else to_double(result)
     return to_double(total) / count if count else math.nan

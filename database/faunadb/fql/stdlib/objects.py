@@ -10,10 +10,10 @@ from typing import Any
 from faunadb.errors import QueryError
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.runtime.budget import OverBudget
-from faunadb.fql.runtime.display import debug, display, sized, type_name
-from faunadb.fql.runtime.documents import SYSTEM_BY_NAME, as_object, missing, read
+from faunadb.fql.runtime.display import checked_string, debug, display, type_name
+from faunadb.fql.runtime.documents import SYSTEM_BY_NAME, as_object, missing_document_error, read
 from faunadb.fql.runtime.errors import invalid_argument
-from faunadb.fql.runtime.registry import MISFIT, coerce_id, getter, method
+from faunadb.fql.runtime.registry import MISMATCH, coerce_id, getter, method
 from faunadb.fql.runtime.state import (
     OBSERVATION,
     READ,
@@ -29,70 +29,70 @@ O = "Object"  # noqa: E741
 Fields = dict[str, Any]
 
 
-def fields_of(rt: Runtime, value: Any, name: str = "object") -> Fields:
+def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
     """Return the fields of an object or document; raises `invalid_argument` for modules."""
     if type(value) is dict:
-        rt.tick(len(value) >> 4)
+        rt.charge(len(value) >> 4)
         return value
     if type(value) in (Module, Collection):
         raise invalid_argument(name, "expected either an object or a document")
     document = read(rt, value)
     if document is None:
-        text = missing(rt, value, "").message
+        text = missing_document_error(rt, value, "").message
         raise invalid_argument(name, text[:1].lower() + text[1:])
     return as_object(rt, value, document)
 
 
 @method(O, "keys", "(object: Object)", effect=READ)
 def keys(rt: Runtime, this: Any, value: Any) -> list[str]:
-    return list(fields_of(rt, value))
+    return list(_object_fields(rt, value))
 
 
 @method(O, "values", "(object: Object)", effect=READ)
 def values(rt: Runtime, this: Any, value: Any) -> list[Any]:
-    return list(fields_of(rt, value).values())
+    return list(_object_fields(rt, value).values())
 
 
 @method(O, "entries", "(object: Object)", effect=READ)
 def entries(rt: Runtime, this: Any, value: Any) -> list[Any]:
-    return [[key, item] for key, item in fields_of(rt, value).items()]
+    return [[key, item] for key, item in _object_fields(rt, value).items()]
 
 
 @method(O, "fromEntries", "(entries: Array)")
 def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
-    made: Fields = {}
-    for place, pair in enumerate(pairs):
-        rt.tick(1)
+    fields: Fields = {}
+    for index, pair in enumerate(pairs):
+        rt.charge(1)
         if type(pair) is not list:
             raise invalid_argument(
                 "entries",
                 "expected an array for each element of the outer array, but saw type "
-                f"{type_name(pair)} at index {place}",
+                f"{type_name(pair)} at index {index}",
             )
         if len(pair) != 2:
             raise invalid_argument(
                 "entries",
-                f"expected inner array of length 2 but saw length {len(pair)} at index {place}",
+                f"expected inner array of length 2 but saw length {len(pair)} at index {index}",
             )
         if type(pair[0]) is not str:
             raise invalid_argument(
                 "entries",
                 "expected a string for the first element of each inner array, but saw type "
-                f"{type_name(pair[0])} at index {place}",
+                f"{type_name(pair[0])} at index {index}",
             )
-        made[pair[0]] = pair[1]
-    return made
+        fields[pair[0]] = pair[1]
+    return fields
 
 
 @method(O, "assign", "(destination: Object, source: Object)", effect=READ)
 def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Fields:
-    return fields_of(rt, destination, "destination") | fields_of(rt, source, "source")
+    return _object_fields(rt, destination, "destination") | _object_fields(rt, source, "source")
 
 
 _ABSENT = object()
 
 
-def _walk(value: Any, path: list[Any]) -> Any:
+def _follow_path(value: Any, path: list[Any]) -> Any:
     for part in path:
         if type(part) is not str:
             raise invalid_argument("path", "expected an array of strings")
@@ -104,13 +104,13 @@ def _walk(value: Any, path: list[Any]) -> Any:
 
 @method(O, "select", "(object: Struct, path: Array)")
 def select(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> Any:
-    found = _walk(value, path)
+    found = _follow_path(value, path)
     return None if found is _ABSENT else found
 
 
 @method(O, "hasPath", "(object: Struct, path: Array)")
 def has_path(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> bool:
-    return _walk(value, path) is not _ABSENT
+    return _follow_path(value, path) is not _ABSENT
 
 
 @method(O, "toString", "(object: Any)")
@@ -124,7 +124,7 @@ def to_string(rt: Runtime, this: Any, value: Any) -> str:
 @method("ID", "()", "(id: String)", "(id: Number)")
 def make_id(rt: Runtime, this: Any, value: Any) -> Id:
     found = coerce_id(value)
-    if found is MISFIT:
+    if found is MISMATCH:
         raise QueryError("invalid_id", f"`{debug(rt, value)}` is not a valid ID.")
     return Id(found)
 
@@ -132,7 +132,7 @@ def make_id(rt: Runtime, this: Any, value: Any) -> Id:
 @method("Bytes", "()", "(encoded: String)")
 @method("Bytes", "fromBase64", "(encoded: String)")
 def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
-    rt.tick(len(encoded) >> 6)
+    rt.charge(len(encoded) >> 6)
     try:
         return base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
     except (binascii.Error, ValueError):
@@ -154,7 +154,9 @@ def debug_string(rt: Runtime, this: Any) -> str:
 @getter("Function#", "definition")
 def function_definition(rt: Runtime, this: Any) -> Any:
     definition = getattr(this, "definition", None)
-    return None if definition is None else Doc(2, definition.id, rt.own_at, name=definition.name)
+    return (
+        None if definition is None else Doc(2, definition.id, rt.explicit_at, name=definition.name)
+    )
 
 
 # ---------------------------------------------------------------- global functions
@@ -167,21 +169,23 @@ def abort(rt: Runtime, this: Any, value: Any) -> Any:
 
 @method("", "dbg", "(value: Any)")
 def dbg(rt: Runtime, this: Any, value: Any) -> Any:
-    note(rt, sized(rt, debug(rt, value)), long=True)
+    _append_log(rt, checked_string(rt, debug(rt, value)), long=True)
     return value
 
 
 @method("", "log", "(args...: Any)")
 def log(rt: Runtime, this: Any, *args: Any) -> None:
-    note(rt, sized(rt, " ".join([display(rt, value) for value in args])), long=False)
+    _append_log(
+        rt, checked_string(rt, " ".join([display(rt, value) for value in args])), long=False
+    )
 
 
 LOG_LINES_MAX = 10_000
 
 
-def note(rt: Runtime, text: str, *, long: bool) -> None:
+def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
     """Add to the summary; the calling node fills in the place."""
-    rt.tick(4)
+    rt.charge(4)
     if len(rt.log) >= LOG_LINES_MAX:
         raise OverBudget
     rt.log.append(LogLine(text, (0, 0), long))

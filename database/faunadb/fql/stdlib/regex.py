@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
-from faunadb.fql.runtime.display import sized
-from faunadb.fql.runtime.errors import invalid_argument, not_built, out_of_bounds, too_large
+from faunadb.fql.runtime.display import checked_string
+from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds, too_large
 from faunadb.fql.runtime.registry import method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
-from faunadb.fql.stdlib.java_regex import invalid, translate
-from faunadb.fql.stdlib.strings import cut_units
+from faunadb.fql.stdlib.java_regex import invalid_regex, translate
+from faunadb.fql.stdlib.strings import utf16_units
 
 S = "String#"
 PATTERN_CHARS_MAX = 4096
@@ -27,26 +27,26 @@ class Pattern:
 
     __slots__ = ("search",)
 
-    def __init__(self, compiled: re.Pattern[str], *, goes_on: bool) -> None:
-        self.search = compiled.match if goes_on else compiled.search
+    def __init__(self, compiled: re.Pattern[str], *, contiguous: bool) -> None:
+        self.search = compiled.match if contiguous else compiled.search
 
 
 @lru_cache(512)
-def compiled(pattern: str) -> Pattern:
+def compile_pattern(pattern: str) -> Pattern:
     """Translate and compile; raises `invalid_regex`."""
     if len(pattern) > PATTERN_CHARS_MAX:
         raise invalid_argument("regex", f"longer than {PATTERN_CHARS_MAX} characters")
     translated = translate(pattern)
     try:
-        return Pattern(re.compile(translated.text, re.ASCII), goes_on=translated.goes_on)
+        return Pattern(re.compile(translated.text, re.ASCII), contiguous=translated.contiguous)
     except (re.error, RecursionError, OverflowError) as error:
         text = str(getattr(error, "msg", "Pattern too complex"))
         if text.startswith("look-behind"):
-            raise not_built("A look-behind of changing width") from None
-        raise invalid(text[:1].upper() + text[1:], len(pattern)) from None
+            raise not_supported("A look-behind of changing width") from None
+        raise invalid_regex(text[:1].upper() + text[1:], len(pattern)) from None
 
 
-def found_in(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
+def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
     """Yield all matches as Java does: behind an empty one the search goes on a character later."""
     at = 0
     while at <= len(text) and (found := pattern.search(text, at)) is not None:
@@ -54,41 +54,41 @@ def found_in(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
         at = found.end() + (found.end() == found.start())
 
 
-def search_cost(rt: Runtime, text: str) -> None:
+def _charge_search(rt: Runtime, text: str) -> None:
     """Pay enough that no match runs on the event loop."""
-    rt.tick(STEPS_OFF_LOOP + len(text))
+    rt.charge(STEPS_OFF_LOOP + len(text))
 
 
-def next_cost(rt: Runtime, text: str) -> None:
+def _charge_next_search(rt: Runtime, text: str) -> None:
     """Pay for one more search and for cutting the text that is left: a worker has it by now."""
-    rt.tick(8 + (len(text) >> 10))
+    rt.charge(8 + (len(text) >> 10))
 
 
 @method(S, "includesRegex", "(regex: String)")
 def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
-    search_cost(rt, this)
-    return compiled(regex).search(this) is not None
+    _charge_search(rt, this)
+    return compile_pattern(regex).search(this) is not None
 
 
 @method(S, "indexOfRegex", "(regex: String)", "(regex: String, start: Int)")
 def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None) -> int | None:
-    search_cost(rt, this)
+    _charge_search(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
-    found = compiled(regex).search(this[start or 0 :])
+    found = compile_pattern(regex).search(this[start or 0 :])
     return None if found is None else found.start() + (start or 0)
 
 
 @method(S, "matches", "(regex: String)")
 def matches(rt: Runtime, this: str, regex: str) -> list[str]:
-    search_cost(rt, this)
-    return [found[0] for found in found_in(compiled(regex), this)]
+    _charge_search(rt, this)
+    return [found[0] for found in _find_all(compile_pattern(regex), this)]
 
 
 @method(S, "matchIndexes", "(regex: String)")
 def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
-    search_cost(rt, this)
-    return [[found.start(), found[0]] for found in found_in(compiled(regex), this)]
+    _charge_search(rt, this)
+    return [[found.start(), found[0]] for found in _find_all(compile_pattern(regex), this)]
 
 
 @method(S, "replaceRegex", "(regex: String, replacement: String)",
@@ -96,22 +96,22 @@ def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
 def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: int = 1) -> str:
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
-    return _replaced(rt, this, regex, replacement, amount)
+    return _replace(rt, this, regex, replacement, amount)
 
 
 @method(S, "replaceAllRegex", "(pattern: String, replacement: String)")
 def replace_all_regex(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
-    return _replaced(rt, this, pattern, replacement, None)
+    return _replace(rt, this, pattern, replacement, None)
 
 
-def _replaced(rt: Runtime, text: str, regex: str, replacement: str, amount: int | None) -> str:
+def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int | None) -> str:
     """Each match is searched in the text that is left; one of no length does not advance."""
-    done: list[str] = []
+    parts: list[str] = []
     size = 0
-    search_cost(rt, text)
+    _charge_search(rt, text)
     while amount is None or amount > 0:
-        next_cost(rt, text)
-        found = compiled(regex).search(text)
+        _charge_next_search(rt, text)
+        found = compile_pattern(regex).search(text)
         if found is None:
             break
         part = text[: found.start()] + replacement
@@ -124,21 +124,21 @@ def _replaced(rt: Runtime, text: str, regex: str, replacement: str, amount: int 
                 )
             if size + len(replacement) * amount > STRING_UNITS_MAX:
                 raise too_large(f"string size {size} exceeds limit {STRING_UNITS_MAX}")
-        done.append(part)
+        parts.append(part)
         size += len(part)
         text = text[found.end() :]
         amount = None if amount is None else amount - 1
-    return sized(rt, "".join([*done, text]))
+    return checked_string(rt, "".join([*parts, text]))
 
 
 @method(S, "splitRegex", "(regex: String)")
 def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
-    search_cost(rt, this)
-    pattern = compiled(regex)
+    _charge_search(rt, this)
+    pattern = compile_pattern(regex)
     parts: list[str] = []
     text = this
     while text:
-        next_cost(rt, text)
+        _charge_next_search(rt, text)
         found = pattern.search(text)
         if found is None:
             break
@@ -146,7 +146,7 @@ def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
             parts.append(text[: found.start()])
             text = text[found.end() :]
             continue
-        first, *rest = cut_units(text[0])  # a match of no length cuts one unit off
+        first, *rest = utf16_units(text[0])  # a match of no length cuts one unit off
         parts.append(first)
         text = "".join(rest) + text[1:]
         if len(text) == 1 and text <= "\uffff":

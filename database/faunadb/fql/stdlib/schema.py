@@ -14,16 +14,16 @@ from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.executor.sets import ArraySet, WhereSet, iterate
 from faunadb.fql.runtime.budget import READ_STEPS
-from faunadb.fql.runtime.calls import holds
+from faunadb.fql.runtime.calls import set_predicate_holds
 from faunadb.fql.runtime.documents import (
     DELETED_COLLECTION,
     SYSTEM_BY_NAME,
-    by_name,
-    existing,
+    find_definition,
     lookup,
     read,
+    read_existing,
 )
-from faunadb.fql.runtime.errors import denied, invalid_argument
+from faunadb.fql.runtime.errors import invalid_argument, permission_denied
 from faunadb.fql.runtime.registry import SYSTEM_METHODS, Method, getter, method, parse_signature
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
@@ -37,7 +37,7 @@ from faunadb.fql.runtime.state import (
     UserFunction,
 )
 from faunadb.model.schema import CREDENTIALS, TOKENS, CollectionDefinition, SystemCollection
-from faunadb.model.values import Ref, Time, whole
+from faunadb.model.values import Ref, Time, replace_surrogates
 
 
 def _create(rt: Runtime, this: Module, data: dict[str, Any]) -> Doc:
@@ -46,14 +46,14 @@ def _create(rt: Runtime, this: Module, data: dict[str, Any]) -> Doc:
 
 def _by_name(rt: Runtime, this: Module, name: str) -> Doc:
     """Refer to what has the name now, whatever it will be called; or to nothing for good."""
-    doc = Doc(SYSTEM_BY_NAME[this.name], 0, rt.own_at, name=whole(name))
+    doc = Doc(SYSTEM_BY_NAME[this.name], 0, rt.explicit_at, name=replace_surrogates(name))
     if lookup(rt, doc) is None:
         doc.id = -1
     return doc
 
 
 def _by_id(rt: Runtime, this: Module, doc_id: int) -> Doc:
-    return Doc(SYSTEM_BY_NAME[this.name], doc_id, rt.own_at)
+    return Doc(SYSTEM_BY_NAME[this.name], doc_id, rt.explicit_at)
 
 
 def _all(rt: Runtime, this: Module, *bounds: Any) -> SetValue:
@@ -62,12 +62,12 @@ def _all(rt: Runtime, this: Module, *bounds: Any) -> SetValue:
 
 def _where(rt: Runtime, this: Module, predicate: Any) -> SetValue:
     source = _all(rt, this)
-    return WhereSet(source, predicate, rt.own_at, source.size)
+    return WhereSet(source, predicate, rt.explicit_at, source.size)
 
 
 def _first_where(rt: Runtime, this: Module, predicate: Any) -> Any:
     for item in iterate(rt, _all(rt, this)):
-        if holds(rt, predicate, item, rt.own_at):
+        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
     return None
 
@@ -96,7 +96,7 @@ def collection(rt: Runtime, this: Module, name: str) -> Any:
         if name in (definition.name, definition.alias):
             return Collection(definition.id, name)
     hints: tuple[str, ...] = ()
-    if by_name(rt, SystemCollection.COLLECTION, name) is not None:
+    if find_definition(rt, SystemCollection.COLLECTION, name) is not None:
         hints = ("A collection cannot be created and used in the same query.",)
     error = invalid_argument("collection", f"No such user collection `{name}`.")
     error.hints = hints
@@ -109,7 +109,7 @@ def function(rt: Runtime, this: Module, name: str) -> Any:
         if name in (definition.name, definition.alias):
             return UserFunction(definition, name)
     error = invalid_argument("function", f"No such user function `{name}`.")
-    if by_name(rt, SystemCollection.FUNCTION, name) is not None:
+    if find_definition(rt, SystemCollection.FUNCTION, name) is not None:
         error.hints = ("A function cannot be created and used in the same query.",)
     raise error
 
@@ -123,7 +123,7 @@ def deleted(rt: Runtime, this: Module) -> Module:
 def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
     for coll in (SystemCollection.COLLECTION, SystemCollection.FUNCTION):
         for document in rt.view.scan(coll):
-            rt.tick(1)
+            rt.charge(1)
             if ident in (document.data.get("name"), document.data.get("alias")):
                 return Doc(coll, document.id, name=str(document.data["name"]))
     return None
@@ -132,37 +132,39 @@ def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
 # ---------------------------------------------------------------- tokens and credentials
 
 
-def of_document(rt: Runtime, secrets: CollectionDefinition, document: Doc) -> Iterator[Doc]:
+def _secrets_by_document(
+    rt: Runtime, secrets: CollectionDefinition, document: Doc
+) -> Iterator[Doc]:
     """Yield the tokens or credentials of a document, readable or not."""
     (index,) = secrets.indexes
     owner = Ref(document.coll, document.id)
     for entry in rt.view.scan_index(index, secrets.id, [owner], at=rt.at):
-        rt.tick(READ_STEPS)
-        yield Doc(secrets.id, entry.id, rt.own_at)
+        rt.charge(READ_STEPS)
+        yield Doc(secrets.id, entry.id, rt.explicit_at)
 
 
 @method("Token", "byDocument", "(document: Doc)", effect=READ)
-def tokens_of(rt: Runtime, this: Module, document: Doc) -> SetValue:
-    found = of_document(rt, TOKENS, document)
+def tokens_by_document(rt: Runtime, this: Module, document: Doc) -> SetValue:
+    found = _secrets_by_document(rt, TOKENS, document)
     return ArraySet([doc for doc in found if read(rt, doc) is not None])
 
 
 @method("Credential", "byDocument", "(document: Doc)", effect=READ)
-def credential_of(rt: Runtime, this: Module, document: Doc) -> Doc:
-    found = of_document(rt, CREDENTIALS, document)
-    return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.own_at))
+def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
+    found = _secrets_by_document(rt, CREDENTIALS, document)
+    return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.explicit_at))
 
 
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
-    document = existing(rt, this, "verify")
-    rt.tick(system_collections.PASSWORD_STEPS)
+    document = read_existing(rt, this, "verify")
+    rt.charge(system_collections.PASSWORD_STEPS)
     return password_matches(secret, document.data.get("password_hash"))
 
 
 def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
     if not verify(rt, this, secret):
         raise QueryError("invalid_secret", "Provided secret did not match.")
-    owner = existing(rt, this, "login").data["document"]
+    owner = read_existing(rt, this, "login").data["document"]
     assert isinstance(owner, Ref)
     return system_collections.create_token(rt, owner, ttl)
 
@@ -197,5 +199,5 @@ def is_env_typechecked(rt: Runtime, this: Module) -> bool:
 @method("Query", "isEnvProtected")
 def is_env_protected(rt: Runtime, this: Module) -> bool:
     if rt.context.role != "admin":
-        raise denied()
+        raise permission_denied()
     return rt.context.protected

@@ -32,13 +32,13 @@ from faunadb.fql.executor.sets import (
     page,
     read_all,
 )
-from faunadb.fql.runtime.calls import call_value, holds, truth
-from faunadb.fql.runtime.comparison import same
+from faunadb.fql.runtime.calls import call_value, predicate_result, set_predicate_holds
+from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.errors import expected_argument, fail
+from faunadb.fql.runtime.errors import expected_argument, query_error
 from faunadb.fql.runtime.registry import method, register_instance
 from faunadb.fql.runtime.state import PAGE_SIZE_MAX, READ, Cursor, Runtime, SetValue
-from faunadb.fql.stdlib.arrays import parse_orderings, tree
+from faunadb.fql.stdlib.arrays import combine_pairwise, parse_orderings
 
 register_instance("Set#", *SETS.values())
 S = "Set#"
@@ -56,36 +56,36 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> SetValue:
 
 @method("Set", "paginate", "(cursor: Any)", "(cursor: Any, size: Int)", effect=READ)
 def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None) -> Any:
-    given = None if size is None else check_size(size)
+    requested_size = None if size is None else _checked_page_size(size)
     if type(cursor) is Cursor:
         cursor = cursor.text
     if type(cursor) is not str:
         raise expected_argument("cursor", "String", type_name(cursor))
-    source, position, default, snapshot = decode_cursor(rt, cursor)
-    refuse_unreadable(rt, source)
-    wanted = default if given is None else given
+    source, position, cursor_size, snapshot = decode_cursor(rt, cursor)
+    _check_index_privileges(rt, source)
+    page_size_ = cursor_size if requested_size is None else requested_size
     saved = rt.at, rt.base_at
     if snapshot is not None and snapshot != rt.view.snapshot_ts:
         rt.at = rt.base_at = snapshot
     elif snapshot is not None and rt.writes:  # made by this query, before it wrote anything
         source = fixed_before(rt, source, snapshot - 1)
     try:
-        return page_object(rt, source, wanted, position)
+        return page_object(rt, source, page_size_, position)
     finally:
         rt.at, rt.base_at = saved
 
 
-def refuse_unreadable(rt: Runtime, source: SetValue) -> None:
+def _check_index_privileges(rt: Runtime, source: SetValue) -> None:
     """Raise `permission_denied` as the call of an index would: a cursor gives no rights."""
     if type(source) is IndexSet:
         permit_list(rt, source.coll)
     for part in ("source", "first", "second"):
         inner = getattr(source, part, None)
         if isinstance(inner, SetValue):
-            refuse_unreadable(rt, inner)
+            _check_index_privileges(rt, inner)
 
 
-def check_size(size: int) -> int:
+def _checked_page_size(size: int) -> int:
     """Return a page size; raises `invalid_bounds`."""
     if not 1 <= size <= PAGE_SIZE_MAX:
         raise QueryError(
@@ -97,58 +97,60 @@ def check_size(size: int) -> int:
 
 def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict[str, Any]:
     """Read one page as a plain object; `after` is absent on the last."""
-    items, place = page(rt, source, size, position)
-    found: dict[str, Any] = {"data": items}
-    if place is not None:
-        found["after"] = encode_cursor(rt, source, place, size)
-    return found
+    items, next_position = page(rt, source, size, position)
+    result: dict[str, Any] = {"data": items}
+    if next_position is not None:
+        result["after"] = encode_cursor(rt, source, next_position, size)
+    return result
 
 
 @method(S, "paginate", "()", "(size: Int)", effect=READ)
 def paginate(rt: Runtime, this: SetValue, size: int | None = None) -> dict[str, Any]:
-    return page_object(rt, this, this.size if size is None else check_size(size), None)
+    return page_object(rt, this, this.size if size is None else _checked_page_size(size), None)
 
 
 @method(S, "pageSize", "(size: Int)")
 def page_size(rt: Runtime, this: SetValue, size: int) -> SetValue:
-    return replace(this, size=check_size(size))  # type: ignore[type-var]
+    return replace(this, size=_checked_page_size(size))  # type: ignore[type-var]
 
 
 @method(S, "where", "(predicate/pred: F1)")
 def where(rt: Runtime, this: SetValue, predicate: Any) -> SetValue:
-    return WhereSet(this, predicate, rt.own_at, this.size)
+    return WhereSet(this, predicate, rt.explicit_at, this.size)
 
 
 @method(S, "map", "(mapper: F1)")
 def map_(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
-    return MapSet(this, mapper, rt.own_at, this.size)
+    return MapSet(this, mapper, rt.explicit_at, this.size)
 
 
 @method(S, "flatMap", "(mapper: F1)")
 def flat_map(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
-    return FlatMapSet(this, mapper, backward=False, at=rt.own_at, size=this.size)
+    return FlatMapSet(this, mapper, backward=False, at=rt.explicit_at, size=this.size)
 
 
 @method(S, "distinct")
 def distinct(rt: Runtime, this: SetValue) -> SetValue:
-    return DistinctSet(this, rt.own_at, this.size)
+    return DistinctSet(this, rt.explicit_at, this.size)
 
 
 @method(S, "drop", "(amount: Int)")
 def drop(rt: Runtime, this: SetValue, amount: int) -> SetValue:
-    return DropSet(this, amount, rt.own_at, this.size)
+    return DropSet(this, amount, rt.explicit_at, this.size)
 
 
 @method(S, "take", "(limit: Int)")
 def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
     if limit < 0:
-        raise fail("invalid_bounds", f"expected `limit` to be greater than 0, received {limit}")
-    return TakeSet(this, limit, rt.own_at, this.size) if limit else ArraySet([])
+        raise query_error(
+            "invalid_bounds", f"expected `limit` to be greater than 0, received {limit}"
+        )
+    return TakeSet(this, limit, rt.explicit_at, this.size) if limit else ArraySet([])
 
 
 @method(S, "order", "(ordering...: Any)")
 def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
-    return OrderSet(this, parse_orderings(rt, orderings), rt.own_at, this.size)
+    return OrderSet(this, parse_orderings(rt, orderings), rt.explicit_at, this.size)
 
 
 @method(S, "reverse")
@@ -203,13 +205,13 @@ def count(rt: Runtime, this: SetValue) -> int:
 
 @method(S, "includes", "(element: Any)", effect=READ)
 def includes(rt: Runtime, this: SetValue, element: Any) -> bool:
-    return any(same(rt, item, element) for item in iterate(rt, this))
+    return any(structurally_equal(rt, item, element) for item in iterate(rt, this))
 
 
 @method(S, "firstWhere", "(predicate/pred: F1)", effect=READ)
 def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     for item in iterate(rt, this):
-        if holds(rt, predicate, item, rt.own_at):
+        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
     return None
 
@@ -217,7 +219,7 @@ def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 @method(S, "lastWhere", "(predicate/pred: F1)", effect=READ)
 def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     for item in reversed(read_all(rt, this)):
-        if holds(rt, predicate, item, rt.own_at):
+        if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
     return None
 
@@ -225,7 +227,7 @@ def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 @method(S, "any", "(predicate: F1)", effect=READ)
 def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
     return any(
-        truth(call_value(rt, predicate, (item,)))
+        predicate_result(call_value(rt, predicate, (item,)))
         for items in pages(rt, this, 256)
         for item in items
     )
@@ -234,7 +236,7 @@ def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 @method(S, "every", "(predicate: F1)", effect=READ)
 def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
     return all(
-        truth(call_value(rt, predicate, (item,)))
+        predicate_result(call_value(rt, predicate, (item,)))
         for items in pages(rt, this, 256)
         for item in items
     )
@@ -250,11 +252,11 @@ def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
 
 def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[list[Any]]:
     """Yield the whole set in pages, so that a callback's writes do not disturb the reading."""
-    place = None
+    position = None
     while True:
-        items, place = page(rt, source, size, place)
+        items, position = page(rt, source, size, position)
         yield items
-        if place is None:
+        if position is None:
             return
 
 
@@ -266,11 +268,11 @@ def fold_right(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
 @method(S, "reduce", "(reducer: F2)", effect=READ)
 def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
     accumulated: Any = None
-    begun = False
+    started = False
     for items in pages(rt, this):
         for item in items:
-            accumulated = call_value(rt, reducer, (accumulated, item)) if begun else item
-            begun = True
+            accumulated = call_value(rt, reducer, (accumulated, item)) if started else item
+            started = True
     return accumulated
 
 
@@ -283,7 +285,7 @@ def reduce_right(rt: Runtime, this: SetValue, reducer: Any) -> Any:
 def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
     for items in pages(rt, this):
         if items:
-            seed = call_value(rt, combiner, (tree(rt, items, combiner), seed))
+            seed = call_value(rt, combiner, (combine_pairwise(rt, items, combiner), seed))
     return seed
 
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from faunadb.fql.runtime.arithmetic import parse_integer, parse_number
 from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
-from faunadb.fql.runtime.display import sized, units
+from faunadb.fql.runtime.display import checked_string, utf16_length
 from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds, too_large
-from faunadb.fql.runtime.operators import concatenated
+from faunadb.fql.runtime.operators import concatenate
 from faunadb.fql.runtime.registry import getter, method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.model.doubles import parse_double
@@ -19,10 +19,10 @@ from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
 S = "String#"
 
 
-def scan(rt: Runtime, text: str) -> None:
+def _charge_scan(rt: Runtime, text: str) -> None:
     """Pay for looking through a text."""
     if len(text) > 64:
-        rt.tick(len(text) >> 6)
+        rt.charge(len(text) >> 6)
 
 
 @getter(S, "length")
@@ -39,7 +39,7 @@ def at(rt: Runtime, this: str, index: int) -> str:
 
 @method(S, "concat", "(other: String)")
 def concat(rt: Runtime, this: str, other: str) -> str:
-    return concatenated(rt, this, other)
+    return concatenate(rt, this, other)
 
 
 @method(S, "endsWith", "(suffix: String)")
@@ -54,34 +54,34 @@ def starts_with(rt: Runtime, this: str, prefix: str) -> bool:
 
 @method(S, "includes", "(pattern: String)")
 def includes(rt: Runtime, this: str, pattern: str) -> bool:
-    scan(rt, this)
+    _charge_scan(rt, this)
     return pattern in this
 
 
 @method(S, "indexOf", "(pattern: String)", "(pattern: String, start: Int)")
 def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> int | None:
-    scan(rt, this)
+    _charge_scan(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
-    place = this.find(pattern, start or 0)
-    return None if place < 0 else place
+    position = this.find(pattern, start or 0)
+    return None if position < 0 else position
 
 
 @method(S, "lastIndexOf", "(pattern: String)", "(pattern: String, end: Int)")
 def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) -> int | None:
-    scan(rt, this)
+    _charge_scan(rt, this)
     if end is not None and not 0 <= end < len(this):
         raise out_of_bounds(end, len(this))
     searched = this if end is None else this[: end + len(pattern)]
-    place = searched[::-1].find(pattern[::-1])  # `rfind` may take quadratic time
-    return None if place < 0 else len(searched) - place - len(pattern)
+    position = searched[::-1].find(pattern[::-1])  # `rfind` may take quadratic time
+    return None if position < 0 else len(searched) - position - len(pattern)
 
 
 @method(S, "insert", "(index: Int, other: String)")
 def insert(rt: Runtime, this: str, index: int, other: str) -> str:
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
-    return sized(rt, this[:index] + other + this[index:])
+    return checked_string(rt, this[:index] + other + this[index:])
 
 
 @method(S, "replace", "(pattern: String, replacement: String)",
@@ -89,30 +89,30 @@ def insert(rt: Runtime, this: str, index: int, other: str) -> str:
 def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int = 1) -> str:
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
-    scan(rt, this)
+    _charge_scan(rt, this)
     if not pattern:  # matches at the start again and again
-        check_growth(rt, len(this), len(replacement), amount)
-        return sized(rt, replacement * amount + this)
-    check_growth(rt, len(this), len(replacement), min(amount, this.count(pattern)))
-    return sized(rt, this.replace(pattern, replacement, amount))
+        _check_result_size(rt, len(this), len(replacement), amount)
+        return checked_string(rt, replacement * amount + this)
+    _check_result_size(rt, len(this), len(replacement), min(amount, this.count(pattern)))
+    return checked_string(rt, this.replace(pattern, replacement, amount))
 
 
 @method(S, "replaceAll", "(pattern: String, replacement: String)")
 def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
-    scan(rt, this)
+    _charge_scan(rt, this)
     if not pattern:
         if not replacement:
             raise invalid_argument("pattern", "an empty pattern never stops matching")
         raise too_large(f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}")
-    check_growth(rt, len(this), len(replacement), this.count(pattern))
-    return sized(rt, this.replace(pattern, replacement))
+    _check_result_size(rt, len(this), len(replacement), this.count(pattern))
+    return checked_string(rt, this.replace(pattern, replacement))
 
 
-def check_growth(rt: Runtime, length: int, part: int, times: int) -> None:
+def _check_result_size(rt: Runtime, length: int, part: int, times: int) -> None:
     """Refuse a result that is too long before it is built."""
     if part * times > STRING_UNITS_MAX:
         raise too_large(f"string size {part * times} exceeds limit {STRING_UNITS_MAX}")
-    rt.tick((length + part * times) >> 6)
+    rt.charge((length + part * times) >> 6)
 
 
 @method(S, "slice", "(start: Int)", "(start: Int, end: Int)")
@@ -123,18 +123,18 @@ def slice_(rt: Runtime, this: str, start: int, end: int | None = None) -> str:
 
 @method(S, "split", "(separator: String)")
 def split(rt: Runtime, this: str, separator: str) -> list[str]:
-    scan(rt, this)
+    _charge_scan(rt, this)
     if separator:
         parts = this.split(separator)
-        rt.tick(len(parts))
+        rt.charge(len(parts))
         return parts
-    rt.tick(len(this))
-    if units(this) == 1:
+    rt.charge(len(this))
+    if utf16_length(this) == 1:
         return [this, ""]
-    return cut_units(this) if this else [""]
+    return utf16_units(this) if this else [""]
 
 
-def cut_units(text: str) -> list[str]:
+def utf16_units(text: str) -> list[str]:
     """Return every UTF-16 unit as a string of its own."""
     raw = text.encode("utf-16-be", "surrogatepass")
     return [chr(raw[i] << 8 | raw[i + 1]) for i in range(0, len(raw), 2)]
@@ -149,12 +149,12 @@ def split_at(rt: Runtime, this: str, index: int) -> list[str]:
 
 @method(S, "toLowerCase")
 def to_lower_case(rt: Runtime, this: str) -> str:
-    return sized(rt, this.lower())
+    return checked_string(rt, this.lower())
 
 
 @method(S, "toUpperCase")
 def to_upper_case(rt: Runtime, this: str) -> str:
-    return sized(rt, this.upper())
+    return checked_string(rt, this.upper())
 
 
 MARKS_ON_LOOP_MAX = 1000
@@ -168,16 +168,16 @@ IGNORABLE = frozenset(
 
 @method(S, "casefold", "()", "(format: String)")
 def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
-    scan(rt, this)
+    _charge_scan(rt, this)
     if len(this) > MARKS_ON_LOOP_MAX and not this.isascii():
-        rt.tick(STEPS_OFF_LOOP)  # many combining marks take quadratic time
+        rt.charge(STEPS_OFF_LOOP)  # many combining marks take quadratic time
     match form:
         case "NFKCCaseFold":
             if this.isascii():
                 return this.lower()
-            return sized(rt, _nfkc_casefold(this))
+            return checked_string(rt, _nfkc_casefold(this))
         case "NFC" | "NFD" | "NFKC" | "NFKD":
-            return sized(rt, unicodedata.normalize(form, this))
+            return checked_string(rt, unicodedata.normalize(form, this))
     raise invalid_argument(
         "format", "expected a casefold format (one of NFKCCaseFold, NFC, NFD, NFKC, or NFKD)"
     )
@@ -194,7 +194,7 @@ def _nfkc_casefold(text: str) -> str:
         text = folded
 
 
-def _radix(radix: int) -> int:
+def _checked_radix(radix: int) -> int:
     if not 2 <= radix <= 36:
         raise invalid_argument("format", "invalid radix, expected a number from 2-36")
     return radix
@@ -202,24 +202,24 @@ def _radix(radix: int) -> int:
 
 @method(S, "parseInt", "()", "(radix: Int)")
 def parse_int(rt: Runtime, this: str, radix: int = 10) -> int | None:
-    return parse_integer(this, _radix(radix), INT_MIN, INT_MAX)
+    return parse_integer(this, _checked_radix(radix), INT_MIN, INT_MAX)
 
 
 @method(S, "parseLong", "()", "(radix: Int)")
 def parse_long(rt: Runtime, this: str, radix: int = 10) -> int | None:
-    value = parse_integer(this, _radix(radix), LONG_MIN, LONG_MAX)
+    value = parse_integer(this, _checked_radix(radix), LONG_MIN, LONG_MAX)
     return None if value is None else Long(value)
 
 
 @method(S, "parseDouble")
 def parse_double_(rt: Runtime, this: str) -> float | None:
-    scan(rt, this)
+    _charge_scan(rt, this)
     return parse_double(this)
 
 
 @method(S, "parseNumber")
 def parse_number_(rt: Runtime, this: str) -> Any:
-    scan(rt, this)
+    _charge_scan(rt, this)
     return parse_number(this)
 
 

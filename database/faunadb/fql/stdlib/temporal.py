@@ -19,11 +19,11 @@ from faunadb.fql.stdlib.durations import (
     day_of_week,
     day_of_year,
     epoch_nanos,
-    exceeded,
     offset_nanos,
+    time_range_error,
     unit_nanos,
 )
-from faunadb.model.times import DATE_MAX, DATE_MIN, date_of, parse_date, parse_time
+from faunadb.model.times import DATE_MAX, DATE_MIN, days_to_date, parse_date, parse_time
 from faunadb.model.values import LONG_MAX, LONG_MIN, TRANSACTION_TIME, Date, Long, Time
 
 _DAY_NANOS = DAY_SECONDS * NANOS
@@ -68,9 +68,9 @@ def transaction_time(rt: Runtime, this: Any) -> Any:
 
 
 _DAY_FIELDS: dict[str, Callable[[int], int]] = {
-    "year": lambda days: date_of(days)[0],
-    "month": lambda days: date_of(days)[1],
-    "dayOfMonth": lambda days: date_of(days)[2],
+    "year": lambda days: days_to_date(days)[0],
+    "month": lambda days: days_to_date(days)[1],
+    "dayOfMonth": lambda days: days_to_date(days)[2],
     "dayOfWeek": day_of_week,
     "dayOfYear": day_of_year,
 }
@@ -109,28 +109,30 @@ def to_seconds(rt: Runtime, this: Time) -> float:
     return narrow(this.nanos // NANOS)
 
 
-def _bounded(offset: int, bound: str) -> int:
+def _checked_offset(offset: int, bound: str) -> int:
     """Refuse what java.time could not even add."""
     if not LONG_MIN <= offset // NANOS <= LONG_MAX:
-        raise exceeded(bound)
+        raise time_range_error(bound)
     return offset
 
 
 @method("Time#", "add", "(amount: Number, unit: String)")
 def time_add(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
-    return checked_time(this.nanos + _bounded(offset_nanos(amount, unit), "maximum"))
+    return checked_time(this.nanos + _checked_offset(offset_nanos(amount, unit), "maximum"))
 
 
 @method("Time#", "subtract", "(amount: Number, unit: String)")
 def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
-    return checked_time(this.nanos - _bounded(offset_nanos(amount, unit, "minimum"), "minimum"))
+    return checked_time(
+        this.nanos - _checked_offset(offset_nanos(amount, unit, "minimum"), "minimum")
+    )
 
 
 @method("Time#", "difference", "(start: Time, unit: String)")
 def time_difference(rt: Runtime, this: Time, start: Time, unit: str) -> float:
     span = this.nanos - start.nanos
-    whole = abs(span) // unit_nanos(unit)
-    return narrow(whole if span >= 0 else -whole)
+    count = abs(span) // unit_nanos(unit)
+    return narrow(count if span >= 0 else -count)
 
 
 def _date_offset(amount: float, unit: str) -> int:

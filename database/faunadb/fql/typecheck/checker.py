@@ -61,8 +61,8 @@ from faunadb.fql.syntax.unparse import unparse
 from faunadb.fql.typecheck.signatures import (
     ARITHMETIC,
     COMPARISONS,
-    NAMED,
-    SECRETS,
+    DEFINITION_TYPES,
+    SECRET_TYPES,
     collection_members,
     document_members,
     global_members,
@@ -77,109 +77,113 @@ from faunadb.model.schema import CollectionDefinition, Schema
 from faunadb.model.values import INT_MAX, INT_MIN, Date, Time, Uuid
 
 NODES_MAX = 2000
-_HERE: Span = (0, 0)
-ANY = TypeName("Any", _HERE)
-NULL = TypeName("Null", _HERE)
-NEVER = TypeName("Never", _HERE)
-BOOLEAN = TypeName("Boolean", _HERE)
-NUMBER = TypeName("Number", _HERE)
-STRING = TypeName("String", _HERE)
+_NO_SPAN: Span = (0, 0)
+ANY = TypeName("Any", _NO_SPAN)
+NULL = TypeName("Null", _NO_SPAN)
+NEVER = TypeName("Never", _NO_SPAN)
+BOOLEAN = TypeName("Boolean", _NO_SPAN)
+NUMBER = TypeName("Number", _NO_SPAN)
+STRING = TypeName("String", _NO_SPAN)
 _SCALARS = (BOOLEAN, NUMBER, STRING)
 _NUMBERS = ("Int", "Long", "Double", "Float")
-_MISSPELT = {name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")}
-_VALUES: dict[type, Type] = {
+_LOWERCASE_TYPE_NAMES = {
+    name.lower(): name for name in ("Any", "Null", "Number", "String", "Boolean")
+}
+_VALUE_TYPES: dict[type, Type] = {
     type(None): NULL,
     bool: BOOLEAN,
-    bytes: TypeName("Bytes", _HERE),
-    Time: TypeName("Time", _HERE),
-    Date: TypeName("Date", _HERE),
-    Uuid: TypeName("UUID", _HERE),
+    bytes: TypeName("Bytes", _NO_SPAN),
+    Time: TypeName("Time", _NO_SPAN),
+    Date: TypeName("Date", _NO_SPAN),
+    Uuid: TypeName("UUID", _NO_SPAN),
 }
 _THIS = "this'"
-_ITSELF = TypeName("Any", _HERE)  # of a function within its own definition
+_SELF_REFERENCE = TypeName("Any", _NO_SPAN)  # of a function within its own definition
 Names = dict[str, Type]
 
 
-class _Methods(msgspec.Struct, frozen=True):
+class _Overloads(msgspec.Struct, frozen=True):
     """The signatures of what is called, and what its value already tells of their `A`."""
 
     signatures: tuple[Type, ...]
     bound: Mapping[str, Type]
 
 
-class Checked(msgspec.Struct, frozen=True):
+class TypeCheckResult(msgspec.Struct, frozen=True):
     """The static type as text, and what a reader should be warned of."""
 
     type: str
     warnings: tuple[Diagnostic, ...]
 
 
-def type_query(request: Program, schema: Schema) -> Checked:
+def type_query(request: Program, schema: Schema) -> TypeCheckResult:
     """Type a query; raises `InvalidQuery` with everything in it that cannot run."""
     tree = parse_query(request.text, placeholders=len(request.values))
-    typer = _Typer(schema, request.values)
+    checker = _TypeChecker(schema, request.values)
     try:
-        found = typer.infer(tree, {n: typer.of_value(v) for n, v in request.arguments.items()})
+        found = checker.infer(
+            tree, {n: checker.value_type(v) for n, v in request.arguments.items()}
+        )
     except RecursionError:
         found = ANY
-    if typer.problems:
-        raise InvalidQuery(*typer.problems)
+    if checker.errors:
+        raise InvalidQuery(*checker.errors)
     if isinstance(found, TypeFunction):
         span = tree.statements[-1].span
         call = Hint("Call the function.", (span[1], span[1]), "()")
-        typer.warnings.append(Diagnostic("Function is not called.", span, hints=(call,)))
-    return Checked(unparse(found), tuple(typer.warnings))
+        checker.warnings.append(Diagnostic("Function is not called.", span, hints=(call,)))
+    return TypeCheckResult(unparse(found), tuple(checker.warnings))
 
 
 @cache
-def _read(text: str) -> Type:
+def _parse_type_text(text: str) -> Type:
     """Read the text of a type; what has defaults is more than one."""
     try:
-        found: Type = _placeless(parse_type(text))
+        found: Type = _without_spans(parse_type(text))
     except InvalidQuery:
         return ANY
     return found
 
 
-def _placeless(node: Any) -> Any:
+def _without_spans(node: Any) -> Any:
     if isinstance(node, tuple):
-        return tuple(_placeless(part) for part in node)
+        return tuple(_without_spans(part) for part in node)
     if not isinstance(node, Node):
         return node
-    parts = {name: _placeless(getattr(node, name)) for name in node.__struct_fields__}
+    parts = {name: _without_spans(getattr(node, name)) for name in node.__struct_fields__}
     if isinstance(node, TypeNullable):
         return _union((parts["base"], NULL))
-    return type(node)(**parts | {"span": _HERE})
+    return type(node)(**parts | {"span": _NO_SPAN})
 
 
-def _widened(known: Type) -> Type:
+def _widen(type_: Type) -> Type:
     """Return the type that a literal, or each of several, belongs to."""
-    if isinstance(known, TypeUnion):
-        first, *others = map(_widened, known.members)
-        return first if all(other == first for other in others) else known
-    if isinstance(known, TypeName) and known.name in _NUMBERS:
+    if isinstance(type_, TypeUnion):
+        first, *others = map(_widen, type_.members)
+        return first if all(other == first for other in others) else type_
+    if isinstance(type_, TypeName) and type_.name in _NUMBERS:
         return NUMBER
-    if not isinstance(known, TypeLiteral):
-        return known
-    return STRING if type(known.value) is str else _VALUES.get(type(known.value), NUMBER)
+    if not isinstance(type_, TypeLiteral):
+        return type_
+    return STRING if type(type_.value) is str else _VALUE_TYPES.get(type(type_.value), NUMBER)
 
 
-def _told(known: Type) -> str:
+def _type_in_error(type_: Type) -> str:
     """Write a type for a refusal, which names the closest type of a literal and not its value."""
-    if not isinstance(known, TypeLiteral):
-        return unparse(known)
-    if isinstance(known.value, float):
+    if not isinstance(type_, TypeLiteral):
+        return unparse(type_)
+    if isinstance(type_.value, float):
         return "Double"
-    if type(known.value) is int:
-        return "Int" if INT_MIN <= known.value <= INT_MAX else "Long"
-    return unparse(_widened(known))
+    if type(type_.value) is int:
+        return "Int" if INT_MIN <= type_.value <= INT_MAX else "Long"
+    return unparse(_widen(type_))
 
 
-def _misfit(given: str, wanted: str) -> str:
-    return f"Type `{given}` is not a subtype of `{wanted}`"
+def _subtype_message(given: str, expected_type: str) -> str:
+    return f"Type `{given}` is not a subtype of `{expected_type}`"
 
 
-def _holds(name: str, found: Type) -> bool:
+def _may_be_instance(name: str, found: Type) -> bool:
     """Return whether a value of a type may be what a name says; doubts are in its favour."""
     if name not in SCALARS or not (found == NULL or isinstance(found, TypeLiteral)):
         return True
@@ -187,14 +191,14 @@ def _holds(name: str, found: Type) -> bool:
     return SCALARS[name](value) or (name == "Double" and type(value) is int)
 
 
-def _without_null(known: Type) -> Type:
-    if known == NULL:
+def _without_null(type_: Type) -> Type:
+    if type_ == NULL:
         return NEVER
-    if isinstance(known, TypeUnion):
-        return _union(member for member in known.members if member != NULL)
-    if isinstance(known, TypeApplication) and known.name in ("Ref", "NamedRef"):
-        return known.arguments[0]
-    return known
+    if isinstance(type_, TypeUnion):
+        return _union(member for member in type_.members if member != NULL)
+    if isinstance(type_, TypeApplication) and type_.name in ("Ref", "NamedRef"):
+        return type_.arguments[0]
+    return type_
 
 
 def _union(types: Iterable[Type]) -> Type:
@@ -202,19 +206,19 @@ def _union(types: Iterable[Type]) -> Type:
     found: dict[Any, Type] = {}
     for one in types:
         for member in one.members if isinstance(one, TypeUnion) else (one,):
-            key = _likeness(member)
-            found[key] = _joined(found[key], member) if key in found else member
+            key = _merge_key(member)
+            found[key] = _merge(found[key], member) if key in found else member
     if ANY in found:
         return ANY
     if all((bool, value) in found for value in (True, False)):
         found[BOOLEAN] = BOOLEAN
-    kept = [t for t in found.values() if not isinstance(t, TypeLiteral) or _widened(t) not in found]
+    kept = [t for t in found.values() if not isinstance(t, TypeLiteral) or _widen(t) not in found]
     kept = [one for one in kept if one != NEVER] or kept
     kept.sort(key=lambda one: one == NULL)
-    return kept[0] if len(kept) == 1 else TypeUnion(tuple(kept), _HERE) if kept else ANY
+    return kept[0] if len(kept) == 1 else TypeUnion(tuple(kept), _NO_SPAN) if kept else ANY
 
 
-def _likeness(member: Type) -> Any:
+def _merge_key(member: Type) -> Any:
     """Return what two types have in common that are joined part by part."""
     match member:
         case TypeLiteral(value=value):
@@ -226,47 +230,49 @@ def _likeness(member: Type) -> Any:
     return member
 
 
-def _joined(one: Type, other: Type) -> Type:
+def _merge(one: Type, other: Type) -> Type:
     if one == other:
         return one
     match one, other:
         case TypeTuple(), TypeTuple():
             pairs = zip(one.elements, other.elements, strict=True)
-            return TypeTuple(tuple(_either(a, b) for a, b in pairs), _HERE)
+            return TypeTuple(tuple(_union_pair(a, b) for a, b in pairs), _NO_SPAN)
         case TypeObject(), TypeObject():
             fields = zip(one.fields, other.fields, strict=True)
-            joined = (TypeField(a.key, _either(a.type, b.type), None, _HERE) for a, b in fields)
-            return TypeObject(tuple(joined), None, open=False, span=_HERE)
+            joined = (
+                TypeField(a.key, _union_pair(a.type, b.type), None, _NO_SPAN) for a, b in fields
+            )
+            return TypeObject(tuple(joined), None, open=False, span=_NO_SPAN)
     return one
 
 
-def _either(one: Type, other: Type) -> Type:
+def _union_pair(one: Type, other: Type) -> Type:
     return one if one == other else _union((one, other))
 
 
-class _Typer:
+class _TypeChecker:
     def __init__(self, schema: Schema, values: Sequence[Any]) -> None:
         self.schema = schema
         self.values = values
-        self.problems: list[Diagnostic] = []
+        self.errors: list[Diagnostic] = []
         self.warnings: list[Diagnostic] = []
         self.sizes: dict[int, tuple[Node, int]] = {}  # by identity, with what keeps it alive
 
-    def made(self, known: Type) -> Type:
+    def limit_size(self, type_: Type) -> Type:
         """Return a type that was put together, `Any` when it became too large to tell."""
-        return ANY if self.size(known) > NODES_MAX else known
+        return ANY if self.size(type_) > NODES_MAX else type_
 
-    def size(self, known: Node) -> int:
+    def size(self, type_: Node) -> int:
         """Return how many nodes are written for a type; each is looked at once."""
-        if id(known) not in self.sizes:
-            self.sizes[id(known)] = known, 1 + sum(map(self.size, children(known)))
-        return self.sizes[id(known)][1]
+        if id(type_) not in self.sizes:
+            self.sizes[id(type_)] = type_, 1 + sum(map(self.size, children(type_)))
+        return self.sizes[id(type_)][1]
 
-    def refuse(self, message: str, span: Span, *hints: Hint) -> Type:
-        self.problems.append(Diagnostic(message, span, hints=hints))
+    def report(self, message: str, span: Span, *hints: Hint) -> Type:
+        self.errors.append(Diagnostic(message, span, hints=hints))
         return ANY
 
-    def of_value(self, value: Any) -> Type:
+    def value_type(self, value: Any) -> Type:
         """Return the type of a value of the request."""
         match value:
             case bool():
@@ -274,57 +280,57 @@ class _Typer:
             case float() if not math.isfinite(value):
                 return NUMBER
             case int() | float() | str():
-                return TypeLiteral(value, _HERE)
+                return TypeLiteral(value, _NO_SPAN)
             case list():
-                return self.tuple_([self.of_value(item) for item in value])
+                return self.tuple_([self.value_type(item) for item in value])
             case dict():
-                return self.object_({key: self.of_value(item) for key, item in value.items()})
+                return self.object_({key: self.value_type(item) for key, item in value.items()})
             case ModuleArgument(name=name):
                 return self.global_(name) or ANY
             case DocumentArgument(coll=coll):
-                return TypeName(coll, _HERE)
-        return _VALUES.get(type(value), ANY)
+                return TypeName(coll, _NO_SPAN)
+        return _VALUE_TYPES.get(type(value), ANY)
 
     def tuple_(self, parts: list[Type]) -> Type:
-        return self.made(TypeTuple(tuple(parts), _HERE))
+        return self.limit_size(TypeTuple(tuple(parts), _NO_SPAN))
 
     def object_(self, fields: Mapping[str, Type]) -> Type:
-        made = tuple(TypeField(key, known, None, _HERE) for key, known in fields.items())
-        return self.made(TypeObject(made, None, open=False, span=_HERE))
+        entries = tuple(TypeField(key, type_, None, _NO_SPAN) for key, type_ in fields.items())
+        return self.entries(TypeObject(entries, None, open=False, span=_NO_SPAN))
 
     def global_(self, name: str) -> Type | None:
         """Return the type of a name that nothing binds, None when there is no such name."""
         name = {"Credentials": "Credential"}.get(name, name)
         if name in global_members():
-            return _function(global_members()[name])
+            return _global_function_type(global_members()[name])
         if module_members(name) is not None:
-            kind = "Collection" if name in (*NAMED, *SECRETS) else "Module"
-            return TypeName(f"{name}{kind}", _HERE)
+            kind = "Collection" if name in (*DEFINITION_TYPES, *SECRET_TYPES) else "Module"
+            return TypeName(f"{name}{kind}", _NO_SPAN)
         found = self.schema.names.get(name)
         if found is None:
             return None
         if isinstance(found, CollectionDefinition):
-            return TypeName(f"{name}Collection", _HERE)
-        return ANY if found.signature is None else _read(found.signature)
+            return TypeName(f"{name}Collection", _NO_SPAN)
+        return ANY if found.signature is None else _parse_type_text(found.signature)
 
     # ------------------------------------------------------------ expressions
 
     def infer(self, node: Any, names: Names) -> Type:
         """Return the type of an expression."""
-        return self.made(_RULES.get(type(node), _unknown)(self, node, names))
+        return self.limit_size(_RULES.get(type(node), _unknown)(self, node, names))
 
-    def scalar(self, known: Type, expected: Type, span: Span) -> None:
+    def check_scalar(self, type_: Type, expected: Type, span: Span) -> None:
         """Refuse a literal that is of another type than the scalar one that is needed."""
-        own = _widened(known)
-        if own in _SCALARS and expected in _SCALARS and own != expected:
-            self.refuse(_misfit(_told(known), unparse(expected)), span)
+        widened = _widen(type_)
+        if widened in _SCALARS and expected in _SCALARS and widened != expected:
+            self.report(_subtype_message(_type_in_error(type_), unparse(expected)), span)
 
     def variable(self, node: Variable, names: Names) -> Type:
         found = names.get(node.name) or self.global_(node.name)
-        if found is _ITSELF:
+        if found is _SELF_REFERENCE:
             text = f"Recursively defined `{node.name}` needs explicit type."
-            return self.refuse(text, node.span)
-        return found or self.refuse(f"Unbound variable `{node.name}`", node.span)
+            return self.report(text, node.span)
+        return found or self.report(f"Unbound variable `{node.name}`", node.span)
 
     def block(self, node: Block, names: Names) -> Type:
         names = dict(names)
@@ -332,39 +338,41 @@ class _Typer:
         for statement in node.statements:
             if isinstance(statement, Let):
                 if isinstance(statement.value, Lambda):
-                    names.setdefault(statement.name, _ITSELF)
+                    names.setdefault(statement.name, _SELF_REFERENCE)
                 found = self.infer(statement.value, names)
-                names[statement.name] = self.declared(statement, found)
+                names[statement.name] = self.declared_type(statement, found)
             else:
                 found = self.infer(statement, names)
         return found
 
-    def declared(self, node: Let, found: Type) -> Type:
+    def declared_type(self, node: Let, found: Type) -> Type:
         """Return the type of a name; one that is written down must exist and hold a literal."""
         if node.type is None or node.type == TypeName("_", node.type.span):
             return found
         if not isinstance(node.type, TypeName):
             return ANY
         name, span = node.type.name, node.type.span
-        if name in _MISSPELT:
-            text = f"Unknown type `{name}`. Did you mean `{_MISSPELT[name]}`?"
+        if name in _LOWERCASE_TYPE_NAMES:
+            text = f"Unknown type `{name}`. Did you mean `{_LOWERCASE_TYPE_NAMES[name]}`?"
             self.warnings.append(Diagnostic(text, span))
             return ANY
-        if name not in SCALARS and not self.exists(name):
-            return self.refuse(f"Unknown type `{name}`", span)
-        if not _holds(name, found):
-            cause = Hint(_misfit(_told(found), name), node.value.span, kind=HintKind.CAUSE)
-            self.refuse(_misfit(unparse(found), name), node.name_span, cause)
-        return TypeName(name, _HERE)
+        if name not in SCALARS and not self.type_exists(name):
+            return self.report(f"Unknown type `{name}`", span)
+        if not _may_be_instance(name, found):
+            cause = Hint(
+                _subtype_message(_type_in_error(found), name), node.value.span, kind=HintKind.CAUSE
+            )
+            self.report(_subtype_message(unparse(found), name), node.name_span, cause)
+        return TypeName(name, _NO_SPAN)
 
-    def exists(self, name: str) -> bool:
+    def type_exists(self, name: str) -> bool:
         """Return whether there is a type of this name; a missing document has one, too."""
-        plain = name.removeprefix("Null")
-        own = (*NAMED.values(), *SECRETS, "SetCursor")
-        return plain in own or self.members(TypeName(plain, _HERE))[0] is not None
+        base = name.removeprefix("Null")
+        built_in = (*DEFINITION_TYPES.values(), *SECRET_TYPES, "SetCursor")
+        return base in built_in or self.members(TypeName(base, _NO_SPAN))[0] is not None
 
     def if_(self, node: If, names: Names) -> Type:
-        self.scalar(self.infer(node.condition, names), BOOLEAN, node.condition.span)
+        self.check_scalar(self.infer(node.condition, names), BOOLEAN, node.condition.span)
         then = self.infer(node.then, names)
         if node.otherwise is None:
             return NULL
@@ -377,49 +385,49 @@ class _Typer:
         return STRING
 
     def logical(self, node: Logical, names: Names) -> Type:
-        known = [self.infer(operand, names) for operand in node.operands]
+        type_ = [self.infer(operand, names) for operand in node.operands]
         if node.operator == "??":
-            return _union((*map(_without_null, known[:-1]), known[-1]))
-        for one, operand in zip(known, node.operands, strict=True):
-            self.scalar(one, BOOLEAN, operand.span)
+            return _union((*map(_without_null, type_[:-1]), type_[-1]))
+        for one, operand in zip(type_, node.operands, strict=True):
+            self.check_scalar(one, BOOLEAN, operand.span)
         return BOOLEAN
 
     def binary(self, node: Binary, names: Names) -> Type:
         left, right = self.infer(node.left, names), self.infer(node.right, names)
         if node.operator in (*COMPARISONS, "isa"):
             return BOOLEAN
-        own = _widened(left)
-        if node.operator == "+" and own == STRING:
+        widened = _widen(left)
+        if node.operator == "+" and widened == STRING:
             return STRING
-        if own == NUMBER:
-            self.scalar(right, NUMBER, node.right.span)
+        if widened == NUMBER:
+            self.check_scalar(right, NUMBER, node.right.span)
             return NUMBER
         return NUMBER if node.operator in ARITHMETIC else ANY
 
     def unary(self, node: Unary, names: Names) -> Type:
-        known = self.infer(node.operand, names)
+        type_ = self.infer(node.operand, names)
         if node.operator == "!":
-            self.scalar(known, BOOLEAN, node.operand.span)
+            self.check_scalar(type_, BOOLEAN, node.operand.span)
             return BOOLEAN
-        return NUMBER if _widened(known) == NUMBER else ANY
+        return NUMBER if _widen(type_) == NUMBER else ANY
 
     def function(
         self, node: Lambda | ShortLambda, names: Names, given: Sequence[Type] = ()
     ) -> Type:
         """Type a lambda whose first parameters have the types `given`."""
         if isinstance(node, ShortLambda):
-            own = [_THIS]
+            parameter_names = [_THIS]
         else:
-            own = [parameter.name for parameter in node.parameters]
-        kinds = [*given[: len(own)], *([ANY] * (len(own) - len(given)))]
-        inside = names | dict(zip(own, kinds, strict=True))
+            parameter_names = [parameter.name for parameter in node.parameters]
+        kinds = [*given[: len(parameter_names)], *([ANY] * (len(parameter_names) - len(given)))]
+        body_names = names | dict(zip(parameter_names, kinds, strict=True))
         variadic = node.variadic if isinstance(node, Lambda) else None
         if variadic is not None:
-            inside[variadic.name] = ANY
-        result = self.infer(node.body, inside)
-        parameters = tuple(TypeParameter(None, kind, _HERE) for kind in kinds)
-        rest = None if variadic is None else TypeParameter(None, ANY, _HERE)
-        return self.made(TypeFunction(parameters, rest, result, _HERE))
+            body_names[variadic.name] = ANY
+        result = self.infer(node.body, body_names)
+        parameters = tuple(TypeParameter(None, kind, _NO_SPAN) for kind in kinds)
+        rest = None if variadic is None else TypeParameter(None, ANY, _NO_SPAN)
+        return self.limit_size(TypeFunction(parameters, rest, result, _NO_SPAN))
 
     def project(self, node: Project, names: Names) -> Type:
         base = self.infer(node.base, names)
@@ -429,92 +437,97 @@ class _Typer:
         fields = {entry.key: self.infer(entry.value, inside) for entry in node.entries}
         if element == ANY and wrap is None:
             return ANY
-        shown = self.object_(fields)
-        found = shown if wrap is None else TypeApplication(wrap, (shown,), _HERE)
+        projected = self.object_(fields)
+        found = projected if wrap is None else TypeApplication(wrap, (projected,), _NO_SPAN)
         return found if given == base else _union((found, NULL))
 
-    def is_document(self, known: Type) -> bool:
-        return isinstance(known, TypeName) and isinstance(
-            self.schema.names.get(known.name), CollectionDefinition
+    def is_document(self, type_: Type) -> bool:
+        return isinstance(type_, TypeName) and isinstance(
+            self.schema.names.get(type_.name), CollectionDefinition
         )
 
     # ------------------------------------------------------------ chains
 
     def chain(self, node: Chain, names: Names) -> Type:
-        known, optional = self.infer(node.base, names), False
+        type_, optional = self.infer(node.base, names), False
         end = node.base.span[1]
         for link in node.links:
             if isinstance(link, Bang):
-                known, optional = _without_null(known), False
+                type_, optional = _without_null(type_), False
                 continue
             if link.optional:
-                known, optional = _without_null(known), True
-            known = self.link(known, link, names, end)
+                type_, optional = _without_null(type_), True
+            type_ = self.link(type_, link, names, end)
             end = link.span[1]
-        return _union((known, NULL)) if optional else known
+        return _union((type_, NULL)) if optional else type_
 
-    def link(self, known: Type, link: Link, names: Names, end: int) -> Type:
+    def link(self, type_: Type, link: Link, names: Names, end: int) -> Type:
         match link:
             case Field(name=name, span=span):
-                found = self.member(known, name, span, end)
-                return _function_of(found) if isinstance(found, _Methods) else found
+                found = self.member(type_, name, span, end)
+                return _method_value_type(found) if isinstance(found, _Overloads) else found
             case Method(name=name, name_span=span, arguments=arguments):
-                found = self.member(known, name, span, end)
+                found = self.member(type_, name, span, end)
                 return self.apply(found, arguments, link.span, names)
             case Call(arguments=arguments):
-                return self.apply(self.constructor(known), arguments, link.span, names)
+                return self.apply(self.constructor(type_), arguments, link.span, names)
             case Index(arguments=arguments):
-                return self.index(known, [self.infer(one, names) for one in arguments])
+                return self.index(type_, [self.infer(one, names) for one in arguments])
         return ANY
 
-    def index(self, known: Type, keys: list[Type]) -> Type:
-        match known, keys:
-            case TypeTuple(elements=parts), [TypeLiteral(value=int(place))] if place < len(parts):
-                return parts[place] if place >= 0 else ANY
+    def index(self, type_: Type, keys: list[Type]) -> Type:
+        match type_, keys:
+            case TypeTuple(elements=parts), [TypeLiteral(value=int(position))] if position < len(
+                parts
+            ):
+                return parts[position] if position >= 0 else ANY
             case TypeObject(), [TypeLiteral(value=str(name))]:
-                return next((field.type for field in known.fields if field.key == name), ANY)
-        return STRING if _widened(known) == STRING else ANY
+                return next((field.type for field in type_.fields if field.key == name), ANY)
+        return STRING if _widen(type_) == STRING else ANY
 
-    def member(self, known: Type, name: str, span: Span, end: int) -> Type | _Methods:
+    def member(self, type_: Type, name: str, span: Span, end: int) -> Type | _Overloads:
         """Return the type of a field, or the signatures of a method."""
-        own = _widened(known)
-        if isinstance(own, TypeObject):
-            for field in own.fields:
+        widened = _widen(type_)
+        if isinstance(widened, TypeObject):
+            for field in widened.fields:
                 if field.key == name:
                     return field.type
-            return own.wildcard or self.missing(known, name, span, end)
-        members, bound = self.members(own)
+            return widened.wildcard or self.missing_field(type_, name, span, end)
+        members, bound = self.members(widened)
         if members is None:
             return ANY
         if name in members:
-            return _signatures(members[name], bound)
-        coll = self.schema.names.get(own.name) if isinstance(own, TypeName) else None
+            return _member_type(members[name], bound)
+        coll = self.schema.names.get(widened.name) if isinstance(widened, TypeName) else None
         if isinstance(coll, CollectionDefinition):
             return next(
-                (_read(field.signature) for field in coll.fields if field.name == name), ANY
+                (_parse_type_text(field.signature) for field in coll.fields if field.name == name),
+                ANY,
             )
-        if own in _SCALARS or own == NULL:
-            return self.missing(known, name, span, end)
+        if widened in _SCALARS or widened == NULL:
+            return self.missing_field(type_, name, span, end)
         return ANY
 
-    def missing(self, known: Type, name: str, span: Span, end: int) -> Type:
+    def missing_field(self, type_: Type, name: str, span: Span, end: int) -> Type:
         guard = Hint("Use the ! or ?. operator to handle the null case", (end, end), "!")
-        hints = (guard,) if known == NULL else ()
-        return self.refuse(f"Type `{_told(known)}` does not have field `{name}`", span, *hints)
+        hints = (guard,) if type_ == NULL else ()
+        return self.report(
+            f"Type `{_type_in_error(type_)}` does not have field `{name}`", span, *hints
+        )
 
-    def members(self, known: Type) -> tuple[Mapping[str, tuple[str, ...]] | None, dict[str, Type]]:
+    def members(self, type_: Type) -> tuple[Mapping[str, tuple[str, ...]] | None, dict[str, Type]]:
         """Return the members of a type, and what `A` stands for in them."""
-        if isinstance(known, TypeTuple):
-            return instance_members("Array"), {"A": _union(known.elements)}
-        if isinstance(known, TypeApplication):
-            return instance_members(known.name), {"A": known.arguments[0]}
-        if not isinstance(known, TypeName):
+        if isinstance(type_, TypeTuple):
+            return instance_members("Array"), {"A": _union(type_.elements)}
+        if isinstance(type_, TypeApplication):
+            return instance_members(type_.name), {"A": type_.arguments[0]}
+        if not isinstance(type_, TypeName):
             return None, {}
-        name = known.name
+        name = type_.name
         if name.endswith("Module"):
             return module_members(name.removesuffix("Module")), {}
         coll = name.removesuffix("Collection")
-        if coll != name and coll in (*NAMED, *SECRETS):
+        if coll != name and coll in (*DEFINITION_TYPES, *SECRET_TYPES):
             return module_members(coll), {}
         found = self.schema.names.get(coll)
         if coll != name and isinstance(found, CollectionDefinition):
@@ -523,72 +536,72 @@ class _Typer:
             return document_members(name), {}
         return instance_members(name), {}
 
-    def constructor(self, known: Type) -> Type | _Methods:
-        members, bound = self.members(known)
+    def constructor(self, type_: Type) -> Type | _Overloads:
+        members, bound = self.members(type_)
         if members is not None and "()" in members:
-            return _signatures(members["()"], bound)
-        return known
+            return _member_type(members["()"], bound)
+        return type_
 
     # ------------------------------------------------------------ calls
 
     def apply(
-        self, callee: Type | _Methods, arguments: Sequence[Any], span: Span, names: Names
+        self, callee: Type | _Overloads, arguments: Sequence[Any], span: Span, names: Names
     ) -> Type:
         """Return what a call gives; the number of arguments chooses the signature."""
-        known = callee if isinstance(callee, _Methods) else _Methods((callee,), {})
-        fitting = [one for one in known.signatures if _accepts(one, len(arguments))]
-        chosen = fitting[0] if fitting else None
+        type_ = callee if isinstance(callee, _Overloads) else _Overloads((callee,), {})
+        candidates = [one for one in type_.signatures if _accepts(one, len(arguments))]
+        chosen = candidates[0] if candidates else None
         if not isinstance(chosen, TypeFunction):
             for argument in arguments:
                 self.infer(argument, names)
-            if not fitting and len(known.signatures) == 1:
-                self.wrong_arity(known.signatures[0], len(arguments), span)
+            if not candidates and len(type_.signatures) == 1:
+                self.wrong_arity(type_.signatures[0], len(arguments), span)
             return ANY
-        bound = dict(known.bound)
+        bound = dict(type_.bound)
         for parameter, argument in zip(chosen.parameters, arguments, strict=False):
-            self.argument(parameter.type, argument, names, bound, certain=len(fitting) == 1)
+            self.argument(parameter.type, argument, names, bound, unambiguous=len(candidates) == 1)
         for argument in arguments[len(chosen.parameters) :]:
             self.infer(argument, names)
-        return self.made(_filled(chosen.result, bound))
+        return self.limit_size(_substitute(chosen.result, bound))
 
     def wrong_arity(self, callee: Type, given: int, span: Span) -> None:
         assert isinstance(callee, TypeFunction)
         expected = len(callee.parameters)
-        many = "called with too many" if given > expected else "not called with enough"
-        text = f"Function was {many} arguments. Expected {expected}, received {given}"
-        self.refuse(text, span)
+        problem = "called with too many" if given > expected else "not called with enough"
+        text = f"Function was {problem} arguments. Expected {expected}, received {given}"
+        self.report(text, span)
 
     def argument(
-        self, expected: Type, node: Any, names: Names, bound: dict[str, Type], *, certain: bool
+        self, expected: Type, node: Any, names: Names, bound: dict[str, Type], *, unambiguous: bool
     ) -> None:
         """Type an argument; learn from it what `A` and `B` of the signature are."""
         if isinstance(expected, TypeFunction) and isinstance(node, Lambda | ShortLambda):
-            given = [_filled(parameter.type, bound) for parameter in expected.parameters]
+            given = [_substitute(parameter.type, bound) for parameter in expected.parameters]
             found = self.function(node, names, given)
         else:
             found = self.infer(node, names)
-        if certain:
-            self.scalar(found, expected, node.span)
-        _learn(expected, found, bound)
+        if unambiguous:
+            self.check_scalar(found, expected, node.span)
+        _bind_variables(expected, found, bound)
 
 
-def _function(signatures: tuple[str, ...]) -> Type:
-    return _read(signatures[0])
+def _global_function_type(signatures: tuple[str, ...]) -> Type:
+    return _parse_type_text(signatures[0])
 
 
-def _function_of(methods: _Methods) -> Type:
+def _method_value_type(methods: _Overloads) -> Type:
     """Return the type of a method that is read and not called."""
     only = methods.signatures[0] if len(methods.signatures) == 1 else ANY
-    filled: Type = _filled(only, methods.bound)
+    filled: Type = _substitute(only, methods.bound)
     return filled
 
 
-def _signatures(texts: tuple[str, ...], bound: Mapping[str, Type]) -> Type | _Methods:
-    read = [_read(text) for text in texts]
+def _member_type(texts: tuple[str, ...], bound: Mapping[str, Type]) -> Type | _Overloads:
+    read = [_parse_type_text(text) for text in texts]
     functions = tuple(one for one in read if isinstance(one, TypeFunction))
     if functions:
-        return _Methods(functions, bound)
-    filled: Type = _filled(read[0], bound)
+        return _Overloads(functions, bound)
+    filled: Type = _substitute(read[0], bound)
     return filled
 
 
@@ -599,82 +612,84 @@ def _accepts(callee: Type, count: int) -> bool:
     return count == fixed or (callee.variadic is not None and count > fixed)
 
 
-def _elements(known: Type) -> tuple[Type, str | None]:
+def _elements(type_: Type) -> tuple[Type, str | None]:
     """Return what a projection is applied to, and the container around it."""
-    if isinstance(known, TypeTuple):
-        return _union(known.elements), "Array"
-    if isinstance(known, TypeApplication) and known.name in ("Array", "Set", "EventSource"):
-        return known.arguments[0], known.name
-    return known if isinstance(known, TypeObject) else ANY, None
+    if isinstance(type_, TypeTuple):
+        return _union(type_.elements), "Array"
+    if isinstance(type_, TypeApplication) and type_.name in ("Array", "Set", "EventSource"):
+        return type_.arguments[0], type_.name
+    return type_ if isinstance(type_, TypeObject) else ANY, None
 
 
-def _filled(known: Any, bound: Mapping[str, Type]) -> Any:
+def _substitute(type_: Any, bound: Mapping[str, Type]) -> Any:
     """Put in what `A` and `B` are; what is not known is `Any`."""
-    if isinstance(known, TypeName) and known.name in ("A", "B"):
-        return bound.get(known.name, ANY)
-    if isinstance(known, tuple):
-        return tuple(_filled(part, bound) for part in known)
-    if not isinstance(known, Node) or isinstance(known, TypeName | TypeLiteral):
-        return known
-    if isinstance(known, TypeUnion):
-        return _union(_filled(member, bound) for member in known.members)
-    parts = {n: _filled(getattr(known, n), bound) for n in known.__struct_fields__}
-    return type(known)(**parts)
+    if isinstance(type_, TypeName) and type_.name in ("A", "B"):
+        return bound.get(type_.name, ANY)
+    if isinstance(type_, tuple):
+        return tuple(_substitute(part, bound) for part in type_)
+    if not isinstance(type_, Node) or isinstance(type_, TypeName | TypeLiteral):
+        return type_
+    if isinstance(type_, TypeUnion):
+        return _union(_substitute(member, bound) for member in type_.members)
+    parts = {n: _substitute(getattr(type_, n), bound) for n in type_.__struct_fields__}
+    return type(type_)(**parts)
 
 
-def _learn(expected: Type, found: Type, bound: dict[str, Type]) -> None:
+def _bind_variables(expected: Type, found: Type, bound: dict[str, Type]) -> None:
     match expected, found:
         case TypeName(name="A" | "B" as name), _:
             bound[name] = _union((bound[name], found)) if name in bound else found
-        case TypeFunction(result=wanted), TypeFunction(result=given):
-            _learn(wanted, given, bound)
-        case TypeApplication(arguments=(wanted,)), TypeApplication(arguments=(given,)):
-            _learn(wanted, given, bound)
-        case TypeApplication(name="Array", arguments=(wanted,)), TypeTuple(elements=parts) if parts:
-            _learn(wanted, _union(parts), bound)
+        case TypeFunction(result=expected_type), TypeFunction(result=given):
+            _bind_variables(expected_type, given, bound)
+        case TypeApplication(arguments=(expected_type,)), TypeApplication(arguments=(given,)):
+            _bind_variables(expected_type, given, bound)
+        case TypeApplication(name="Array", arguments=(expected_type,)), TypeTuple(
+            elements=parts
+        ) if parts:
+            _bind_variables(expected_type, _union(parts), bound)
 
 
-def _literal(typer: _Typer, node: Literal, names: Names) -> Type:
+def _literal(checker: _TypeChecker, node: Literal, names: Names) -> Type:
     if node.value is None:
         return NULL
-    return TypeLiteral(node.value, _HERE)
+    return TypeLiteral(node.value, _NO_SPAN)
 
 
-def _unknown(typer: _Typer, node: Any, names: Names) -> Type:
+def _unknown(checker: _TypeChecker, node: Any, names: Names) -> Type:
     return ANY
 
 
-def _at(typer: _Typer, node: At, names: Names) -> Type:
-    typer.infer(node.time, names)
-    return typer.infer(node.body, names)
+def _at(checker: _TypeChecker, node: At, names: Names) -> Type:
+    checker.infer(node.time, names)
+    return checker.infer(node.body, names)
 
 
-def _object(typer: _Typer, node: Object, names: Names) -> Type:
-    return typer.object_({entry.key: typer.infer(entry.value, names) for entry in node.entries})
+def _object(checker: _TypeChecker, node: Object, names: Names) -> Type:
+    return checker.object_({entry.key: checker.infer(entry.value, names) for entry in node.entries})
 
 
-def _sequence(typer: _Typer, node: Array | Tuple, names: Names) -> Type:
-    parts = [typer.infer(element, names) for element in node.elements]
-    return parts[0] if isinstance(node, Tuple) and len(parts) == 1 else typer.tuple_(parts)
+def _sequence(checker: _TypeChecker, node: Array | Tuple, names: Names) -> Type:
+    parts = [checker.infer(element, names) for element in node.elements]
+    return parts[0] if isinstance(node, Tuple) and len(parts) == 1 else checker.tuple_(parts)
 
 
-_RULES: dict[type, Callable[[_Typer, Any, Names], Type]] = {
+_RULES: dict[type, Callable[[_TypeChecker, Any, Names], Type]] = {
     Literal: _literal,
-    Template: _Typer.template,
+    Template: _TypeChecker.template,
     Array: _sequence,
     Tuple: _sequence,
     Object: _object,
-    Variable: _Typer.variable,
+    Variable: _TypeChecker.variable,
     This: lambda _, node, names: names.get(_THIS, ANY),
-    Placeholder: lambda typer, node, names: typer.of_value(typer.values[node.index]),
-    Block: _Typer.block,
-    If: _Typer.if_,
+    Placeholder: lambda checker, node, names: checker.value_type(checker.values[node.index]),
+    Block: _TypeChecker.block,
+    If: _TypeChecker.if_,
     At: _at,
-    Lambda: _Typer.function,
-    ShortLambda: _Typer.function,
-    Chain: _Typer.chain,
-    Unary: _Typer.unary,
-    Binary: _Typer.binary,
-    Logical: _Typer.logical,
-    Project: _Typer.project,
+    Lambda: _TypeChecker.function,
+    ShortLambda: _TypeChecker.function,
+    Chain: _TypeChecker.chain,
+    Unary: _TypeChecker.unary,
+    Binary: _TypeChecker.binary,
+    Logical: _TypeChecker.logical,
+    Project: _TypeChecker.project,
 }

@@ -13,10 +13,10 @@ from typing import Any, TypeVar
 from faunadb.fql.typecheck.signatures import (
     ARITHMETIC,
     COMPARISONS,
+    DEFINITION_TYPES,
     INSTANCES,
     MODULES,
-    NAMED,
-    SECRETS,
+    SECRET_TYPES,
     Members,
     collection_members,
     document_members,
@@ -29,38 +29,38 @@ from faunadb.model.schema import CollectionDefinition, FunctionDefinition, Schem
 
 LISTED_MAX = 1000
 _VARIABLE = re.compile(r"\b[A-Z]\b")
-_COMPARED = dict.fromkeys(COMPARISONS, "(other: Any) => Boolean")
+_COMPARISON_TYPES = dict.fromkeys(COMPARISONS, "(other: Any) => Boolean")
 _OPERATORS = {
     "Number": dict.fromkeys(("+", *ARITHMETIC), "(other: Number) => Number"),
     "String": {"+": "(other: Any) => String"},
 }
 _GENERIC = frozenset(("Array", "Set", "EventSource"))
-Named = TypeVar("Named", CollectionDefinition, FunctionDefinition)
+Definition = TypeVar("Named", CollectionDefinition, FunctionDefinition)
 
 
 def environment(schema: Schema) -> dict[str, Any]:
     """Return the names and types of a database."""
     collections = sorted(schema.collections.values(), key=lambda coll: coll.id)
     functions = sorted(schema.functions.values(), key=lambda function: function.id)
-    names = {name: _shown(texts) for name, texts in global_members().items()}
+    names = {name: _format_type(texts) for name, texts in global_members().items()}
     names |= {name: f"{name}Module" for name in MODULES}
-    names |= {name: f"{name}Collection" for name in (*NAMED, *SECRETS)}
-    names |= {name: f"{name}Collection" for name, _ in _called(collections[:LISTED_MAX])}
+    names |= {name: f"{name}Collection" for name in (*DEFINITION_TYPES, *SECRET_TYPES)}
+    names |= {name: f"{name}Collection" for name, _ in _by_name_and_alias(collections[:LISTED_MAX])}
     names |= {
         name: f"UserFunction<{function.signature or 'Any'}>"
-        for name, function in _called(functions[:LISTED_MAX])
+        for name, function in _by_name_and_alias(functions[:LISTED_MAX])
     }
-    types = dict([*_types_of_users(collections[:LISTED_MAX]), *_built_in_types()])
-    told: dict[str, Any] = {
+    types = dict([*_user_collection_types(collections[:LISTED_MAX]), *_built_in_types()])
+    response: dict[str, Any] = {
         "globals": dict(sorted(names.items())),
         "types": dict(sorted(types.items())),
     }
-    cut = {"collection": len(collections), "function": len(functions)}
-    truncated = [kind for kind, count in cut.items() if count > LISTED_MAX]
-    return told | ({"truncated_resources": truncated} if truncated else {})
+    counts = {"collection": len(collections), "function": len(functions)}
+    truncated = [kind for kind, count in counts.items() if count > LISTED_MAX]
+    return response | ({"truncated_resources": truncated} if truncated else {})
 
 
-def _called(definitions: Iterable[Named]) -> Iterator[tuple[str, Named]]:
+def _by_name_and_alias(definitions: Iterable[Definition]) -> Iterator[tuple[str, Definition]]:
     """Yield each definition with its name, and again with its alias."""
     for definition in definitions:
         yield definition.name, definition
@@ -74,44 +74,49 @@ def _built_in_types() -> Iterator[tuple[str, dict[str, Any]]]:
         yield name, _shape(f"<A> {name}<A>" if name in _GENERIC else name, members)
     for name in MODULES:
         yield f"{name}Module", _shape(f"{name}Module", module_members(name) or {}, "module")
-    for name in (*NAMED, *SECRETS):
-        of = f"{name}Collection"
-        yield of, _shape(of, module_members(name) or {}, "server_collection")
-        document = NAMED.get(name, name)
+    for name in (*DEFINITION_TYPES, *SECRET_TYPES):
+        collection_type = f"{name}Collection"
+        yield (
+            collection_type,
+            _shape(collection_type, module_members(name) or {}, "server_collection"),
+        )
+        document = DEFINITION_TYPES.get(name, name)
         yield document, _shape(document, document_members(name))
-        yield _missing(document, of, "name: String" if name in NAMED else "id: ID")
+        yield _null_document_type(
+            document, collection_type, "name: String" if name in DEFINITION_TYPES else "id: ID"
+        )
 
 
-def _types_of_users(
+def _user_collection_types(
     collections: Iterable[CollectionDefinition],
 ) -> Iterator[tuple[str, dict[str, Any]]]:
-    for name, coll in _called(collections):
-        of = f"{name}Collection"
+    for name, coll in _by_name_and_alias(collections):
+        collection_type = f"{name}Collection"
         members = {**collection_members(name), **index_members(name, coll)}
-        yield of, _shape(of, members, "user_collection")
-        own = {field.name: (field.signature,) for field in coll.fields}
+        yield collection_type, _shape(collection_type, members, "user_collection")
+        declared = {field.name: (field.signature,) for field in coll.fields}
         computed = {field.name: (field.signature or "Any",) for field in coll.computed_fields}
-        yield name, _shape(name, {**document_members(name), **own, **computed})
-        yield _missing(name, of, "id: ID")
+        yield name, _shape(name, {**document_members(name), **declared, **computed})
+        yield _null_document_type(name, collection_type, "id: ID")
 
 
-def _missing(document: str, coll: str, known_by: str) -> tuple[str, dict[str, Any]]:
+def _null_document_type(document: str, coll: str, key_field: str) -> tuple[str, dict[str, Any]]:
     """Return the type of a document that is not there: null, but for what it is known by."""
-    name, kind = known_by.split(": ")
+    name, kind = key_field.split(": ")
     fields = {"coll": coll, "exists": "() => false", name: kind, "toString": "() => String"}
     return f"Null{document}", {"self": f"Null{document}", "fields": fields, "alias": "Null"}
 
 
 def _shape(name: str, members: Members, hint: str = "") -> Any:
     generic = name.startswith("<") or hint == "module"  # a collection may be called `A`
-    shown = {key: _shown(texts, generic=generic) for key, texts in sorted(members.items())}
-    calls = {"apply": shown.pop("()", ""), "access": shown.pop("[]", ""), "type_hint": hint}
-    operators = dict(sorted((_COMPARED | _OPERATORS.get(name, {})).items()))
-    shape = {"self": name, "fields": shown, "ops": operators, **calls}
+    fields = {key: _format_type(texts, generic=generic) for key, texts in sorted(members.items())}
+    calls = {"apply": fields.pop("()", ""), "access": fields.pop("[]", ""), "type_hint": hint}
+    operators = dict(sorted((_COMPARISON_TYPES | _OPERATORS.get(name, {})).items()))
+    shape = {"self": name, "fields": fields, "ops": operators, **calls}
     return {key: value for key, value in shape.items() if value}
 
 
-def _shown(signatures: tuple[str, ...], *, generic: bool = True) -> str:
+def _format_type(signatures: tuple[str, ...], *, generic: bool = True) -> str:
     """Write a type with its variables in front: `<A, B> (mapper: (A => B)) => Array<B>`."""
     text = signatures[0] if len(signatures) == 1 else " & ".join(f"({one})" for one in signatures)
     variables = sorted(set(_VARIABLE.findall(text))) if generic else []

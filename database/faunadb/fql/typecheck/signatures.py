@@ -351,7 +351,7 @@ _MORE_OF_DOCUMENTS = {
         login: (secret: String, ttl: Time) => Token
     """,
 }
-NAMED = {
+DEFINITION_TYPES = {
     "Collection": "CollectionDef",
     "Function": "FunctionDef",
     "Role": "Role",
@@ -360,7 +360,7 @@ NAMED = {
 }
 """The type of the documents of each collection of definitions."""
 
-SECRETS = ("Key", "Token", "Credential")
+SECRET_TYPES = ("Key", "Token", "Credential")
 INSTANCES = tuple(_INSTANCES)
 MODULES = (
     *_MODULES, "String", "Number", "Int", "Long", "Double", "Float", "Boolean", "Null", "UUID",
@@ -397,9 +397,9 @@ def module_members(name: str) -> Members | None:
     """Return the members of a module or a collection of the server, None for other names."""
     if name in _MODULES:
         return members(_MODULES[name])
-    if name in NAMED:
-        return members(_COLLECTIONS + _BY_NAME + _MORE.get(name, ""), doc=NAMED[name])
-    if name in SECRETS:
+    if name in DEFINITION_TYPES:
+        return members(_COLLECTIONS + _BY_NAME + _MORE.get(name, ""), doc=DEFINITION_TYPES[name])
+    if name in SECRET_TYPES:
         return members(_COLLECTIONS + _BY_ID + _MORE.get(name, ""), doc=name)
     return {} if name in MODULES else None
 
@@ -424,7 +424,9 @@ def index_members(name: str, coll: CollectionDefinition) -> Members:
 @cache
 def document_members(coll: str) -> Members:
     """Return what every document of a collection has beside its own fields."""
-    if coll in NAMED:
-        return members(_DOCUMENTS, doc=NAMED[coll], coll=coll, name="name", kind="String")
+    if coll in DEFINITION_TYPES:
+        return members(
+            _DOCUMENTS, doc=DEFINITION_TYPES[coll], coll=coll, name="name", kind="String"
+        )
     more = _MORE_OF_DOCUMENTS.get(coll, _USER_DOCUMENTS)
     return members(_DOCUMENTS + more, doc=coll, coll=coll, name="id", kind="ID")
