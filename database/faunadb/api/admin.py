@@ -3,7 +3,7 @@
 `/livez`, `/readyz` and `/metrics` answer without a client certificate, because a kubelet and a
 Prometheus have none; all else needs a leaf of this cluster.
 
-Trap: the TLS handshake only *asks* for a certificate here. `_demand` is what refuses, on every
+Trap: the TLS handshake only *asks* for a certificate here. `_authorize` is what refuses, on every
 path but those three; unknown paths included.
 """
 
@@ -16,8 +16,14 @@ import msgspec
 from aiohttp import web
 
 from faunadb.api.ports import Administration, SnapshotStream
-from faunadb.net.tls import clusters_of, roles_of, split_name
-from faunadb.node.admin.models import InitAsked, MembershipAsked, OpenAsked, Refused, TransferAsked
+from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
+from faunadb.node.admin.models import (
+    AdminError,
+    InitRequest,
+    MembershipRequest,
+    OpenRequest,
+    TransferLeaderRequest,
+)
 
 BODY_BYTES_MAX = 64 * 1024
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
@@ -41,7 +47,7 @@ _STATUS: dict[str, int] = {
     "outcome_unknown": 503,
 }
 _encode = msgspec.json.Encoder().encode
-_Asked = TypeVar("_Asked")
+_Body = TypeVar("_Body")
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
@@ -82,10 +88,10 @@ class AdminServer:
     async def _guard(self, request: web.Request, handler: _Handler) -> web.StreamResponse:
         """Demand a certificate, and turn refusals into bodies."""
         try:
-            self._demand(request)
+            self._authorize(request)
             return await handler(request)
-        except Refused as refused:
-            return _refusal(refused)
+        except AdminError as refused:
+            return _refused_response(refused)
         except web.HTTPRequestEntityTooLarge:
             return _error("request_size_exceeded", "the body is too large")
         except web.HTTPMethodNotAllowed:
@@ -93,43 +99,45 @@ class AdminServer:
         except web.HTTPNotFound:
             return _error("not_found", "not found")
 
-    def _demand(self, request: web.Request) -> None:
+    def _authorize(self, request: web.Request) -> None:
         if request.path in _ANONYMOUS:
             return
         transport = request.transport
-        leaf = transport.get_extra_info("peercert") if transport is not None else None
-        if self._cluster_id not in clusters_of(leaf):
-            raise _Anonymous
-        for role in roles_of(leaf):
+        certificate = transport.get_extra_info("peercert") if transport is not None else None
+        if self._cluster_id not in certificate_cluster_ids(certificate):
+            raise _CertificateRequired
+        for role in certificate_roles(certificate):
             if request.method != "GET" or request.path not in _ALLOWED.get(role, ()):
                 raise _RoleForbidden(role)
 
     # ------------------------------------------------------------ the paths
 
     async def _cluster(self, _: web.Request) -> web.Response:
-        return _answer(await self._administration.cluster())
+        return _json_response(await self._administration.cluster())
 
     async def _init(self, request: web.Request) -> web.Response:
-        return _answer(await self._administration.init(await _read(request, InitAsked)))
+        return _json_response(
+            await self._administration.init(await _read_body(request, InitRequest))
+        )
 
     async def _open(self, request: web.Request) -> web.Response:
-        await self._administration.open(await _read(request, OpenAsked))
-        return _answer({"open": True})
+        await self._administration.open(await _read_body(request, OpenRequest))
+        return _json_response({"open": True})
 
     async def _membership(self, request: web.Request) -> web.Response:
-        asked = await _read(request, MembershipAsked)
-        _check_membership(asked)
-        return _answer({"configuration": await self._administration.membership(asked)})
+        body = await _read_body(request, MembershipRequest)
+        _check_membership(body)
+        return _json_response({"configuration": await self._administration.membership(body)})
 
     async def _transfer(self, request: web.Request) -> web.Response:
-        asked = await _read(request, TransferAsked)
-        return _answer({"leader": await self._administration.transfer(asked)})
+        body = await _read_body(request, TransferLeaderRequest)
+        return _json_response({"leader": await self._administration.transfer(body)})
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
-        offset, digest = _range(request)
-        fresh = _fresh(request)
+        offset, digest = _parse_range(request)
+        fresh = _parse_fresh(request)
         if fresh and digest is not None:
-            raise Refused("invalid_request", "a fresh snapshot has no If-Match")
+            raise AdminError("invalid_request", "a fresh snapshot has no If-Match")
         stream = await self._administration.snapshot(offset, digest, fresh=fresh)
         response = web.StreamResponse(
             status=206 if offset else 200, headers=_snapshot_headers(stream, offset)
@@ -146,7 +154,7 @@ class AdminServer:
         return response
 
     async def _log(self, request: web.Request) -> web.StreamResponse:
-        stream = await self._administration.log(_from(request))
+        stream = await self._administration.log(_parse_start_index(request))
         headers = {
             "content-type": "application/octet-stream",
             "x-fauna-incarnation": str(stream.incarnation),
@@ -175,46 +183,46 @@ class AdminServer:
         return web.Response(status=503 if reason else 200, text=f"{reason or 'ready'}\n")
 
 
-class _Anonymous(Refused):
+class _CertificateRequired(AdminError):
     """No leaf of this cluster. Raised as a class: it always says the same."""
 
     def __init__(self) -> None:
         super().__init__("invalid_request", "a client certificate of this cluster is required")
 
 
-class _RoleForbidden(Refused):
+class _RoleForbidden(AdminError):
     """The leaf is limited to a role that may not do this."""
 
     def __init__(self, role: str) -> None:
         super().__init__("invalid_request", f"a certificate of role {role} may not do this")
 
 
-async def _read(request: web.Request, kind: type[_Asked]) -> _Asked:
-    """Decode a body; raises `Refused`."""
+async def _read_body(request: web.Request, kind: type[_Body]) -> _Body:
+    """Decode a body; raises `AdminError`."""
     try:
         return msgspec.json.decode(await request.read() or b"{}", type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Refused("invalid_request", f"the body is not what it should be: {error}") from None
+        raise AdminError("invalid_request", f"the body is not what it should be: {error}") from None
 
 
-def _check_membership(asked: MembershipAsked) -> None:
+def _check_membership(body: MembershipRequest) -> None:
     """Each op needs its own fields, and no others."""
     needed = {
         "add_learner": (True, False, False),
         "promote": (False, True, False),
         "remove": (False, False, False),
         "swap": (False, True, True),
-    }[asked.op]
-    member = asked.member
-    given = (member.name is not None, member.nonce is not None, asked.outgoing is not None)
+    }[body.op]
+    member = body.member
+    given = (member.name is not None, member.nonce is not None, body.outgoing is not None)
     if given != needed:
-        raise Refused("invalid_request", f"{asked.op} with the wrong fields")
+        raise AdminError("invalid_request", f"{body.op} with the wrong fields")
     if member.name is not None and not _is_address(member.name):
-        raise Refused("invalid_request", f"no host has the name {member.name!r}")
+        raise AdminError("invalid_request", f"no host has the name {member.name!r}")
     if member.nonce is not None and (
         len(member.nonce) != 32 or set(member.nonce) - set("0123456789abcdef")
     ):
-        raise Refused("invalid_request", "a nonce is 32 lower-case hex digits")
+        raise AdminError("invalid_request", "a nonce is 32 lower-case hex digits")
 
 
 def _is_address(name: str) -> bool:
@@ -226,34 +234,34 @@ def _is_address(name: str) -> bool:
         return False
 
 
-def _range(request: web.Request) -> tuple[int, str | None]:
+def _parse_range(request: web.Request) -> tuple[int, str | None]:
     """Return offset and digest of a download that goes on."""
     begin = request.headers.get("range", "bytes=0-")
     digest = request.headers.get("if-match", "").strip('"') or None
     number = begin.removeprefix("bytes=").removesuffix("-")
     if not begin.startswith("bytes=") or not number.isdecimal() or len(number) > 18:
-        raise Refused("invalid_request", "Range is bytes=N-")
+        raise AdminError("invalid_request", "Range is bytes=N-")
     if int(number) and digest is None:
-        raise Refused("invalid_request", "Range needs If-Match")
+        raise AdminError("invalid_request", "Range needs If-Match")
     return int(number), digest
 
 
-def _from(request: web.Request) -> int:
+def _parse_start_index(request: web.Request) -> int:
     """Return the entry from which the log is wanted."""
-    asked = request.query.get("from", "")
-    if not asked.isdecimal() or not 1 <= len(asked) <= 18 or request.query.keys() - {"from"}:
-        raise Refused("invalid_request", "the query string is from=INDEX")
-    if int(asked) < 1:
-        raise Refused("invalid_request", "the log begins at 1")
-    return int(asked)
+    value = request.query.get("from", "")
+    if not value.isdecimal() or not 1 <= len(value) <= 18 or request.query.keys() - {"from"}:
+        raise AdminError("invalid_request", "the query string is from=INDEX")
+    if int(value) < 1:
+        raise AdminError("invalid_request", "the log begins at 1")
+    return int(value)
 
 
-def _fresh(request: web.Request) -> bool:
+def _parse_fresh(request: web.Request) -> bool:
     """Return whether a snapshot of now is asked for; no other word is understood."""
-    asked = request.query.get("fresh", "false")
-    if asked not in {"true", "false"} or request.query.keys() - {"fresh"}:
-        raise Refused("invalid_request", "the query string is fresh=true or nothing")
-    return asked == "true"
+    value = request.query.get("fresh", "false")
+    if value not in {"true", "false"} or request.query.keys() - {"fresh"}:
+        raise AdminError("invalid_request", "the query string is fresh=true or nothing")
+    return value == "true"
 
 
 def _snapshot_headers(stream: SnapshotStream, offset: int) -> dict[str, str]:
@@ -272,20 +280,20 @@ def _snapshot_headers(stream: SnapshotStream, offset: int) -> dict[str, str]:
     return headers
 
 
-def _answer(body: Any) -> web.Response:
+def _json_response(body: Any) -> web.Response:
     return web.Response(body=_encode(body), content_type="application/json")
 
 
-def _refusal(refused: Refused) -> web.Response:
+def _refused_response(refused: AdminError) -> web.Response:
     code: str = refused.code
-    if isinstance(refused, _Anonymous):
+    if isinstance(refused, _CertificateRequired):
         code = "certificate_required"
     elif isinstance(refused, _RoleForbidden):
         code = "role_forbidden"
     return _error(code, refused.message, refused)
 
 
-def _error(code: str, message: str, refused: Refused | None = None) -> web.Response:
+def _error(code: str, message: str, refused: AdminError | None = None) -> web.Response:
     body: dict[str, Any] = {
         "error": {"code": code, "message": message},
         "leader": refused.leader if refused else None,

@@ -12,40 +12,40 @@ from collections.abc import Iterator
 _TITLE = re.compile(r"\* (?:Adding|Removing|Modifying) [a-z ]+ `[^`]*`")
 _CASE = re.compile(r" *- (?:else )?if the value ")  # says where values go, and changes nothing
 _BLUE, _BOLD, _CYAN = "1;34", "1", "36"
-_OF_SIGNS = {"+": "32", "-": "31", "~": "33"}  # green, red, yellow
+_SIGN_COLORS = {"+": "32", "-": "31", "~": "33"}  # green, red, yellow
 _BACKFILLED = re.compile(r" *\+ backfill ")  # part of a split, which is yellow
 
 
 def colored(text: str, style: str) -> str:
     """Return a difference as it was written in `style` (semantic, summary or textual)."""
-    paint = _by_line if style == "textual" else _by_item
+    paint = _color_text_diff if style == "textual" else _color_items
     return "".join(f"{line}\n" for line in paint(text.split("\n")[:-1]))
 
 
-def _by_item(lines: list[str]) -> Iterator[str]:
+def _color_items(lines: list[str]) -> Iterator[str]:
     for line in lines:
         title = _TITLE.match(line)
         if title is not None:
-            yield _in(_BLUE, title[0]) + line[title.end() :]
+            yield _colorize(_BLUE, title[0]) + line[title.end() :]
         elif _BACKFILLED.match(line):
-            yield _in(_OF_SIGNS["~"], line)
+            yield _colorize(_SIGN_COLORS["~"], line)
         else:
-            color = None if _CASE.match(line) else _OF_SIGNS.get(line.lstrip()[:1])
-            yield line if color is None else _in(color, line)
+            color = None if _CASE.match(line) else _SIGN_COLORS.get(line.lstrip()[:1])
+            yield line if color is None else _colorize(color, line)
 
 
-def _by_line(lines: list[str]) -> Iterator[str]:
+def _color_text_diff(lines: list[str]) -> Iterator[str]:
     """Paint files, each with its name, places that begin with `@`, and lines."""
-    before = ""
+    previous = ""
     for line in lines:
         sign = line[:1]
-        if not before and sign not in ("", " ", "@", *_OF_SIGNS):
-            yield _in(_BOLD, line, end="22")
+        if not previous and sign not in ("", " ", "@", *_SIGN_COLORS):
+            yield _colorize(_BOLD, line, end="22")
         else:
-            color = _CYAN if sign == "@" else _OF_SIGNS.get(sign)
-            yield line if color is None else _in(color, line)
-        before = line
+            color = _CYAN if sign == "@" else _SIGN_COLORS.get(sign)
+            yield line if color is None else _colorize(color, line)
+        previous = line
 
 
-def _in(color: str, text: str, end: str = "0") -> str:
+def _colorize(color: str, text: str, end: str = "0") -> str:
     return f"\x1b[{color}m{text}\x1b[{end}m"

@@ -7,7 +7,7 @@ A page is told so by its own name, with the headers that the original names.
 import msgspec
 
 from faunadb.api.responses import Headers, Response
-from faunadb.api.streams import Streaming
+from faunadb.api.streams import StreamingResponse
 
 ALLOWED_HEADERS = (
     "accept-encoding", "authorization", "content-type", "x-driver-env", "x-faunadb-api-version",
@@ -21,28 +21,37 @@ ALLOWED_METHODS = "GET, POST, PUT, PATCH, DELETE"
 PREFLIGHT_S_MAX = 86_400
 
 
-def readable(answer: Response | Streaming, origin: str) -> Response | Streaming:
+def with_cors_headers(
+    response: Response | StreamingResponse, origin: str
+) -> Response | StreamingResponse:
     """Return an answer that a browser hands to the page that asked."""
-    named = [name for name, _ in answer.headers if name.startswith("x-")]
-    more = (*_allowing(origin), ("access-control-expose-headers", ", ".join(named)))
-    if isinstance(answer, Streaming):
-        return msgspec.structs.replace(answer, more_headers=more)
-    return msgspec.structs.replace(answer, headers=(*answer.headers, *more))
+    exposed = [name for name, _ in response.headers if name.startswith("x-")]
+    more = (*_allow_origin_headers(origin), ("access-control-expose-headers", ", ".join(exposed)))
+    if isinstance(response, StreamingResponse):
+        return msgspec.structs.replace(response, more_headers=more)
+    return msgspec.structs.replace(response, headers=(*response.headers, *more))
 
 
 def preflight(headers: dict[str, str]) -> Response:
     """Answer a browser that asks what a page may send; other headers than Fauna's, too."""
-    asked = headers.get("access-control-request-headers", "").lower()
-    names = [name.strip() for name in asked.split(",") if asked.isascii() and asked.isprintable()]
+    requested = headers.get("access-control-request-headers", "").lower()
+    names = [
+        name.strip()
+        for name in requested.split(",")
+        if requested.isascii() and requested.isprintable()
+    ]
     others = [name for name in names if name and name not in ALLOWED_HEADERS]
     allowed = (
         ("access-control-max-age", str(PREFLIGHT_S_MAX)),
         ("access-control-allow-headers", ", ".join((*ALLOWED_HEADERS, *others))),
         ("access-control-allow-methods", ALLOWED_METHODS),
     )
-    return Response(200, b"", (*_allowing(headers.get("origin", "*")), *allowed))
+    return Response(200, b"", (*_allow_origin_headers(headers.get("origin", "*")), *allowed))
 
 
-def _allowing(origin: str) -> Headers:
-    known = origin if origin.isascii() and origin.isprintable() else "null"
-    return (("access-control-allow-origin", known), ("access-control-allow-credentials", "true"))
+def _allow_origin_headers(origin: str) -> Headers:
+    allowed_origin = origin if origin.isascii() and origin.isprintable() else "null"
+    return (
+        ("access-control-allow-origin", allowed_origin),
+        ("access-control-allow-credentials", "true"),
+    )

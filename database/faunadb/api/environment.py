@@ -7,30 +7,32 @@ import msgspec
 from faunadb.api.responses import JSON, JSON_TYPE, Headers, Response
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaAsked
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
 
-ASKED = SchemaAsked("environment")
+ENVIRONMENT_REQUEST = SchemaAsked("environment")
 _encode = msgspec.json.Encoder().encode
 
 
 def environment_response(outcome: Outcome) -> Response:
-    """Return the answer for what became of `ASKED`."""
+    """Return the answer for what became of `ENVIRONMENT_REQUEST`."""
     match outcome:
-        case Unauthorized() | Answer(http_status=HTTPStatus.UNAUTHORIZED):
+        case Unauthorized() | QueryResponse(http_status=HTTPStatus.UNAUTHORIZED):
             text = "Invalid token, unable to authenticate request"
-            return _refusal(Unauthorized(text), (JSON_TYPE, ("www-authenticate", "Bearer")))
+            return _error_response(Unauthorized(text), (JSON_TYPE, ("www-authenticate", "Bearer")))
         case FaunaError():
-            return _refusal(outcome)
-        case Answer(http_status=HTTPStatus.OK):
-            told = {
+            return _error_response(outcome)
+        case QueryResponse(http_status=HTTPStatus.OK):
+            body = {
                 "schema_version": outcome.schema_version,
                 "environment": msgspec.Raw(outcome.data),
             }
-            return Response(200, _encode(told))
-    return _refusal(Forbidden("A valid admin/server key must be provided to use this endpoint"))
+            return Response(200, _encode(body))
+    return _error_response(
+        Forbidden("A valid admin/server key must be provided to use this endpoint")
+    )
 
 
-def _refusal(error: FaunaError, headers: Headers = JSON) -> Response:
-    told = {"code": error.code, "message": str(error)}
-    return Response(error.http_status, _encode(told), headers)
+def _error_response(error: FaunaError, headers: Headers = JSON) -> Response:
+    body = {"code": error.code, "message": str(error)}
+    return Response(error.http_status, _encode(body), headers)

@@ -21,7 +21,7 @@ CONTENTION_RETRIES_MAX = 7
 ATTEMPT_MAX = 1_000_000
 _TAGS_BYTES_MAX, _TAGS_MAX, _TAG_KEY_MAX, _TAG_VALUE_MAX = 3000, 25, 40, 80
 _INTEGER = re.compile(r"[+-]?\d{1,19}", re.ASCII)
-_WORD = re.compile(r"[A-Za-z0-9_]+", re.ASCII)
+_TAG_TOKEN = re.compile(r"[A-Za-z0-9_]+", re.ASCII)
 _REQUEST_ID = re.compile(r"(\d{1,16})-([0-9a-f]{32})", re.ASCII)
 
 
@@ -91,7 +91,7 @@ def _read_fixed(*values: str | None) -> Options:
     )
 
 
-def _refuse(header: str, reason: str) -> InvalidRequest:
+def _invalid_header(header: str, reason: str) -> InvalidRequest:
     return InvalidRequest(f"Invalid header '{header}': {reason}")
 
 
@@ -101,13 +101,13 @@ def _format(value: str | None) -> Format:
     try:
         return Format(value)
     except ValueError:
-        raise _refuse("x-format", f"Invalid format {value}") from None
+        raise _invalid_header("x-format", f"Invalid format {value}") from None
 
 
 def _boolean(headers: Mapping[str, str], header: str) -> bool:
     value = headers.get(header, "false").lower()
     if value not in {"true", "false"}:
-        raise _refuse(header, "Must be a boolean value.")
+        raise _invalid_header(header, "Must be a boolean value.")
     return value == "true"
 
 
@@ -116,7 +116,7 @@ def _integer(headers: Mapping[str, str], header: str) -> int | None:
     if value is None:
         return None
     if not _INTEGER.fullmatch(value):
-        raise _refuse(header, f"Invalid number '{value}'.")
+        raise _invalid_header(header, f"Invalid number '{value}'.")
     return int(value)
 
 
@@ -124,7 +124,7 @@ def _last_txn_ts(value: str | None) -> int:
     if value is None:
         return 0
     if not _INTEGER.fullmatch(value) or not -(2**63) <= int(value) < 2**63:
-        raise _refuse("x-last-txn-ts", f"Invalid timestamp '{value}'.")
+        raise _invalid_header("x-last-txn-ts", f"Invalid timestamp '{value}'.")
     return max(0, int(value))
 
 
@@ -133,9 +133,11 @@ def _timeout_ms(headers: Mapping[str, str]) -> int:
     if value is None:
         return TIMEOUT_MS_DEFAULT
     if value <= 0:
-        raise _refuse("x-query-timeout-ms", "Must be greater than 0.")
+        raise _invalid_header("x-query-timeout-ms", "Must be greater than 0.")
     if value > TIMEOUT_MS_MAX:
-        raise _refuse("x-query-timeout-ms", f"Must be less than or equal to {TIMEOUT_MS_MAX}.")
+        raise _invalid_header(
+            "x-query-timeout-ms", f"Must be less than or equal to {TIMEOUT_MS_MAX}."
+        )
     return value
 
 
@@ -144,7 +146,7 @@ def _attempts_max(headers: Mapping[str, str]) -> int:
     if value is None:
         return ATTEMPTS_DEFAULT
     if not 0 <= value <= CONTENTION_RETRIES_MAX:
-        raise _refuse(
+        raise _invalid_header(
             "x-max-contention-retries", f"Must be between 0 and {CONTENTION_RETRIES_MAX}."
         )
     return value + 1
@@ -158,21 +160,21 @@ def _attempt(headers: Mapping[str, str]) -> int:
     """
     value = headers.get("x-fauna-request-attempt", "2" if "x-fauna-request-id" in headers else "1")
     if not value.isascii() or not value.isdigit() or not 1 <= int(value[:9]) <= ATTEMPT_MAX:
-        raise _refuse("x-fauna-request-attempt", f"Must be between 1 and {ATTEMPT_MAX}.")
+        raise _invalid_header("x-fauna-request-attempt", f"Must be between 1 and {ATTEMPT_MAX}.")
     return int(value)
 
 
 def _tags(value: str) -> str:
     if not value:
         return ""
-    reason = _wrong_tags(value)
+    reason = _tags_error(value)
     if reason:
-        raise _refuse("x-query-tags", reason)
+        raise _invalid_header("x-query-tags", reason)
     pairs = "".join(value.split()).split(",")  # drivers cut what is echoed at "," and "=" alone
     return ",".join(reversed(pairs))  # as the original
 
 
-def _wrong_tags(value: str) -> str:
+def _tags_error(value: str) -> str:
     """Return why the tags are refused, "" when they are not."""
     if len(value) > _TAGS_BYTES_MAX:
         return "header is too long"
@@ -182,11 +184,11 @@ def _wrong_tags(value: str) -> str:
     keys = [key.strip() for key, _, _ in pairs]
     if len(set(keys)) < len(keys):
         return "duplicate key"
-    return next(filter(None, map(_wrong_tag, keys, [text.strip() for _, _, text in pairs])), "")
+    return next(filter(None, map(_tag_error, keys, [text.strip() for _, _, text in pairs])), "")
 
 
-def _wrong_tag(key: str, text: str) -> str:
-    if not _WORD.fullmatch(key) or not _WORD.fullmatch(text):
+def _tag_error(key: str, text: str) -> str:
+    if not _TAG_TOKEN.fullmatch(key) or not _TAG_TOKEN.fullmatch(text):
         return "invalid tags"
     if len(key) > _TAG_KEY_MAX:
         return "invalid key"
@@ -199,5 +201,5 @@ def _request_id(value: str | None) -> RequestId | None:
         return None
     found = _REQUEST_ID.fullmatch(value)
     if found is None:
-        raise _refuse("x-fauna-request-id", f"Invalid request id '{value}'.")
+        raise _invalid_header("x-fauna-request-id", f"Invalid request id '{value}'.")
     return RequestId(int(found[1]), bytes.fromhex(found[2]))

@@ -15,7 +15,7 @@ class Limits:
     requests_in_flight_max: int = 8192  # as many as the gateway holds
     requests_per_connection_max: int = 256  # streams of HTTP/2; requests pipelined in HTTP/1.1
     bodies_bytes_max: int = 48 * MIB  # half-read bodies of all connections: bounds the memory
-    answers_bytes_max: int = 64 * MIB  # unsent answers of one HTTP/2 connection
+    responses_bytes_max: int = 64 * MIB  # unsent answers of one HTTP/2 connection
     unsent_bytes_max: int = 256 * MIB  # of all connections: then who does not read is cut off
     resets_max: int = 1000  # cancelled streams of one HTTP/2 connection ("rapid reset")
     idle_s: float = 75.0  # a kept-alive connection without a request

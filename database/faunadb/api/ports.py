@@ -19,16 +19,16 @@ from faunadb.node.admin.models import (
     ClientCluster,
     ClusterReport,
     ConfigurationReport,
-    InitAsked,
     InitReport,
+    InitRequest,
     MemberName,
-    MembershipAsked,
-    OpenAsked,
-    TransferAsked,
+    MembershipRequest,
+    OpenRequest,
+    TransferLeaderRequest,
 )
 from faunadb.node.query.request import Query, Reply
-from faunadb.node.query.subscriptions import Follower
-from faunadb.store.changes import Stretch
+from faunadb.node.query.subscriptions import Subscriber
+from faunadb.store.changes import KeyRange
 
 PingScope = Literal["node", "read", "write", "all"]
 
@@ -54,11 +54,11 @@ class Database(Protocol):
         """Return the time of the last transaction that this member applied, in microseconds."""
         ...
 
-    def watch(self, stretch: Stretch, follower: Follower) -> None:
+    def watch(self, stretch: KeyRange, follower: Subscriber) -> None:
         """Tell `follower` what each transaction writes there, from the next that is applied."""
         ...
 
-    def unwatch(self, stretch: Stretch, follower: Follower) -> None: ...
+    def unwatch(self, stretch: KeyRange, follower: Subscriber) -> None: ...
 
     def ping(self, scope: PingScope) -> bool:
         """Return whether this member can serve: node always, read with data, write with leader."""
@@ -92,17 +92,17 @@ class LogStream(msgspec.Struct, frozen=True):
 
 
 class Administration(Protocol):
-    """All but `metrics`, `ready` raise `node.report.Refused`."""
+    """All but `metrics`, `ready` raise `node.report.AdminError`."""
 
     async def cluster(self) -> ClusterReport: ...
 
-    async def init(self, asked: InitAsked) -> InitReport: ...
+    async def init(self, request: InitRequest) -> InitReport: ...
 
-    async def open(self, asked: OpenAsked) -> None: ...
+    async def open(self, request: OpenRequest) -> None: ...
 
-    async def membership(self, asked: MembershipAsked) -> ConfigurationReport: ...
+    async def membership(self, request: MembershipRequest) -> ConfigurationReport: ...
 
-    async def transfer(self, asked: TransferAsked) -> MemberName: ...
+    async def transfer(self, request: TransferLeaderRequest) -> MemberName: ...
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         """Open the newest verified snapshot, or exactly `digest`, at `offset` bytes.

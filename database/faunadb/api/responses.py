@@ -18,7 +18,7 @@ from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.error_summary import Source, summary
 from faunadb.fql.wire.request_body import ValueInQueryRefused
 from faunadb.fql.wire.tagged import Format, encode_error
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
 
 Headers = tuple[tuple[str, str], ...]
@@ -40,33 +40,33 @@ class Response(msgspec.Struct, frozen=True):
     body: bytes
     headers: Headers = JSON
     close: bool = False  # the connection cannot go on after this
-    waits: bool = False  # no request, or nobody's: its sender waits, and not who is beside him
+    throttled: bool = False  # no request, or nobody's: its sender waits, and not who is beside him
 
 
 def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) -> Response:
     """Return the answer of `/query/1`, which says how long it took."""
-    if isinstance(outcome, Answer):
+    if isinstance(outcome, QueryResponse):
         if outcome.http_status == Unauthorized.http_status:
-            return refusal(Unauthorized("Access token required"), tags)
-        return _answered(outcome, tags, took_ms)
+            return error_response(Unauthorized("Access token required"), tags)
+        return _answer_response(outcome, tags, took_ms)
     match outcome:
         case QueryError():
-            return _failed(outcome, form, tags)
+            return _query_error_response(outcome, form, tags)
         case DeadlineExceeded() if 0 < took_ms < AGGRESSIVE_MS:
-            return refusal(_aggressive(outcome, took_ms), tags)
+            return error_response(_aggressive_deadline_error(outcome, took_ms), tags)
         case FaunaError():
-            return refusal(outcome, tags)
+            return error_response(outcome, tags)
 
 
-def _aggressive(late: DeadlineExceeded, took_ms: int) -> DeadlineExceeded:
+def _aggressive_deadline_error(error: DeadlineExceeded, took_ms: int) -> DeadlineExceeded:
     """Return what Fauna says to who gives a query less than a second, and why it was late here."""
     return DeadlineExceeded(
         f"Client set aggressive deadline: query needs {AGGRESSIVE_MS}, timed out within {took_ms}."
-        f" {late}"
+        f" {error}"
     )
 
 
-def refusal(error: FaunaError, tags: str = "") -> Response:
+def error_response(error: FaunaError, tags: str = "") -> Response:
     """Return the answer for a request that the language never saw."""
     headers = JSON
     if isinstance(error, Unauthorized):
@@ -76,8 +76,8 @@ def refusal(error: FaunaError, tags: str = "") -> Response:
     body: dict[str, object] = {"error": {"code": error.code, "message": str(error)}}
     if tags:
         body["query_tags"] = tags
-    waits = isinstance(error, InvalidRequest | Unauthorized)
-    return Response(error.http_status, _encode(body), headers, waits=waits)
+    throttled = isinstance(error, InvalidRequest | Unauthorized)
+    return Response(error.http_status, _encode(body), headers, throttled=throttled)
 
 
 def protocol_error(status: int, code: str, message: str) -> Response:
@@ -89,12 +89,12 @@ def channel_error(status: int, text: str) -> Response:
     return Response(status, _encode({"error": text}), close=True)
 
 
-def _answered(answer: Answer, tags: str, took_ms: int) -> Response:
+def _answer_response(answer: QueryResponse, tags: str, took_ms: int) -> Response:
     name = b"data" if answer.http_status == 200 else b"error"
     stats = _EMPTY_STATS if answer.stats == b"{}" else answer.stats
-    more = b',"static_type":' + _encode(answer.static_type) if answer.static_type else b""
+    extra_fields = b',"static_type":' + _encode(answer.static_type) if answer.static_type else b""
     if tags:
-        more += b',"query_tags":' + _encode(tags)
+        extra_fields += b',"query_tags":' + _encode(tags)
     body = b'{"%b":%b,"summary":%b,"txn_ts":%d,"stats":%b,"schema_version":%d%b}' % (
         name,
         answer.data,
@@ -102,21 +102,21 @@ def _answered(answer: Answer, tags: str, took_ms: int) -> Response:
         answer.txn_ts,
         stats.replace(_UNTIMED, b'"query_time_ms":%d' % took_ms),
         answer.schema_version,
-        more,
+        extra_fields,
     )
     return Response(answer.http_status, body)
 
 
-def _failed(error: QueryError, form: Format, tags: str) -> Response:
+def _query_error_response(error: QueryError, form: Format, tags: str) -> Response:
     """A query that failed before a transaction: it has no time of its own."""
     text = error.text if isinstance(error, ValueInQueryRefused) else None
     if text is None and isinstance(error, InvalidQuery):
-        drawn = "\n".join(f"error: {problem.message}" for problem in error.diagnostics)
+        rendered = "\n".join(f"error: {diagnostic.message}" for diagnostic in error.diagnostics)
     else:
-        drawn = summary(error, Source(text))
+        rendered = summary(error, Source(text))
     body: dict[str, object] = {
         "error": msgspec.Raw(encode_error(error, form)),
-        "summary": drawn,
+        "summary": rendered,
         "stats": msgspec.Raw(_EMPTY_STATS),
     }
     if tags:

@@ -11,24 +11,23 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from faunadb.api.auth.header import Authenticator, own_request, prove
-from faunadb.api.auth.jwt import Bearers, Keys
-from faunadb.api.cors import preflight, readable
-from faunadb.api.environment import ASKED as ENVIRONMENT
-from faunadb.api.environment import environment_response
+from faunadb.api.auth.header import Authenticator, scope_request_id, verify_caller
+from faunadb.api.auth.jwt import JwtAuthenticator, KeyProvider
+from faunadb.api.cors import preflight, with_cors_headers
+from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
 from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.ports import Database, PingScope
-from faunadb.api.responses import Response, protocol_error, query_response, refusal
+from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
 from faunadb.api.schema import (
-    Refused,
-    schema_asked,
-    schema_refusal,
+    SchemaRequestError,
+    parse_schema_request,
+    schema_error_response,
     schema_response,
     wants_colors,
 )
-from faunadb.api.streams import Streaming, Streams
+from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest
 from faunadb.fql.wire.tagged import Format
 from faunadb.node.query.request import Caller, Outcome, Query
@@ -41,8 +40,8 @@ _METHODS = {
     "/feed/1": ("POST",),
     "/environment/1": ("GET",),
 }
-_PREFIXES = ("/export/1",)
-TIMEOUT_MS_LEAST = 10  # with less a query is never begun
+_UNSUPPORTED_PREFIXES = ("/export/1",)
+TIMEOUT_MS_MIN = 10  # with less a query is never begun
 _SCOPES: dict[str, PingScope] = {
     "all": "all", "write": "write", "global": "write", "read": "read", "local": "read",
 }  # fmt: skip
@@ -55,20 +54,20 @@ class Request(msgspec.Struct):
     target: str
     headers: dict[str, str]
     body: bytes
-    bearer: Caller | FaunaError | None = None  # who came with a JWT, or why he is refused
+    jwt_caller: Caller | FaunaError | None = None  # who came with a JWT, or why he is refused
 
 
-Respond = Callable[[Response | Streaming], None]
+Respond = Callable[[Response | StreamingResponse], None]
 
 
 class Routes:
     """The client port's paths on one database."""
 
     def __init__(
-        self, database: Database, authenticator: Authenticator, streams: Streams, keys: Keys
+        self, database: Database, authenticator: Authenticator, streams: Streams, keys: KeyProvider
     ) -> None:
         self._database, self._authenticator = database, authenticator
-        self._bearers = Bearers(database, keys)
+        self._jwt_authenticator = JwtAuthenticator(database, keys)
         self.streams = streams
         self._handlers = {
             "/query/1": self._query, "/feed/1": self._feed, "/stream/1": self._stream,
@@ -82,17 +81,17 @@ class Routes:
             respond(preflight(request.headers))
             return
         origin = request.headers.get("origin")
-        answer = respond if origin is None else lambda a: respond(readable(a, origin))
+        send = respond if origin is None else lambda a: respond(with_cors_headers(a, origin))
         jwt = self._authenticator.jwt(request.headers.get("authorization"))
         if jwt is None:
-            self._route(path, query_string, request, answer)
+            self._route(path, query_string, request, send)
             return
 
-        def believed(bearer: Caller | FaunaError) -> None:
-            request.bearer = bearer
-            self._route(path, query_string, request, answer)
+        def on_authenticated(caller: Caller | FaunaError) -> None:
+            request.jwt_caller = caller
+            self._route(path, query_string, request, send)
 
-        self._bearers.believe(jwt, believed)
+        self._jwt_authenticator.authenticate(jwt, on_authenticated)
 
     def _route(self, path: str, query_string: str, request: Request, respond: Respond) -> None:
         if path not in _METHODS:
@@ -102,35 +101,39 @@ class Routes:
         elif path == "/ping":
             respond(self._ping(query_string))
         elif path == "/cluster/1":
-            self._for_believed(request, respond, self._cluster)
+            self._respond_if_authenticated(request, respond, self._cluster)
         else:
             self._handlers[path](request, respond)
 
     def _route_by_prefix(self, path: str, options: str, request: Request, respond: Respond) -> None:
         if path.startswith(SCHEMA_PREFIX) or path == SCHEMA_PREFIX.rstrip("/"):
             self._schema(request, path, options, respond)
-        elif path.startswith(_PREFIXES):
-            self._not_built(path, request, respond)
+        elif path.startswith(_UNSUPPORTED_PREFIXES):
+            self._unsupported(path, request, respond)
         else:
             respond(protocol_error(404, "not_found", "Not found"))
 
     def _caller(self, request: Request) -> Caller:
         """Return who asks; raises `FaunaError`."""
-        if isinstance(request.bearer, FaunaError):
-            raise request.bearer
-        return request.bearer or self._authenticator.caller(request.headers.get("authorization"))
+        if isinstance(request.jwt_caller, FaunaError):
+            raise request.jwt_caller
+        return request.jwt_caller or self._authenticator.caller(
+            request.headers.get("authorization")
+        )
 
     def _schema(self, request: Request, path: str, options: str, respond: Respond) -> None:
         try:
             caller = self._caller(request)
-            asked = schema_asked(request.method, path, options, request.headers, request.body)
-        except (FaunaError, Refused) as error:
-            respond(schema_refusal(error))
+            schema_request = parse_schema_request(
+                request.method, path, options, request.headers, request.body
+            )
+        except (FaunaError, SchemaRequestError) as error:
+            respond(schema_error_response(error))
             return
-        query, colors = Query(b"", caller=caller, schema=asked), wants_colors(options)
+        query, colors = Query(b"", caller=caller, schema=schema_request), wants_colors(options)
 
         def reply(outcome: Outcome) -> None:
-            respond(schema_response(asked, outcome, colors=colors))
+            respond(schema_response(schema_request, outcome, colors=colors))
 
         self._database.submit(query, reply)
 
@@ -140,7 +143,7 @@ class Routes:
         except FaunaError as error:
             respond(environment_response(error))
             return
-        query = Query(b"", caller=caller, schema=ENVIRONMENT)
+        query = Query(b"", caller=caller, schema=ENVIRONMENT_REQUEST)
         self._database.submit(query, lambda outcome: respond(environment_response(outcome)))
 
     def _feed(self, request: Request, respond: Respond) -> None:
@@ -169,7 +172,7 @@ class Routes:
                 raise InvalidRequest("No request body provided")
             caller = self._caller(request)
         except FaunaError as error:
-            respond(refusal(error))
+            respond(error_response(error))
             return
         form, tags, began_s = options.format, options.tags, monotonic()
 
@@ -177,7 +180,7 @@ class Routes:
             took_ms = ceil((monotonic() - began_s) * 1000)
             respond(query_response(outcome, form, tags, took_ms))
 
-        if options.timeout_ms < TIMEOUT_MS_LEAST:
+        if options.timeout_ms < TIMEOUT_MS_MIN:
             reply(DeadlineExceeded("Nothing was begun."))
             return
         query = Query(
@@ -188,10 +191,10 @@ class Routes:
             last_txn_ts=options.last_txn_ts,
             attempts_max=options.attempts_max,
             typecheck=options.typecheck is True,
-            request=own_request(caller, options.request),
+            request=scope_request_id(caller, options.request),
             attempt=options.attempt,
             hints=options.hints,
-            typecheck_unsaid=options.typecheck is None,
+            typecheck_unspecified=options.typecheck is None,
         )
         self._database.submit(query, reply)
 
@@ -205,21 +208,21 @@ class Routes:
             return protocol_error(503, "time_out", f"Scope {scope} is unavailable")
         return Response(200, b'{"resource":"Scope %s is OK"}' % scope.capitalize().encode())
 
-    def _for_believed(
-        self, request: Request, respond: Respond, answer: Callable[[], Response]
+    def _respond_if_authenticated(
+        self, request: Request, respond: Respond, make_response: Callable[[], Response]
     ) -> None:
         """Give an answer that is no query's to whom a secret opens anything."""
         try:
             caller = self._caller(request)
         except FaunaError as error:
-            respond(refusal(error))
+            respond(error_response(error))
             return
 
-        def proven(why_not: Outcome | None) -> None:
-            refused = None if why_not is None else query_response(why_not, Format.TAGGED, "")
-            respond(refused or answer())
+        def on_verified(failure: Outcome | None) -> None:
+            rejection = None if failure is None else query_response(failure, Format.TAGGED, "")
+            respond(rejection or make_response())
 
-        prove(self._database, caller, proven)
+        verify_caller(self._database, caller, on_verified)
 
     def _cluster(self) -> Response:
         """Tell a client with any valid secret who else it may ask (ours, not Fauna's)."""
@@ -228,7 +231,7 @@ class Routes:
             return protocol_error(503, "time_out", "This member waits to be added to a cluster.")
         return Response(200, msgspec.json.encode(cluster))
 
-    def _not_built(self, path: str, request: Request, respond: Respond) -> None:
+    def _unsupported(self, path: str, request: Request, respond: Respond) -> None:
         text = f"{path[:100]} is not supported by this server yet."
-        answer = protocol_error(400, "disabled_feature", text)
-        self._for_believed(request, respond, lambda: answer)
+        response = protocol_error(400, "disabled_feature", text)
+        self._respond_if_authenticated(request, respond, lambda: response)

@@ -22,13 +22,13 @@ from faunadb.api.responses import JSON, JSON_TYPE, Response
 from faunadb.errors import FaunaError, QueryError, Unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaAsked
 from faunadb.fql.schema_api.items import KINDS
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
 
 PREFIX = "/schema/1/"
 PARTS_MAX = 1100  # a little more than files are accepted
 _POSTS = frozenset({"update", "validate", "diff"})
-_ENDINGS = re.compile(r"(staged/)?(commit|abandon)")
+_STAGED_ACTION = re.compile(r"(staged/)?(commit|abandon)")
 _ITEM = re.compile(r"items/([^/]+)(/(.+))?")
 _ITEM_ACTIONS = {"GET": "item", "POST": "put", "DELETE": "delete"}
 _ITEM_CHECKS = {"POST": "check", "DELETE": "check_delete"}
@@ -42,7 +42,7 @@ _NAME = re.compile(  # at the start of a line only: a search at every place take
 _encode = msgspec.json.Encoder().encode
 
 
-class Refused(Exception):
+class SchemaRequestError(Exception):
     """The request is answered without the language."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -50,37 +50,39 @@ class Refused(Exception):
         self.status = status
 
 
-def schema_asked(
+def parse_schema_request(
     method: str, path: str, query_string: str, headers: Mapping[str, str], body: bytes
 ) -> SchemaAsked:
-    """Return what a request asks for; raises `Refused`."""
-    what = path.removeprefix(PREFIX)
+    """Return what a request asks for; raises `SchemaRequestError`."""
+    endpoint = path.removeprefix(PREFIX)
     try:
         options = {
             key: values[-1]
             for key, values in parse_qs(query_string, keep_blank_values=True).items()
         }
     except ValueError:
-        raise Refused(400, "Invalid request") from None
+        raise SchemaRequestError(400, "Invalid request") from None
     staged = options.get("staged", "").lower() == "true"
-    if item := _ITEM.fullmatch(what):
-        return _item_asked(method, item[1], unquote(item[3] or ""), options, body)
-    name = unquote(what.removeprefix("files/")) if what.startswith("files/") else ""
-    ending = _ENDINGS.fullmatch(what)
-    if not (what in _POSTS or ending or what in _STATUS or what == "files" or name):
-        raise Refused(404, "Not found")
-    if method != ("POST" if what in _POSTS or ending else "GET"):
-        raise Refused(405, "Method not allowed")
+    if item := _ITEM.fullmatch(endpoint):
+        return _parse_item_request(method, item[1], unquote(item[3] or ""), options, body)
+    name = unquote(endpoint.removeprefix("files/")) if endpoint.startswith("files/") else ""
+    staged_action = _STAGED_ACTION.fullmatch(endpoint)
+    if not (
+        endpoint in _POSTS or staged_action or endpoint in _STATUS or endpoint == "files" or name
+    ):
+        raise SchemaRequestError(404, "Not found")
+    if method != ("POST" if endpoint in _POSTS or staged_action else "GET"):
+        raise SchemaRequestError(405, "Method not allowed")
     version = _version(options, writes=method == "POST")
-    if ending:
-        return SchemaAsked(ending[2], version=version)
+    if staged_action:
+        return SchemaAsked(staged_action[2], version=version)
     style = _style(options)
-    if what in _STATUS:
+    if endpoint in _STATUS:
         return SchemaAsked("status", version=version, diff=style)
-    if what not in _POSTS:
+    if endpoint not in _POSTS:
         return SchemaAsked("file" if name else "files", name=name, version=version, staged=staged)
     return SchemaAsked(
-        what,
+        endpoint,
         files=multipart(headers.get("content-type", ""), body),
         version=version,
         override=options.get("override", "true").lower() != "false",
@@ -97,14 +99,14 @@ def _style(options: Mapping[str, str]) -> str:
     return "semantic" if options.get("diff") == "true" else ""
 
 
-def _item_asked(
+def _parse_item_request(
     method: str, kind: str, name: str, options: Mapping[str, str], body: bytes
 ) -> SchemaAsked:
     """Return what is asked of one item; the body is its text."""
     if kind not in KINDS or (not name and method != "POST"):
-        raise Refused(404, "Not found")
+        raise SchemaRequestError(404, "Not found")
     if method not in _ITEM_ACTIONS:
-        raise Refused(405, "Method not allowed")
+        raise SchemaRequestError(405, "Method not allowed")
     action, style = _ITEM_ACTIONS[method], ""
     files: tuple[tuple[str, str], ...] = ()
     if method != "GET" and options.get("validate", "").lower() == "true":
@@ -113,7 +115,7 @@ def _item_asked(
         try:
             files = (("", body.decode()),)
         except UnicodeDecodeError:
-            raise Refused(400, "Invalid request") from None
+            raise SchemaRequestError(400, "Invalid request") from None
     version = _version(options)
     return SchemaAsked(action, files, name=name, version=version, kind=kind, diff=style)
 
@@ -126,29 +128,29 @@ def _version(options: Mapping[str, str], *, writes: bool = True) -> int | None:
     if not re.fullmatch(r"[0-9]{1,19}", text):
         if not writes:
             return None
-        raise Refused(400, "Invalid request")
+        raise SchemaRequestError(400, "Invalid request")
     return int(text)
 
 
 def multipart(content_type: str, body: bytes) -> tuple[tuple[str, str], ...]:
-    """Return (name, text) of each part; raises `Refused`."""
+    """Return (name, text) of each part; raises `SchemaRequestError`."""
     boundary = _BOUNDARY.search(content_type)
     if not content_type.lower().startswith("multipart/form-data") or boundary is None:
-        raise Refused(400, "Request is not a valid multipart request")
-    mark = b"--" + boundary[1].encode()
-    pieces = (b"\r\n" + body).split(b"\r\n" + mark, PARTS_MAX + 1)
+        raise SchemaRequestError(400, "Request is not a valid multipart request")
+    delimiter = b"--" + boundary[1].encode()
+    pieces = (b"\r\n" + body).split(b"\r\n" + delimiter, PARTS_MAX + 1)
     if len(pieces) < 2 or len(pieces) > PARTS_MAX or not pieces[-1].startswith(b"--"):
-        raise Refused(400, "Invalid request")
+        raise SchemaRequestError(400, "Invalid request")
     found: dict[str, str] = {}
     for piece in pieces[1:-1]:
         head, blank, content = piece.partition(b"\r\n\r\n")
         name = _NAME.search(head[:_HEAD_BYTES_MAX])
         if not blank or name is None or len(head) > _HEAD_BYTES_MAX:
-            raise Refused(400, "Invalid request")
+            raise SchemaRequestError(400, "Invalid request")
         try:
             found[name[1].decode()] = content.decode()
         except UnicodeDecodeError:
-            raise Refused(400, "Invalid request") from None
+            raise SchemaRequestError(400, "Invalid request") from None
     return tuple(found.items())
 
 
@@ -157,26 +159,26 @@ def wants_colors(query_string: str) -> bool:
     return "color=ansi" in query_string.split("&")
 
 
-def schema_response(asked: SchemaAsked, outcome: Outcome, *, colors: bool = False) -> Response:
+def schema_response(request: SchemaAsked, outcome: Outcome, *, colors: bool = False) -> Response:
     """Return the answer; its version is the transaction's when the schema changed."""
-    if not isinstance(outcome, Answer):
-        return schema_refusal(outcome)
+    if not isinstance(outcome, QueryResponse):
+        return schema_error_response(outcome)
     if outcome.http_status == HTTPStatus.UNAUTHORIZED:
-        return schema_refusal(Unauthorized("Access token required"))
-    told = msgspec.json.decode(outcome.data, type=dict[str, msgspec.Raw])
+        return schema_error_response(Unauthorized("Access token required"))
+    fields = msgspec.json.decode(outcome.data, type=dict[str, msgspec.Raw])
     if outcome.http_status != HTTPStatus.OK:
-        return Response(outcome.http_status, _encode({"error": told}))
-    if colors and "diff" in told:
-        diff = colored(msgspec.json.decode(told["diff"], type=str), asked.diff)
-        told["diff"] = msgspec.Raw(_encode(diff))
-    changed = asked.writes and b"true" in outcome.stats
+        return Response(outcome.http_status, _encode({"error": fields}))
+    if colors and "diff" in fields:
+        diff = colored(msgspec.json.decode(fields["diff"], type=str), request.diff)
+        fields["diff"] = msgspec.Raw(_encode(diff))
+    changed = request.writes and b"true" in outcome.stats
     version = outcome.txn_ts if changed else outcome.schema_version
-    return Response(200, _encode({"version": version, **told}))
+    return Response(200, _encode({"version": version, **fields}))
 
 
-def schema_refusal(error: FaunaError | QueryError | Refused) -> Response:
+def schema_error_response(error: FaunaError | QueryError | SchemaRequestError) -> Response:
     """Return an error as these endpoints have it: a message, no code."""
-    status = error.status if isinstance(error, Refused) else error.http_status
+    status = error.status if isinstance(error, SchemaRequestError) else error.http_status
     headers = JSON
     if isinstance(error, Unauthorized):
         headers = (JSON_TYPE, ("www-authenticate", "Bearer"))

@@ -25,18 +25,18 @@ import msgspec
 from faunadb.api.feeds import feed_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
-from faunadb.api.responses import JSON_TYPE, Headers, Response, refusal
+from faunadb.api.responses import JSON_TYPE, Headers, Response, error_response
 from faunadb.errors import FaunaError, TooManyPending, Unavailable
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
-from faunadb.model.codec import Answer
-from faunadb.node.query.feed_request import Opened
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.feed_request import OpenedStream
 from faunadb.node.query.request import Outcome, Query
-from faunadb.store.changes import ORDINAL_MAX, Change, Place, Stretch
+from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange
 
 REPLAYED_MAX = 128  # schema.md §9
 CHANGES_AT_ONCE = 16
 SLICE_S = 0.002
-SHARED_MAX = 64  # pages that are kept while nothing new is applied
+PAGE_CACHE_MAX = 64  # pages that are kept while nothing new is applied
 READ_MS = 60_000
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
@@ -59,12 +59,12 @@ class Sink(Protocol):
         """End the answer as one that is complete."""
         ...
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Break the answer off."""
         ...
 
 
-class Flowing(Protocol):
+class StreamProducer(Protocol):
     """What a connection tells of the stream whose answer it carries."""
 
     @property
@@ -99,34 +99,36 @@ class Streams:
         self._opening = 0
         self._ready: dict[Stream, None] = {}
         self._scheduled = self._stopping = False
-        self._shared: dict[object, Answer] = {}
-        self._shared_ts = 0
+        self._page_cache: dict[object, QueryResponse] = {}
+        self._page_cache_ts = 0
 
     @property
     def count(self) -> int:
         return len(self._open)
 
-    def start(self, query: Query, respond: "Callable[[Response | Streaming], None]") -> None:
+    def start(
+        self, query: Query, respond: "Callable[[Response | StreamingResponse], None]"
+    ) -> None:
         """Open the source that `query` asks for, and answer with a stream of its events."""
         if len(self._open) + self._opening >= self.limits.streams_max:
-            respond(refusal(TooManyPending("Too many streams are open.", retry_after_s=1)))
+            respond(error_response(TooManyPending("Too many streams are open.", retry_after_s=1)))
             return
         self._opening += 1
 
-        def opened(outcome: Outcome) -> None:
+        def on_opened(outcome: Outcome) -> None:
             self._opening -= 1
             if self._stopping or isinstance(outcome, Unavailable):
-                respond(Streaming(_Broken()))
+                respond(StreamingResponse(_AbortedStream()))
                 return
-            if not isinstance(outcome, Answer) or outcome.http_status != HTTPStatus.OK:
+            if not isinstance(outcome, QueryResponse) or outcome.http_status != HTTPStatus.OK:
                 respond(feed_response(outcome))
                 return
-            stream = Stream(self, query, msgspec.msgpack.decode(outcome.data, type=Opened))
+            stream = Stream(self, query, msgspec.msgpack.decode(outcome.data, type=OpenedStream))
             self._open[stream] = None
             self.database.watch(stream.stretch, stream)
-            respond(Streaming(stream))
+            respond(StreamingResponse(stream))
 
-        self.database.submit(query, opened)
+        self.database.submit(query, on_opened)
 
     def ready(self, stream: "Stream") -> None:
         """Let `stream` go on in one of the next slices."""
@@ -135,7 +137,7 @@ class Streams:
             self._scheduled = True
             self._loop.call_soon(self._run)
 
-    def forget(self, stream: "Stream") -> None:
+    def remove(self, stream: "Stream") -> None:
         self._open.pop(stream, None)
         self._ready.pop(stream, None)
         self.database.unwatch(stream.stretch, stream)
@@ -143,13 +145,13 @@ class Streams:
     def sweep(self, now_s: float) -> None:
         """Called once a second: say on quiet streams how far this member is."""
         for stream in list(self._open):
-            stream.say_status(now_s)
+            stream.schedule_status(now_s)
 
-    def cut_all(self) -> None:
+    def abort_all(self) -> None:
         """The member stops: drivers go on elsewhere with their cursors."""
         self._stopping = True
         for stream in list(self._open):
-            stream.broken()
+            stream.on_state_replaced()
 
     def now_s(self) -> float:
         return self._loop.time()
@@ -157,20 +159,20 @@ class Streams:
     def read(self, query: Query, done: Callable[[Outcome], None]) -> None:
         """Evaluate here and now; who asks the same of the same state gets the same answer."""
         ts = self.database.applied_ts()
-        if ts != self._shared_ts or len(self._shared) >= SHARED_MAX:
-            self._shared, self._shared_ts = {}, ts
+        if ts != self._page_cache_ts or len(self._page_cache) >= PAGE_CACHE_MAX:
+            self._page_cache, self._page_cache_ts = {}, ts
         key = (query.caller, query.feed) if query.feed and query.feed.changes else None
-        known = self._shared.get(key)
-        if known is not None:
-            done(known)
+        cached = self._page_cache.get(key)
+        if cached is not None:
+            done(cached)
             return
 
-        def came(outcome: Outcome) -> None:
-            if key is not None and isinstance(outcome, Answer) and ts == self._shared_ts:
-                self._shared[key] = outcome
+        def on_outcome(outcome: Outcome) -> None:
+            if key is not None and isinstance(outcome, QueryResponse) and ts == self._page_cache_ts:
+                self._page_cache[key] = outcome
             done(outcome)
 
-        self.database.read_here(query, came)
+        self.database.read_here(query, on_outcome)
 
     def _run(self) -> None:
         """Advance streams for one slice, then let others have the loop."""
@@ -186,27 +188,27 @@ class Streams:
 
 
 class Stream:
-    """One stream; implements `node.followers.Follower`."""
+    """One stream; implements `node.followers.Subscriber`."""
 
-    def __init__(self, streams: Streams, query: Query, opened: Opened) -> None:
+    def __init__(self, streams: Streams, query: Query, opened: OpenedStream) -> None:
         assert query.feed is not None
-        self._streams, self._query, self._asked = streams, query, query.feed
+        self._streams, self._query, self._feed_request = streams, query, query.feed
         self.id = secrets.token_hex(8)
-        self.stretch = Stretch(opened.start, opened.end)
-        self._place = Place(*opened.place)
+        self.stretch = KeyRange(opened.start, opened.end)
+        self._position = EventPosition(*opened.position)
         self._changes: deque[Change] = deque()
-        self._behind = True
+        self._replaying = True
         self._replayed = 0
-        self._busy = self._ended = self._asking_status = False
+        self._busy = self._ended = self._status_due = False
         self._sink: Sink | None = None
-        self._said_s = streams.now_s()
+        self._last_write_s = streams.now_s()
 
     # ------------------------------------------------------------ of the connection
 
     def begin(self, sink: Sink) -> None:
         """The answer has begun: its bytes go to `sink`."""
         self._sink = sink
-        self._status()
+        self._write_status()
         self._streams.ready(self)
 
     def drained(self) -> None:
@@ -218,20 +220,20 @@ class Stream:
         """Nobody listens any more."""
         if not self._ended:
             self._ended = True
-            self._streams.forget(self)
+            self._streams.remove(self)
 
     # ------------------------------------------------------------ of the member
 
-    def touched(self, changes: Sequence[Change]) -> None:
+    def on_changes(self, changes: Sequence[Change]) -> None:
         if not self._ended:
             self._changes.extend(changes)
             self._streams.ready(self)
 
-    def broken(self) -> None:
+    def on_state_replaced(self) -> None:
         sink = self._sink
         self.lost()
         if sink is not None:
-            sink.cut()
+            sink.abort()
 
     # ------------------------------------------------------------ going on
 
@@ -245,39 +247,41 @@ class Stream:
             return
         if self._busy or sink.full:
             return
-        while self._changes and self._changes[0].place <= self._place:
+        while self._changes and self._changes[0].position <= self._position:
             self._changes.popleft()
-        if self._behind:
+        if self._replaying:
             self._read(REPLAYED_MAX + 1 - self._replayed, None)
         elif self._changes:
             count = min(CHANGES_AT_ONCE, len(self._changes))
             changes = tuple([self._changes[n] for n in range(count)])
             self._read(CHANGES_AT_ONCE, changes)
-        elif self._asking_status:
+        elif self._status_due:
             self._read(1, ())
 
-    def say_status(self, now_s: float) -> None:
+    def schedule_status(self, now_s: float) -> None:
         """Say how far we are when nothing was said for long."""
-        if now_s - self._said_s >= self._streams.limits.stream_status_s:
-            self._asking_status = True
+        if now_s - self._last_write_s >= self._streams.limits.stream_status_s:
+            self._status_due = True
             self._streams.ready(self)
 
     def _read(self, size: int, changes: tuple[Change, ...] | None) -> None:
         self._busy = True
-        start = None if changes else tuple(self._place)
-        asked = msgspec.structs.replace(self._asked, page_size=size, start=start, changes=changes)
-        query = msgspec.structs.replace(self._query, feed=asked, timeout_ms=READ_MS)
-        self._streams.read(query, self._came)
+        start = None if changes else tuple(self._position)
+        request = msgspec.structs.replace(
+            self._feed_request, page_size=size, start=start, changes=changes
+        )
+        query = msgspec.structs.replace(self._query, feed=request, timeout_ms=READ_MS)
+        self._streams.read(query, self._on_page)
 
-    def _came(self, outcome: Outcome) -> None:
+    def _on_page(self, outcome: Outcome) -> None:
         self._busy = False
         if self._ended:
             return
         match outcome:
-            case Answer(http_status=HTTPStatus.OK):
+            case QueryResponse(http_status=HTTPStatus.OK):
                 self._send(msgspec.json.decode(outcome.data, type=_Page))
             case Unavailable():
-                self.broken()
+                self.on_state_replaced()
             case FaunaError():
                 self._fail(outcome.code, str(outcome))
             case _:
@@ -286,7 +290,7 @@ class Stream:
     def _send(self, page: _Page) -> None:
         events = [bytes(event) for event in page.events]
         failed = bool(events) and events[-1].startswith(b'{"type":"error"')
-        if self._behind:
+        if self._replaying:
             self._replayed += len(events) - failed
             if self._replayed > REPLAYED_MAX:
                 text = "Too many events to replay. Recreate the stream and try again."
@@ -297,32 +301,34 @@ class Stream:
         if failed:
             self._end()
             return
-        self._place = max(self._place, Place(*decode_position(page.cursor)))
-        self._behind = self._behind and page.has_next
-        if self._asking_status and not self._behind and not self._changes:
-            self._place = max(self._place, Place(self._streams.database.applied_ts(), ORDINAL_MAX))
-            self._status()
-        if self._behind or self._changes:
+        self._position = max(self._position, EventPosition(*decode_position(page.cursor)))
+        self._replaying = self._replaying and page.has_next
+        if self._status_due and not self._replaying and not self._changes:
+            self._position = max(
+                self._position, EventPosition(self._streams.database.applied_ts(), ORDINAL_MAX)
+            )
+            self._write_status()
+        if self._replaying or self._changes:
             self._streams.ready(self)
 
-    def _status(self) -> None:
-        self._asking_status = False
-        cursor = _encode(encode_position(*self._place))
+    def _write_status(self) -> None:
+        self._status_due = False
+        cursor = _encode(encode_position(*self._position))
         self._write(
             b'{"type":"status","txn_ts":%d,"cursor":%s,"stats":%s}\r\n'
-            % (self._place.ts, cursor, _NO_STATS)
+            % (self._position.ts, cursor, _NO_STATS)
         )
 
     def _write(self, data: bytes) -> None:
         assert self._sink is not None
         if data:
-            self._said_s = self._streams.now_s()
+            self._last_write_s = self._streams.now_s()
             self._sink.write(data)
 
     def _fail(self, code: str, message: str) -> None:
         """Say why, and end."""
-        said = _encode({"code": code, "message": message})
-        self._write(b'{"type":"error","error":%s,"stats":%s}\r\n' % (said, _NO_STATS))
+        error = _encode({"code": code, "message": message})
+        self._write(b'{"type":"error","error":%s,"stats":%s}\r\n' % (error, _NO_STATS))
         self._end()
 
     def _end(self) -> None:
@@ -332,13 +338,13 @@ class Stream:
             sink.end()
 
 
-class _Broken:
+class _AbortedStream:
     """A stream that cannot be opened now: drivers ask again after a break, not after a 429."""
 
     id = ""
 
     def begin(self, sink: Sink) -> None:
-        sink.cut()
+        sink.abort()
 
     def drained(self) -> None:
         """Nothing waits."""
@@ -347,10 +353,10 @@ class _Broken:
         """Nothing is held."""
 
 
-class Streaming(msgspec.Struct, frozen=True):
+class StreamingResponse(msgspec.Struct, frozen=True):
     """An answer that goes on: the connection writes its head and begins `stream`."""
 
-    stream: Flowing
+    stream: StreamProducer
     status: int = 200
     more_headers: Headers = ()
 

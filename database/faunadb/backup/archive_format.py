@@ -31,7 +31,7 @@ _SEGMENT = re.compile(r"([0-9]{20})-([0-9]{20})-([0-9a-f]{64})\.zst")
 _GAP = re.compile(r"gap-([0-9]{20})-([0-9]{20})\.json")
 
 
-class PointRefused(Exception):
+class TargetUnreachable(Exception):
     """The archive does not lead from the backup to the wanted point; nothing was written."""
 
     def __init__(self, reason: str, detail: str) -> None:
@@ -68,10 +68,10 @@ class Gap(msgspec.Struct, frozen=True):
     first: int = msgspec.field(name="from")
     last: int = msgspec.field(name="to")
     reason: str = ""
-    named: str = ""
+    recorded_at: str = msgspec.field(default="", name="named")
 
 
-class Held(NamedTuple):
+class ArchiveListing(NamedTuple):
     """What a folder holds, in order of first entry."""
 
     segments: tuple[Segment, ...]
@@ -85,23 +85,23 @@ class Held(NamedTuple):
     def holes(self) -> list[Range]:
         """Return what lies between segments and is named by no gap."""
         covered = self._covered()
-        found, reach = [], covered[0].first - 1 if covered else 0
+        found, covered_to = [], covered[0].first - 1 if covered else 0
         for each in covered:
-            if each.first > reach + 1:
-                found.append(Range(reach + 1, each.first - 1))
-            reach = max(reach, each.last)
+            if each.first > covered_to + 1:
+                found.append(Range(covered_to + 1, each.first - 1))
+            covered_to = max(covered_to, each.last)
         return found
 
     def _covered(self) -> list[Range]:
         return sorted([*(Range(each.first, each.last) for each in self.segments), *self.gaps])
 
 
-def folder_of_log(cluster_id: str, incarnation: Incarnation) -> str:
+def archive_folder(cluster_id: str, incarnation: Incarnation) -> str:
     """Return where the log of an incarnation lies."""
     return f"{cluster_id}/{LOG}/{incarnation.number:010d}-{incarnation.salt}"
 
 
-def incarnation_of(key: str, cluster_id: str) -> Incarnation | None:
+def parse_incarnation(key: str, cluster_id: str) -> Incarnation | None:
     """Return the incarnation in whose folder an object of the archive lies."""
     parts = key.removeprefix(f"{cluster_id}/{LOG}/").split("/")
     found = _FOLDER.fullmatch(parts[0])
@@ -112,7 +112,7 @@ def gap_key(folder: str, gap: Range) -> str:
     return f"{folder}/gap-{gap.first:020d}-{gap.last:020d}.json"
 
 
-def held(keys: Iterable[str]) -> Held:
+def parse_listing(keys: Iterable[str]) -> ArchiveListing:
     """Sort the objects of one folder; names that are not ours are left out."""
     segments: list[Segment] = []
     gaps: list[Range] = []
@@ -122,7 +122,7 @@ def held(keys: Iterable[str]) -> Held:
             segments.append(Segment(int(match[1]), int(match[2]), match[3], key))
         elif match := _GAP.fullmatch(name):
             gaps.append(Range(int(match[1]), int(match[2])))
-    return Held(tuple(sorted(segments)), tuple(sorted(gaps)))
+    return ArchiveListing(tuple(sorted(segments)), tuple(sorted(gaps)))
 
 
 def encode_segment(folder: str, entries: Sequence[Entry]) -> tuple[Segment, bytes]:
@@ -139,15 +139,15 @@ def decode_segment(segment: Segment, block: bytes | memoryview) -> list[Entry]:
     if hashlib.sha256(block).hexdigest() != segment.sha256:
         raise Corrupt("archive", f"{segment.key} does not match its digest")
     try:
-        entries = decode_records(_unpacked(block))
-    except (zstandard.ZstdError, Malformed) as problem:
-        raise Corrupt("archive", f"{segment.key}: {problem}") from problem
+        entries = decode_records(_decompress(block))
+    except (zstandard.ZstdError, Malformed) as error:
+        raise Corrupt("archive", f"{segment.key}: {error}") from error
     if not entries or (entries[0].index, entries[-1].index) != (segment.first, segment.last):
         raise Corrupt("archive", f"{segment.key} does not hold what its name says")
     return entries
 
 
-def _unpacked(block: bytes | memoryview) -> bytes:
+def _decompress(block: bytes | memoryview) -> bytes:
     size = zstandard.frame_content_size(block)
     if not 0 < size <= SEGMENT_BYTES_MAX:
         raise Malformed(f"it has {size} bytes of records")
@@ -159,42 +159,42 @@ def encode_gap(gap: Gap) -> bytes:
     return msgspec.json.format(msgspec.json.encode(gap), indent=2)
 
 
-def path_through(found: Held, after: int, through: int | None) -> list[Segment]:
+def segments_covering(listing: ArchiveListing, after: int, through: int | None) -> list[Segment]:
     """Return segments that hold every entry from `after` + 1 on, up to `through` or the end.
 
-    Raises `PointRefused` with the entries that are missing on the way to `through`; without it
+    Raises `TargetUnreachable` with the entries that are missing on the way to `through`; without it
     the path ends before the first missing one.
     """
     path: list[Segment] = []
-    reach = after
-    for segment in found.segments:
-        if segment.last <= reach:
+    covered_to = after
+    for segment in listing.segments:
+        if segment.last <= covered_to:
             continue
-        if segment.first > reach + 1 or (through is not None and reach >= through):
+        if segment.first > covered_to + 1 or (through is not None and covered_to >= through):
             break
         path.append(segment)
-        reach = segment.last
-    if through is not None and reach < through:
-        raise gap_behind(found, reach) or PointRefused(
+        covered_to = segment.last
+    if through is not None and covered_to < through:
+        raise gap_error_after(listing, covered_to) or TargetUnreachable(
             "beyond_archive",
-            f"the archive ends at entry {reach}, before the wanted entry {through}",
+            f"the archive ends at entry {covered_to}, before the wanted entry {through}",
         )
     return path
 
 
-def gap_behind(found: Held, reach: int) -> "PointRefused | None":
-    """Return a refusal that names the entries behind `reach` if later ones are there."""
-    later = [segment.first for segment in found.segments if segment.first > reach + 1]
+def gap_error_after(listing: ArchiveListing, covered_to: int) -> TargetUnreachable | None:
+    """Return a refusal that names the entries behind `covered_to` if later ones are there."""
+    later = [segment.first for segment in listing.segments if segment.first > covered_to + 1]
     if not later:
         return None
-    if any(gap.first <= reach + 1 <= gap.last for gap in found.gaps):
-        how = "a named gap"
-    elif min(later) == found.segments[0].first:
-        how = "it begins later"
+    if any(gap.first <= covered_to + 1 <= gap.last for gap in listing.gaps):
+        cause = "a named gap"
+    elif min(later) == listing.segments[0].first:
+        cause = "it begins later"
     else:
-        how = "segments that were removed"
-    return PointRefused(
+        cause = "segments that were removed"
+    return TargetUnreachable(
         "archive_gap",
-        f"entries {reach + 1} to {later[0] - 1} are missing in the archive ({how}):"
+        f"entries {covered_to + 1} to {later[0] - 1} are missing in the archive ({cause}):"
         " nothing behind them can be reached from this backup",
     )

@@ -11,41 +11,49 @@ Trap: the times in what goes are below the ceiling of every backup that stays (S
 import asyncio
 from collections.abc import Callable
 
-from faunadb.backup.archive_format import Held, Incarnation, folder_of_log, gap_key, held
+from faunadb.backup.archive_format import (
+    ArchiveListing,
+    Incarnation,
+    archive_folder,
+    gap_key,
+    parse_listing,
+)
 from faunadb.backup.manifest import MANIFEST
-from faunadb.backup.object_store import Objects, StoreFailed
+from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.backup.verify import find_manifest
 from faunadb.errors import Corrupt
 
-EVERY_S = 3600.0
+INTERVAL_S = 3600.0
 
 
-async def trim_for_ever(objects: Objects, cluster_id: str, say: Callable[..., None]) -> None:
+async def trim_periodically(
+    objects: ObjectStore, cluster_id: str, log: Callable[..., None]
+) -> None:
     """Trim once an hour; a store that is away or forbids it is tried again."""
     while True:
         try:
             removed = await asyncio.to_thread(trim, objects, cluster_id)
         except (Corrupt, StoreFailed) as problem:
-            say("trim", problem=str(problem))
+            log("retention_failed", level="warning", error=str(problem))
         else:
             if removed:
-                say("trim", objects_removed=removed)
-        await asyncio.sleep(EVERY_S)
+                log("retention_applied", objects_removed=removed)
+        await asyncio.sleep(INTERVAL_S)
 
 
-def trim(objects: Objects, cluster_id: str) -> int:
+def trim(objects: ObjectStore, cluster_id: str) -> int:
     """Remove what is not needed; return how many objects. Raises `Corrupt`, `StoreFailed`."""
     removed = 0
     keys = [stored.key for stored in objects.list(cluster_id)]
     for folder, index in _oldest_backups(objects, cluster_id, keys).items():
-        found = held(key for key in keys if key.startswith(f"{folder}/"))
-        for key in _needless(folder, found, index):
+        listing = parse_listing(key for key in keys if key.startswith(f"{folder}/"))
+        for key in _obsolete_keys(folder, listing, index):
             objects.delete(key)
             removed += 1
     return removed
 
 
-def _oldest_backups(objects: Objects, cluster_id: str, keys: list[str]) -> dict[str, int]:
+def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> dict[str, int]:
     """Return the entry of the oldest complete backup for each folder of the archive."""
     oldest: dict[str, int] = {}
     for key in keys:
@@ -54,13 +62,13 @@ def _oldest_backups(objects: Objects, cluster_id: str, keys: list[str]) -> dict[
                 manifest = find_manifest(objects, cluster_id, backup_id)
                 if manifest is not None:
                     incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
-                    folder = folder_of_log(cluster_id, incarnation)
+                    folder = archive_folder(cluster_id, incarnation)
                     oldest[folder] = min(manifest.index, oldest.get(folder, manifest.index))
     return oldest
 
 
-def _needless(folder: str, found: Held, index: int) -> list[str]:
+def _obsolete_keys(folder: str, listing: ArchiveListing, index: int) -> list[str]:
     """Return the objects that hold, or name as missing, only entries up to `index`."""
-    going = [(each.last, each.key) for each in found.segments[:-1] if each.last <= index]
-    going += [(gap.last, gap_key(folder, gap)) for gap in found.gaps if gap.last <= index]
-    return [key for _, key in sorted(going)]
+    obsolete = [(each.last, each.key) for each in listing.segments[:-1] if each.last <= index]
+    obsolete += [(gap.last, gap_key(folder, gap)) for gap in listing.gaps if gap.last <= index]
+    return [key for _, key in sorted(obsolete)]

@@ -3,7 +3,7 @@
     survey     who is there, in which incarnation, and how much is committed
     read       from a member, behind the last entry that the store holds
     write      a segment when 16 MiB are together, or the oldest entry waits for 5 s
-    gap        what no member has any more is named in the store, and in `Status`
+    gap        what no member has any more is named in the store, and in `ArchiveStatus`
 
 What the store holds is the only memory: a restarted archive lists it and goes on. A new
 incarnation begins a folder of its own (segments.py).
@@ -24,21 +24,28 @@ import msgspec
 
 from faunadb.backup.archive_format import (
     SEGMENT_BYTES_MAX,
+    ArchiveListing,
     Gap,
-    Held,
     Incarnation,
     Range,
+    archive_folder,
     decode_segment,
     encode_gap,
     encode_segment,
-    folder_of_log,
     gap_key,
-    held,
-    incarnation_of,
+    parse_incarnation,
+    parse_listing,
 )
-from faunadb.backup.log_source import LogGone, MemberFailed, Piece, Seen, Survey, choose
+from faunadb.backup.log_source import (
+    LogBatch,
+    LogGone,
+    MemberFailed,
+    MemberLogStatus,
+    Survey,
+    rank_members,
+)
 from faunadb.backup.manifest import LOG, MIB
-from faunadb.backup.object_store import Objects, StoreFailed
+from faunadb.backup.object_store import ObjectStore, StoreFailed
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import Transaction, decode_payload
 from faunadb.raft.entries import Entry, EntryKind
@@ -46,10 +53,10 @@ from faunadb.raft.entries import Entry, EntryKind
 READ_BYTES = 4 * MIB  # what is read at once: it bounds what waits in memory beyond one segment
 READY_LAG_S = 60.0
 PENDING_MAX = 10_000  # commits that are remembered until they are archived
-Say = Callable[..., None]  # (event, **facts)
+LogEvent = Callable[..., None]  # (event, **facts)
 
 
-class Status(msgspec.Struct, kw_only=True):
+class ArchiveStatus(msgspec.Struct, kw_only=True):
     """What `GET /status` says. `problem` is a sentence, "" when all is well."""
 
     cluster_id: str
@@ -63,23 +70,23 @@ class Status(msgspec.Struct, kw_only=True):
     problem: str = ""
 
 
-class Limits(NamedTuple):
+class ArchiveLimits(NamedTuple):
     """When a segment is written: full, or old; how often is asked, how long a gap is doubted."""
 
     segment_bytes: int = 16 * MIB
     every_s: float = 5.0
     poll_s: float = 0.5
-    gap_patience_s: float = 60.0
+    gap_timeout_s: float = 60.0
 
 
-class Members(Protocol):
+class MemberLogs(Protocol):
     """Who is asked: `log_source.LogSource`."""
 
     async def survey(self) -> Survey:
         """Raises OSError."""
         ...
 
-    async def read(self, address: str, start: int, bytes_max: int) -> Piece:
+    async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
         """Raises `LogGone`, `MemberFailed`."""
         ...
 
@@ -91,11 +98,11 @@ class Lag:
     """
 
     def __init__(self, now_s: float) -> None:
-        self._heard_s = now_s
+        self._last_contact_s = now_s
         self._waiting: deque[tuple[float, int]] = deque()
 
-    def heard(self, commit: int, now_s: float) -> None:
-        self._heard_s = now_s
+    def record_commit(self, commit: int, now_s: float) -> None:
+        self._last_contact_s = now_s
         if len(self._waiting) < PENDING_MAX and (
             not self._waiting or commit > self._waiting[-1][1]
         ):
@@ -104,28 +111,33 @@ class Lag:
     def seconds(self, archived: int, now_s: float) -> float:
         while self._waiting and self._waiting[0][1] <= archived:
             self._waiting.popleft()
-        since_s = self._waiting[0][0] if self._waiting else self._heard_s
-        return max(0.0, now_s - min(since_s, self._heard_s))
+        since_s = self._waiting[0][0] if self._waiting else self._last_contact_s
+        return max(0.0, now_s - min(since_s, self._last_contact_s))
 
 
-class Archive:
+class Archiver:
     """One archive of one cluster. `run` is a task; `status` is true at any moment."""
 
     def __init__(
-        self, cluster_id: str, objects: Objects, source: Members, limits: Limits, say: Say
+        self,
+        cluster_id: str,
+        objects: ObjectStore,
+        source: MemberLogs,
+        limits: ArchiveLimits,
+        log: LogEvent,
     ) -> None:
-        self._objects, self._source, self._limits, self._say = objects, source, limits, say
-        self._status = Status(cluster_id=cluster_id)
+        self._objects, self._source, self._limits, self._log = objects, source, limits, log
+        self._status = ArchiveStatus(cluster_id=cluster_id)
         self._incarnation: Incarnation | None = None
         self._entries: list[Entry] = []  # read and not archived
         self._bytes = 0
         self._oldest_s = 0.0
         self._lag = Lag(time.monotonic())
-        self._quiet_since_s = time.monotonic()  # when the gap that we see was seen first
-        self._gap_seen: Range | None = None
+        self._gap_since_s = time.monotonic()  # when the gap that we see was seen first
+        self._suspected_gap: Range | None = None
         self.has_listed = asyncio.Event()  # the store, at the start
 
-    def status(self) -> Status:
+    def status(self) -> ArchiveStatus:
         """Return where the archive stands now."""
         self._status.lag_s = round(
             self._lag.seconds(self._status.archived_index, time.monotonic()), 1
@@ -140,91 +152,91 @@ class Archive:
         """Archive for ever. Raises `StoreFailed` when the store cannot be listed at the start."""
         newest = await asyncio.to_thread(self._newest_incarnation)
         if newest is not None:
-            await self._enter(newest)
+            await self._switch_incarnation(newest)
         self.has_listed.set()
         while True:
             try:
-                await self._round()
-                self._tell_problem("")
+                await self._poll()
+                self._set_problem("")
             except (MemberFailed, StoreFailed, OSError) as problem:
-                self._tell_problem(str(problem))
+                self._set_problem(str(problem))
             await asyncio.sleep(self._limits.poll_s)
 
     async def finish(self) -> None:
         """Write what was read and was not due yet. Raises `StoreFailed`."""
         await self._write()
 
-    async def _round(self) -> None:
+    async def _poll(self) -> None:
         """Read what is new and write what is due."""
         survey = await self._source.survey()
         # first, whoever answers: the last of a cluster is needed most; and a store that is away
         # stops the reading
         await self._write_when_due()
-        incarnation = _newest(survey)
+        incarnation = _newest_reported(survey)
         if self._incarnation is None or incarnation.number > self._incarnation.number:
             await self._write()
-            await self._enter(incarnation)
-        members = choose(survey.seen, self._current)
+            await self._switch_incarnation(incarnation)
+        members = rank_members(survey.members, self._current)
         if not members:
             raise MemberFailed(f"nobody is of incarnation {self._status.incarnation}")
         self._status.commit = max(self._status.commit, *(each.commit for each in members))
-        self._lag.heard(self._status.commit, time.monotonic())
+        self._lag.record_commit(self._status.commit, time.monotonic())
         while await self._read(members, survey):
             await self._write_when_due()
         await self._write_when_due()
 
     # ------------------------------------------------------------ reading
 
-    async def _read(self, members: list[Seen], survey: Survey) -> bool:
+    async def _read(self, members: list[MemberLogStatus], survey: Survey) -> bool:
         """Read a piece from the first member that has it; say whether there is more."""
         start = self._next
-        firsts: list[int] = []
+        first_indexes: list[int] = []
         failures: list[str] = []
-        unheard = len(survey.silent)
+        unconfirmed = len(survey.unreachable)
         for member in members:
             if member.commit < start:
                 continue
             try:
-                piece = await self._source.read(member.address, start, READ_BYTES)
+                batch = await self._source.read(member.address, start, READ_BYTES)
             except LogGone as gone:
-                firsts.append(gone.first)
+                first_indexes.append(gone.first)
                 continue
             except MemberFailed as problem:
                 failures.append(str(problem))
                 continue
-            if piece.incarnation == self._current and piece.entries:
-                self._take(piece.entries)
-                return piece.last >= self._next
-            unheard += 1  # what it read from memory was cut meanwhile; it has it on disk
-        if firsts:
-            await self._pass_over(Range(start, min(firsts) - 1), unheard + len(failures))
+            if batch.incarnation == self._current and batch.entries:
+                self._buffer(batch.entries)
+                return batch.last >= self._next
+            unconfirmed += 1  # what it read from memory was cut meanwhile; it has it on disk
+        if first_indexes:
+            await self._skip_gap(Range(start, min(first_indexes) - 1), unconfirmed + len(failures))
         elif failures:
             raise MemberFailed("; ".join(failures))
         return False
 
-    def _take(self, entries: list[Entry]) -> None:
+    def _buffer(self, entries: list[Entry]) -> None:
         assert entries[0].index == self._next, "the log was asked for from there"
         if not self._entries:
             self._oldest_s = time.monotonic()
         self._entries += entries
         self._bytes += sum(len(entry.raw) for entry in entries)
-        self._gap_seen = None
+        self._suspected_gap = None
 
-    async def _pass_over(self, gap: Range, unheard: int) -> None:
+    async def _skip_gap(self, gap: Range, unconfirmed: int) -> None:
         """Go on behind entries that nobody has; name them, unless the archive just begins."""
         now_s = time.monotonic()
-        if self._gap_seen is None:
-            self._gap_seen, self._quiet_since_s = gap, now_s
-        if unheard and now_s - self._quiet_since_s < self._limits.gap_patience_s:
+        if self._suspected_gap is None:
+            self._suspected_gap, self._gap_since_s = gap, now_s
+        if unconfirmed and now_s - self._gap_since_s < self._limits.gap_timeout_s:
             raise MemberFailed(
                 f"entries {gap.first} to {gap.last} are gone at every member that answers;"
-                f" {unheard} others may have them"
+                f" {unconfirmed} others may have them"
             )
-        self._gap_seen = None
+        self._suspected_gap = None
         await self._write()
         if self._status.archived_index:
-            said = await self._name(self._folder, gap, "no member had them any more")
-            self._status.gaps.append(said)
+            record = await self._record_gap(self._folder, gap, "no member had them any more")
+            self._status.gaps.append(record)
         self._status.archived_index = gap.last
 
     # ------------------------------------------------------------ writing
@@ -245,19 +257,21 @@ class Archive:
         self._entries, self._bytes = [], 0
         self._status.archived_index = segment
         self._status.archived_ts = _last_ts(entries) or self._status.archived_ts
-        self._say("segment", first=entries[0].index, last=segment, lag_s=self.status().lag_s)
+        self._log(
+            "segment_archived", first=entries[0].index, last=segment, lag_s=self.status().lag_s
+        )
 
     def _put(self, folder: str, entries: list[Entry]) -> int:
         segment, block = encode_segment(folder, entries)
         self._objects.put(segment.key, block)
         return segment.last
 
-    async def _name(self, folder: str, gap: Range, reason: str) -> Gap:
-        named = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        said = Gap(gap.first, gap.last, reason, named)
-        await asyncio.to_thread(self._objects.put, gap_key(folder, gap), encode_gap(said))
-        self._say("gap", first=gap.first, last=gap.last, why=reason)
-        return said
+    async def _record_gap(self, folder: str, gap: Range, reason: str) -> Gap:
+        recorded_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        record = Gap(gap.first, gap.last, reason, recorded_at)
+        await asyncio.to_thread(self._objects.put, gap_key(folder, gap), encode_gap(record))
+        self._log("archive_gap", level="error", first=gap.first, last=gap.last, reason=reason)
+        return record
 
     # ------------------------------------------------------------ where we are
 
@@ -268,7 +282,7 @@ class Archive:
 
     @property
     def _folder(self) -> str:
-        return folder_of_log(self._status.cluster_id, self._current)
+        return archive_folder(self._status.cluster_id, self._current)
 
     @property
     def _next(self) -> int:
@@ -277,29 +291,31 @@ class Archive:
     def _newest_incarnation(self) -> Incarnation | None:
         cluster_id = self._status.cluster_id
         found = {
-            incarnation_of(stored.key, cluster_id)
+            parse_incarnation(stored.key, cluster_id)
             for stored in self._objects.list(f"{cluster_id}/{LOG}")
         }
         return max((each for each in found if each is not None), default=None)
 
-    async def _enter(self, incarnation: Incarnation) -> None:
+    async def _switch_incarnation(self, incarnation: Incarnation) -> None:
         """Go on in the folder of an incarnation behind what it holds; nothing changes before."""
-        folder = folder_of_log(self._status.cluster_id, incarnation)
+        folder = archive_folder(self._status.cluster_id, incarnation)
         keys = await asyncio.to_thread(lambda: [each.key for each in self._objects.list(folder)])
-        found = held(keys)
+        found = parse_listing(keys)
         gaps = [Gap(each.first, each.last) for each in found.gaps]
         for hole in found.holes():
             why = "no segment was found when the archive started"
-            gaps.append(await self._name(folder, hole, why))
-        last_ts = await asyncio.to_thread(self._ts_of, found)
+            gaps.append(await self._record_gap(folder, hole, why))
+        last_ts = await asyncio.to_thread(self._last_archived_ts, found)
         self._incarnation = incarnation
         self._status.incarnation, self._status.incarnation_salt = incarnation
         self._status.archived_index, self._status.archived_ts = found.last, last_ts
         self._status.commit, self._status.gaps = 0, gaps
         self._lag = Lag(time.monotonic())
-        self._say("incarnation", number=incarnation.number, archived_index=found.last)
+        self._log(
+            "archiving_incarnation", incarnation=incarnation.number, archived_index=found.last
+        )
 
-    def _ts_of(self, found: Held) -> int:
+    def _last_archived_ts(self, found: ArchiveListing) -> int:
         """Return the time of the last transaction in the newest segment, 0 when it says none."""
         if not found.segments:
             return 0
@@ -309,20 +325,23 @@ class Archive:
                 decode_segment(newest, self._objects.get(newest.key, SEGMENT_BYTES_MAX))
             )
         except Corrupt as problem:
-            self._say("damaged", why=problem.detail)
+            self._log("segment_corrupt", level="error", error=problem.detail)
             return 0
 
-    def _tell_problem(self, problem: str) -> None:
+    def _set_problem(self, problem: str) -> None:
         if problem != self._status.problem:
             self._status.problem = problem
-            self._say("problem" if problem else "well", why=problem)
+            if problem:
+                self._log("archiving_failed", level="warning", error=problem)
+            else:
+                self._log("archiving_resumed")
 
 
-def _newest(survey: Survey) -> Incarnation:
+def _newest_reported(survey: Survey) -> Incarnation:
     """Return the latest incarnation that answered. Raises `MemberFailed`."""
-    found = {each.incarnation for each in survey.seen}
+    found = {each.incarnation for each in survey.members}
     if not found:
-        raise MemberFailed(f"no member answers: {', '.join(survey.silent)}")
+        raise MemberFailed(f"no member answers: {', '.join(survey.unreachable)}")
     newest = max(found)
     if any(each.number == newest.number and each != newest for each in found):
         raise MemberFailed(f"members disagree about what incarnation {newest.number} is")

@@ -26,21 +26,21 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Literal, Protocol
 
-from faunadb.backup.document_counts import Census
+from faunadb.backup.document_counts import DocumentCounts
 from faunadb.backup.manifest import (
     MANIFEST,
     MANIFEST_BYTES_MAX,
     PART_BYTES,
     Manifest,
     Part,
+    backup_folder,
     encode_manifest,
-    folder_of,
 )
-from faunadb.backup.object_store import ObjectExists, Objects
-from faunadb.backup.parts import PartWriter, examine, pairs_of_copy
+from faunadb.backup.object_store import ObjectExists, ObjectStore
+from faunadb.backup.parts import PartWriter, iter_copy_pairs, read_copy
 from faunadb.backup.progress import Progress
-from faunadb.backup.restore import Order, Restoring
-from faunadb.backup.snapshot_source import Fetched
+from faunadb.backup.restore import RestoreOptions, Restorer
+from faunadb.backup.snapshot_source import FetchedSnapshot
 from faunadb.backup.verify import (
     base_pairs,
     discard_unfinished,
@@ -53,66 +53,68 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from faunadb.state_machine import StateHash
 from faunadb.state_machine import describe as describe_state
-from faunadb.store.metadata import Bookkeeping
+from faunadb.store.metadata import StateMetadata
 
 Verify = Literal["none", "checksum", "restore"]
 
 
-class Giver(Protocol):
+class SnapshotSource(Protocol):
     """Who gives a cluster's state: `source.Source`."""
 
-    async def fetch(self, folder: Path, progress: Progress) -> Fetched:
+    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
         """Fetch a fresh snapshot into `folder`. Raises `NoMember`, `MemberRefused`, OSError."""
         ...
 
 
 @dataclass(frozen=True)
-class BackupOrder:
+class BackupOptions:
     """What is to be backed up. `scratch_dir` None: the system's folder for temporary files."""
 
     cluster_id: str
     backup_id: str
     verify: Verify
     scratch_dir: Path | None
-    source: Giver
+    source: SnapshotSource
     part_bytes: int = PART_BYTES
 
 
 @dataclass(frozen=True)
-class Means:
-    """With what it is done. `draw` gives random bytes."""
+class BackupContext:
+    """With what it is done. `random_bytes` gives random bytes."""
 
-    objects: Objects
+    objects: ObjectStore
     progress: Progress
-    draw: Callable[[int], bytes]
+    random_bytes: Callable[[int], bytes]
 
 
-def make_backup(order: BackupOrder, means: Means) -> dict[str, Any]:
+def make_backup(options: BackupOptions, context: BackupContext) -> dict[str, Any]:
     """Make a backup, or verify the one that is there; return the result that is printed.
 
     Raises `Corrupt`, `NoMember`, `MemberRefused`, `StoreFailed`, OSError.
     """
-    manifest = find_manifest(means.objects, order.cluster_id, order.backup_id)
+    manifest = find_manifest(context.objects, options.cluster_id, options.backup_id)
     if manifest is None:
-        manifest = _make(order, means)
+        manifest = _make(options, context)
     else:
-        means.progress.stage("exists", backup_id=order.backup_id, created=manifest.created)
-        verify_backup(manifest, order.verify, order.scratch_dir, means)
-    return result_of(manifest, order.verify)
+        context.progress.stage(
+            "backup_exists", backup_id=options.backup_id, created=manifest.created
+        )
+        verify_backup(manifest, options.verify, options.scratch_dir, context)
+    return backup_result(manifest, options.verify)
 
 
 def verify_backup(
-    manifest: Manifest, verify: Verify, scratch_dir: Path | None, means: Means
+    manifest: Manifest, verify: Verify, scratch_dir: Path | None, context: BackupContext
 ) -> None:
     """Read a backup back, or restore it into scratch. Raises `Corrupt` for any difference."""
     if verify == "checksum":
-        read_back(means.objects, manifest, means.progress)
+        read_back(context.objects, manifest, context.progress)
     elif verify == "restore":
         with _scratch(scratch_dir) as folder:
-            _restore_in(folder, manifest, means)
+            _restore_in(folder, manifest, context)
 
 
-def result_of(manifest: Manifest, verified: Verify) -> dict[str, Any]:
+def backup_result(manifest: Manifest, verified: Verify) -> dict[str, Any]:
     """Return what is printed and put into the termination message."""
     return {
         "backup_id": manifest.backup_id,
@@ -135,65 +137,70 @@ def result_of(manifest: Manifest, verified: Verify) -> dict[str, Any]:
 # ---------------------------------------------------------------- steps
 
 
-def _make(order: BackupOrder, means: Means) -> Manifest:
-    objects, progress = means.objects, means.progress
-    if lost := discard_unfinished(objects, order.cluster_id, order.backup_id):
-        progress.stage("begin-again", objects_removed=lost)
-    with _scratch(order.scratch_dir) as folder:
+def _make(options: BackupOptions, context: BackupContext) -> Manifest:
+    objects, progress = context.objects, context.progress
+    if removed := discard_unfinished(objects, options.cluster_id, options.backup_id):
+        progress.stage("partial_backup_removed", objects_removed=removed)
+    with _scratch(options.scratch_dir) as folder:
         (folder / "snapshot").mkdir()
-        fetched = asyncio.run(order.source.fetch(folder / "snapshot", progress))
-        manifest = _upload(order, folder, fetched, means)
+        fetched = asyncio.run(options.source.fetch(folder / "snapshot", progress))
+        manifest = _upload(options, folder, fetched, context)
         (folder / "snapshot" / "data.mdb").unlink()
-        if order.verify == "checksum":
+        if options.verify == "checksum":
             read_back(objects, manifest, progress)
-        elif order.verify == "restore":
-            _restore_in(folder, manifest, means)
+        elif options.verify == "restore":
+            _restore_in(folder, manifest, context)
     _commit(manifest, objects)
     return manifest
 
 
-def _upload(order: BackupOrder, scratch: Path, fetched: Fetched, means: Means) -> Manifest:
+def _upload(
+    options: BackupOptions, scratch: Path, fetched: FetchedSnapshot, context: BackupContext
+) -> Manifest:
     """Put all parts; return the manifest that makes them a backup, not yet written."""
     engines, path = LmdbEngines(scratch), "snapshot"
-    record = examine(engines, path, describe_state)
+    record = read_copy(engines, path, describe_state)
     if record.applied != (fetched.term, fetched.index):
         raise Corrupt(
             "snapshot",
             f"{fetched.candidate.address} gave the state at {record.applied},"
             f" but said {(fetched.term, fetched.index)}",
         )
-    census = examine(engines, path, lambda reader: Census(reader, record.last_ts))
-    progress = means.progress
+    counts = read_copy(engines, path, lambda reader: DocumentCounts(reader, record.last_ts))
+    progress = context.progress
     progress.stage("upload", fetched.size_bytes, term=fetched.term, index=fetched.index)
-    found, parts = StateHash(), _Parts(order, means.objects, means.draw(4).hex())
-    for pairs in pairs_of_copy(engines, path):
-        found.add(pairs)
-        census.add(pairs)
+    state_hash, parts = (
+        StateHash(),
+        _PartUploader(options, context.objects, context.random_bytes(4).hex()),
+    )
+    for pairs in iter_copy_pairs(engines, path):
+        state_hash.add(pairs)
+        counts.add(pairs)
         parts.add(pairs)
         progress.advance(sum(len(key) + len(value) for key, value in pairs))
     parts.end()
-    if found.digest() != record.state_hash:
+    if state_hash.digest() != record.state_hash:
         raise Corrupt(
             "state_hash",
-            f"the state of {fetched.candidate.address} hashes to {found.digest().hex()},"
+            f"the state of {fetched.candidate.address} hashes to {state_hash.digest().hex()},"
             f" but says {record.state_hash.hex()}",
         )
-    return _manifest_of(order, fetched, record, parts.done, census.documents())
+    return _build_manifest(options, fetched, record, parts.done, counts.documents())
 
 
-def _manifest_of(
-    order: BackupOrder,
-    fetched: Fetched,
-    record: Bookkeeping,
+def _build_manifest(
+    options: BackupOptions,
+    fetched: FetchedSnapshot,
+    record: StateMetadata,
     parts: list[Part],
     documents: dict[str, int],
 ) -> Manifest:
     report = fetched.candidate.report
     return Manifest(
-        cluster_id=order.cluster_id,
+        cluster_id=options.cluster_id,
         incarnation=report["incarnation"],
         incarnation_salt=report["incarnation_salt"],
-        backup_id=order.backup_id,
+        backup_id=options.backup_id,
         member=report["name"],
         created=dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds"),
         term=fetched.term,
@@ -209,13 +216,13 @@ def _manifest_of(
     )
 
 
-class _Parts:
+class _PartUploader:
     """Fills parts and puts each when it is full."""
 
-    def __init__(self, order: BackupOrder, objects: Objects, run: str) -> None:
+    def __init__(self, options: BackupOptions, objects: ObjectStore, run: str) -> None:
         self._objects, self._run = objects, run
-        self._folder = folder_of(order.cluster_id, order.backup_id)
-        self._part_bytes = order.part_bytes
+        self._folder = backup_folder(options.cluster_id, options.backup_id)
+        self._part_bytes = options.part_bytes
         self._writer = PartWriter(1, run)
         self.done: list[Part] = []
 
@@ -234,46 +241,46 @@ class _Parts:
         self._writer = PartWriter(len(self.done) + 1, self._run)
 
 
-def _commit(manifest: Manifest, objects: Objects) -> None:
+def _commit(manifest: Manifest, objects: ObjectStore) -> None:
     """Write the manifest and read it back, then see whether all that it names is there.
 
     Raises `Corrupt` when another run has written one, or has removed parts meanwhile.
     """
-    folder = folder_of(manifest.cluster_id, manifest.backup_id)
-    place = f"{folder}/{MANIFEST}"
+    folder = backup_folder(manifest.cluster_id, manifest.backup_id)
+    location = f"{folder}/{MANIFEST}"
     block = encode_manifest(manifest)
     with suppress(ObjectExists):  # our own, sent twice, or another run's: what is there decides
-        objects.put_new(place, block)
-    if objects.get(place, MANIFEST_BYTES_MAX) != block:
+        objects.put_new(location, block)
+    if objects.get(location, MANIFEST_BYTES_MAX) != block:
         for part in manifest.parts:
             objects.delete(f"{folder}/{part.name}")
-        raise Corrupt("manifest", f"{place} was written by another run of this backup")
-    if lost := missing_part(objects, manifest):
-        objects.delete(place)
-        raise Corrupt("backup", f"another run of this backup removed {folder}/{lost.name}")
+        raise Corrupt("manifest", f"{location} was written by another run of this backup")
+    if missing := missing_part(objects, manifest):
+        objects.delete(location)
+        raise Corrupt("backup", f"another run of this backup removed {folder}/{missing.name}")
 
 
-def _restore_in(folder: Path, manifest: Manifest, means: Means) -> None:
+def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> None:
     """Restore into scratch, where nothing serves it; what differs raises `Corrupt`."""
     files = DirectoryFiles(folder / "restored")
-    order = Order(
+    options = RestoreOptions(
         from_cluster_id=manifest.cluster_id,
         backup_id=manifest.backup_id,
-        cluster_id=means.draw(16),
+        cluster_id=context.random_bytes(16),
         incarnation=1,
         member_id=1,
         name="scratch",
     )
-    restoring = Restoring(
+    restoring = Restorer(
         files,
         LmdbEngines(files.root),
-        order,
-        draw=means.draw,
+        options,
+        random_bytes=context.random_bytes,
         created_us=manifest.last_ts,
         pause=lambda: None,
     )
     try:
-        restoring.run(manifest, base_pairs(means.objects, manifest, means.progress))
+        restoring.run(manifest, base_pairs(context.objects, manifest, context.progress))
     finally:
         files.close()
 

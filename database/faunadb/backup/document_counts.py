@@ -8,18 +8,18 @@ from collections import Counter
 from collections.abc import Iterable
 
 from faunadb.model.schema import USER_COLLECTION_MIN
-from faunadb.store.databases import every_database
+from faunadb.store.databases import all_databases
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.schema import load_schema, schema_version
 
 
-class Census:
+class DocumentCounts:
     """Counts live documents of users' collections at `ts` (microseconds)."""
 
     def __init__(self, reader: Reader, ts: int) -> None:
         self._ts = ts
-        self._paths = dict(every_database(reader, ts))
+        self._paths = dict(all_databases(reader, ts))
         self._names = {
             (database, definition.id): definition.name
             for database in self._paths
@@ -27,8 +27,8 @@ class Census:
                 reader, database, schema_version(reader, database, ts)
             ).collections.values()
         }
-        self._found: Counter[tuple[int, int]] = Counter()
-        self._last = b""
+        self._counts: Counter[tuple[int, int]] = Counter()
+        self._last_prefix = b""
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         """Count pairs that follow all earlier ones."""
@@ -36,12 +36,12 @@ class Census:
             if key[:1] != keys.DOCUMENTS:
                 continue
             prefix = key[: -keys.SUFFIX_BYTES]
-            if prefix == self._last:
+            if prefix == self._last_prefix:
                 continue
-            self._last = prefix
-            owner = keys.owner_of(key)
+            self._last_prefix = prefix
+            owner = keys.key_owner(key)
             if owner[1] >= USER_COLLECTION_MIN and mvcc.is_live(raw, self._ts):
-                self._found[owner] += 1
+                self._counts[owner] += 1
 
     def documents(self) -> dict[str, int]:
         """Return the counts by name, in child databases `database/collection`.
@@ -51,6 +51,6 @@ class Census:
         """
         return {
             self._paths[owner[0]] + self._names.get(owner, str(owner[1])): count
-            for owner, count in sorted(self._found.items())
+            for owner, count in sorted(self._counts.items())
             if owner[0] in self._paths
         }

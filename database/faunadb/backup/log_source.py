@@ -6,7 +6,7 @@
     choose     a follower that is near the newest commit, before the leader
     read       GET /log?from=INDEX, up to so many bytes
 
-House rules: `choose` is pure. One survey is an answer of this moment, never kept.
+House rules: `rank_members` is pure. One survey is an answer of this moment, never kept.
 Trap: names of the configuration are of the peer port; every member has its admin port where the
 first given address has it.
 """
@@ -22,16 +22,16 @@ from typing import Any, NamedTuple, Self
 import aiohttp
 
 from faunadb.backup.archive_format import Incarnation
-from faunadb.backup.snapshot_source import address_of
+from faunadb.backup.snapshot_source import admin_address
 from faunadb.errors import Malformed
 from faunadb.net.tls import client_context, split_name
 from faunadb.raft.entries import Entry
 from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
 
-SURVEY_S = 3.0
-READ_S = 30.0  # between two pieces
-SESSION_S = 600.0  # then certificates are read again: they are renewed beside us
+SURVEY_TIMEOUT_S = 3.0
+READ_TIMEOUT_S = 30.0  # between two pieces
+SESSION_LIFETIME_S = 600.0  # then certificates are read again: they are renewed beside us
 NEAR_ENTRIES = 1000  # a follower so close behind spares the leader
 _CHUNK_BYTES = 256 * 1024
 _GONE = 410
@@ -49,23 +49,23 @@ class LogGone(Exception):
         self.first = first
 
 
-class Seen(NamedTuple):
+class MemberLogStatus(NamedTuple):
     """What one member said of itself."""
 
     address: str
     incarnation: Incarnation
     commit: int
-    leads: bool
+    is_leader: bool
 
 
 class Survey(NamedTuple):
     """Who answered, and who did not."""
 
-    seen: tuple[Seen, ...]
-    silent: tuple[str, ...]
+    members: tuple[MemberLogStatus, ...]
+    unreachable: tuple[str, ...]
 
 
-class Piece(NamedTuple):
+class LogBatch(NamedTuple):
     """Entries from one member; `last` is what it knew to be committed when it began."""
 
     incarnation: Incarnation
@@ -73,13 +73,15 @@ class Piece(NamedTuple):
     entries: list[Entry]
 
 
-def choose(seen: Iterable[Seen], incarnation: Incarnation) -> list[Seen]:
+def rank_members(
+    statuses: Iterable[MemberLogStatus], incarnation: Incarnation
+) -> list[MemberLogStatus]:
     """Return who may be asked for the log of an incarnation, best first."""
-    members = [each for each in seen if each.incarnation == incarnation]
+    members = [each for each in statuses if each.incarnation == incarnation]
     newest = max((each.commit for each in members), default=0)
 
-    def rank(each: Seen) -> tuple[bool, int]:
-        return each.leads or each.commit < newest - NEAR_ENTRIES, -each.commit
+    def rank(each: MemberLogStatus) -> tuple[bool, int]:
+        return each.is_leader or each.commit < newest - NEAR_ENTRIES, -each.commit
 
     return sorted(members, key=rank)
 
@@ -88,9 +90,9 @@ class LogSource:
     """The members of a cluster, asked as the operator asks. A context manager."""
 
     def __init__(self, members: Sequence[str], tls_dir: Path, cluster_id: str) -> None:
-        self._given = tuple(address_of(each) for each in members)
-        self._port = self._given[0].rpartition(":")[2]
-        self._learned: tuple[str, ...] = ()
+        self._configured = tuple(admin_address(each) for each in members)
+        self._port = self._configured[0].rpartition(":")[2]
+        self._discovered: tuple[str, ...] = ()
         self._tls_dir, self._cluster_id = tls_dir, cluster_id
         self._session: aiohttp.ClientSession | None = None
         self._renew_s = 0.0
@@ -101,7 +103,7 @@ class LogSource:
     async def __aexit__(
         self,
         kind: type[BaseException] | None,
-        problem: BaseException | None,
+        error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
         if self._session is not None:
@@ -110,19 +112,19 @@ class LogSource:
     async def survey(self) -> Survey:
         """Ask everybody who is known. Raises OSError for certificates that cannot be read."""
         session = await self._open()
-        addresses = tuple(dict.fromkeys((*self._given, *self._learned)))
-        answers = await asyncio.gather(*(self._report(session, each) for each in addresses))
-        seen: list[Seen] = []
-        silent: list[str] = []
-        for address, report in zip(addresses, answers, strict=True):
+        addresses = tuple(dict.fromkeys((*self._configured, *self._discovered)))
+        reports = await asyncio.gather(*(self._fetch_report(session, each) for each in addresses))
+        members: list[MemberLogStatus] = []
+        unreachable: list[str] = []
+        for address, report in zip(addresses, reports, strict=True):
             if report is None:
-                silent.append(address)
+                unreachable.append(address)
             elif report["state"] == "member" and report["cluster_id"] == self._cluster_id:
-                seen.append(_seen(address, report))
-                self._learn(report)
-        return Survey(tuple(seen), tuple(silent))
+                members.append(_parse_status(address, report))
+                self._discover(report)
+        return Survey(tuple(members), tuple(unreachable))
 
-    async def read(self, address: str, start: int, bytes_max: int) -> Piece:
+    async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
         """Return entries from `start` on, `bytes_max` of them or up to what is committed there.
 
         Raises `LogGone`, `MemberFailed`.
@@ -130,25 +132,27 @@ class LogSource:
         session = await self._open()
         url = f"https://{address}/log"
         try:
-            async with session.get(url, params={"from": str(start)}) as answer:
-                if answer.status == _GONE:
-                    raise LogGone(int((await answer.json())["first"]))
-                if answer.status != 200:
-                    raise MemberFailed(f"{address}: {answer.status} {await answer.text()}")
-                return await _piece(answer, bytes_max)
-        except (aiohttp.ClientError, TimeoutError, OSError, ValueError, KeyError) as problem:
-            raise MemberFailed(f"{address}: {problem or 'no answer in time'}") from problem
-        except Malformed as problem:
-            raise MemberFailed(f"{address}: {problem}") from problem
+            async with session.get(url, params={"from": str(start)}) as response:
+                if response.status == _GONE:
+                    raise LogGone(int((await response.json())["first"]))
+                if response.status != 200:
+                    raise MemberFailed(f"{address}: {response.status} {await response.text()}")
+                return await _read_batch(response, bytes_max)
+        except (aiohttp.ClientError, TimeoutError, OSError, ValueError, KeyError) as error:
+            raise MemberFailed(f"{address}: {error or 'no answer in time'}") from error
+        except Malformed as error:
+            raise MemberFailed(f"{address}: {error}") from error
 
-    async def _report(self, session: aiohttp.ClientSession, address: str) -> dict[str, Any] | None:
+    async def _fetch_report(
+        self, session: aiohttp.ClientSession, address: str
+    ) -> dict[str, Any] | None:
         try:
             async with (
-                asyncio.timeout(SURVEY_S),
-                session.get(f"https://{address}/cluster") as answer,
+                asyncio.timeout(SURVEY_TIMEOUT_S),
+                session.get(f"https://{address}/cluster") as response,
             ):
-                report = json.loads(await answer.text())
-                return report if answer.status == 200 else None
+                report = json.loads(await response.text())
+                return report if response.status == 200 else None
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError):
             return None
 
@@ -157,38 +161,40 @@ class LogSource:
             connector = aiohttp.TCPConnector(ssl=client_context(self._tls_dir))
             if self._session is not None:
                 await self._session.close()
-            timeout = aiohttp.ClientTimeout(total=None, sock_connect=SURVEY_S, sock_read=READ_S)
+            timeout = aiohttp.ClientTimeout(
+                total=None, sock_connect=SURVEY_TIMEOUT_S, sock_read=READ_TIMEOUT_S
+            )
             self._session = aiohttp.ClientSession(connector=connector, timeout=timeout)
-            self._renew_s = time.monotonic() + SESSION_S
+            self._renew_s = time.monotonic() + SESSION_LIFETIME_S
         return self._session
 
-    def _learn(self, report: dict[str, Any]) -> None:
+    def _discover(self, report: dict[str, Any]) -> None:
         """Take over who the members are, from a leader that knows; from others, who leads them."""
         configuration, leader = report["configuration"], report["leader"]
         if configuration is not None:
             peers = (*configuration["voters"], *configuration["learners"])
-            self._learned = tuple(self._address(peer) for peer in peers)
-        elif leader is not None and (address := self._address(leader)) not in self._learned:
-            self._learned = (*self._learned, address)[-MEMBERS_MAX:]
+            self._discovered = tuple(self._address(peer) for peer in peers)
+        elif leader is not None and (address := self._address(leader)) not in self._discovered:
+            self._discovered = (*self._discovered, address)[-MEMBERS_MAX:]
 
     def _address(self, peer: dict[str, Any]) -> str:
         return f"{split_name(peer['name'])[0]}:{self._port}"
 
 
-def _seen(address: str, report: dict[str, Any]) -> Seen:
+def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:
     incarnation = Incarnation(report["incarnation"], report["incarnation_salt"])
-    return Seen(address, incarnation, report["commit"], report["role"] == "leader")
+    return MemberLogStatus(address, incarnation, report["commit"], report["role"] == "leader")
 
 
-async def _piece(answer: aiohttp.ClientResponse, bytes_max: int) -> Piece:
+async def _read_batch(response: aiohttp.ClientResponse, bytes_max: int) -> LogBatch:
     """Read until there is enough, one entry at least; the rest is asked for again."""
-    headers = answer.headers
+    headers = response.headers
     number, salt = headers["x-fauna-incarnation"], headers["x-fauna-incarnation-salt"]
     reader, entries, size = RecordReader(), [], 0
-    async for chunk in answer.content.iter_chunked(_CHUNK_BYTES):
+    async for chunk in response.content.iter_chunked(_CHUNK_BYTES):
         entries += reader.feed(chunk)
         size += len(chunk)
         if size >= bytes_max and entries:
             break
     incarnation = Incarnation(int(number), salt)
-    return Piece(incarnation, int(headers["x-fauna-log-last"]), entries)
+    return LogBatch(incarnation, int(headers["x-fauna-log-last"]), entries)

@@ -93,7 +93,7 @@ def check_backup_id(text: str) -> str:
     return text
 
 
-def folder_of(cluster_id: str, backup_id: str) -> str:
+def backup_folder(cluster_id: str, backup_id: str) -> str:
     """Return where a backup lies in its store."""
     return f"{cluster_id}/{backup_id}"
 
@@ -112,17 +112,17 @@ def encode_manifest(manifest: Manifest) -> bytes:
     `digest` is the SHA-256 of the object with 64 zeros in the digest's place.
     """
     plain = msgspec.structs.replace(manifest, digest=_ZEROS)
-    return seal_manifest(msgspec.json.format(msgspec.json.encode(plain), indent=2) + b"\n")
+    return insert_digest(msgspec.json.format(msgspec.json.encode(plain), indent=2) + b"\n")
 
 
-def seal_manifest(block: bytes) -> bytes:
+def insert_digest(block: bytes) -> bytes:
     """Put the digest in the place of its zeros."""
-    assert block.count(_said(_ZEROS)) == 1
-    return block.replace(_said(_ZEROS), _said(hashlib.sha256(block).hexdigest()))
+    assert block.count(_digest_field(_ZEROS)) == 1
+    return block.replace(_digest_field(_ZEROS), _digest_field(hashlib.sha256(block).hexdigest()))
 
 
-def decode_manifest(block: bytes | memoryview, place: str) -> Manifest:
-    """Read a manifest that was found at `place`. Raises `Corrupt`.
+def decode_manifest(block: bytes | memoryview, location: str) -> Manifest:
+    """Read a manifest that was found at `location`. Raises `Corrupt`.
 
     A format of a later version is `unknown_format`, everything else `manifest`.
     """
@@ -132,24 +132,26 @@ def decode_manifest(block: bytes | memoryview, place: str) -> Manifest:
         if head.format != FORMAT:
             raise Corrupt(
                 "unknown_format",
-                f"{place} has format {head.format}; this version knows format {FORMAT}",
+                f"{location} has format {head.format}; this version knows format {FORMAT}",
             )
-        found = hashlib.sha256(block.replace(_said(head.digest), _said(_ZEROS))).hexdigest()
+        found = hashlib.sha256(
+            block.replace(_digest_field(head.digest), _digest_field(_ZEROS))
+        ).hexdigest()
         if found != head.digest:
-            raise Corrupt("manifest", f"{place}: expected SHA-256 {head.digest}, found {found}")
+            raise Corrupt("manifest", f"{location}: expected SHA-256 {head.digest}, found {found}")
         manifest = msgspec.json.decode(block, type=Manifest)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as problem:
-        raise Corrupt("manifest", f"{place} cannot be read: {problem}") from problem
-    if contradiction := next(_contradictions(manifest), None):
-        raise Corrupt("manifest", f"{place}: {contradiction}")
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        raise Corrupt("manifest", f"{location} cannot be read: {error}") from error
+    if inconsistency := next(_inconsistencies(manifest), None):
+        raise Corrupt("manifest", f"{location}: {inconsistency}")
     return manifest
 
 
-def _said(digest: str) -> bytes:
+def _digest_field(digest: str) -> bytes:
     return b'"digest": "%s"' % digest.encode()
 
 
-def _contradictions(manifest: Manifest) -> Iterator[str]:
+def _inconsistencies(manifest: Manifest) -> Iterator[str]:
     """Yield a sentence about each thing that cannot be."""
     if manifest.index < 1 or manifest.term < 1:
         yield "a state of no entry"

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 TRANSFER_S_MAX = 600  # of one object: 64 MiB at 0.1 MiB/s
 RETRY_S_MAX = 60  # that a store may be away; a Job is begun again later
 RETRIES_MAX = 40
-LONG_AGO = dt.datetime.fromtimestamp(0, dt.UTC)
+ALREADY_EXPIRED = dt.datetime.fromtimestamp(0, dt.UTC)
 _CODE = re.compile(r"<Code>(\w+)</Code>")  # a missing bucket is 404, too
 _CAUSE = re.compile(r'(?<=message: ")[^"]+|InvalidCertificate\([^)]*\)|dns error')
 _S3_OPTIONS = frozenset({"region", "endpoint", "path_style"})
@@ -50,18 +50,18 @@ class ObjectExists(StoreFailed):
     """`put_new` found one under this name."""
 
 
-class StoreMisnamed(ValueError):
+class InvalidStoreConfig(ValueError):
     """A store's URL or credentials are not what they should be; the message is a sentence."""
 
 
-class Stored(NamedTuple):
+class StoredObject(NamedTuple):
     """One object of a listing."""
 
     key: str
     size_bytes: int
 
 
-class Objects(Protocol):
+class ObjectStore(Protocol):
     """An object store. All but the constructor raise `StoreFailed`."""
 
     def put(self, key: str, data: bytes | bytearray) -> None:
@@ -76,7 +76,7 @@ class Objects(Protocol):
         """Read an object. Raises `ObjectMissing`; `StoreFailed` when it is larger."""
         ...
 
-    def list(self, prefix: str) -> Iterator[Stored]:
+    def list(self, prefix: str) -> Iterator[StoredObject]:
         """Yield all objects in the folder `prefix` and below, in no order."""
         ...
 
@@ -96,7 +96,7 @@ class StoreUrl:
 
 
 def parse_store_url(text: str) -> StoreUrl:
-    """Take a `--store` apart. Raises `StoreMisnamed`.
+    """Take a `--store` apart. Raises `InvalidStoreConfig`.
 
     >>> parse_store_url("s3://backups/orders?region=eu-central-1").path
     'orders'
@@ -105,28 +105,32 @@ def parse_store_url(text: str) -> StoreUrl:
     try:
         options = {k: v[-1] for k, v in parse_qs(url.query, strict_parsing=bool(url.query)).items()}
     except ValueError:
-        raise StoreMisnamed(f"{text!r}: what stands behind ? is not name=value&…") from None
+        raise InvalidStoreConfig(f"{text!r}: what stands behind ? is not name=value&…") from None
     if url.scheme == "file":
         if url.netloc or not url.path.startswith("/") or options or url.path == "/":
-            raise StoreMisnamed(f"{text!r} is not file:///absolute/folder")
+            raise InvalidStoreConfig(f"{text!r} is not file:///absolute/folder")
         return StoreUrl("file", "", unquote(url.path))
     if url.scheme != "s3":
-        raise StoreMisnamed(f"{text!r}: a store is s3://bucket/prefix or file:///absolute/folder")
+        raise InvalidStoreConfig(
+            f"{text!r}: a store is s3://bucket/prefix or file:///absolute/folder"
+        )
     if not url.netloc:
-        raise StoreMisnamed(f"{text!r} names no bucket")
+        raise InvalidStoreConfig(f"{text!r} names no bucket")
     if unknown := sorted(options.keys() - _S3_OPTIONS):
-        raise StoreMisnamed(f"{text!r}: {unknown[0]} is none of {', '.join(sorted(_S3_OPTIONS))}")
+        raise InvalidStoreConfig(
+            f"{text!r}: {unknown[0]} is none of {', '.join(sorted(_S3_OPTIONS))}"
+        )
     if options.get("path_style", "true") not in {"true", "false"}:
-        raise StoreMisnamed(f"{text!r}: path_style is true or false")
+        raise InvalidStoreConfig(f"{text!r}: path_style is true or false")
     return StoreUrl("s3", url.netloc, unquote(url.path).strip("/"), options)
 
 
-def open_store(url: str, credentials_dir: Path | None = None) -> Objects:
-    """Open a store by its URL. Raises `StoreMisnamed`, OSError for credentials that are missing."""
+def open_store(url: str, credentials_dir: Path | None = None) -> ObjectStore:
+    """Open a store by its URL. Raises `InvalidStoreConfig`, OSError for credentials that are missing."""
     parsed = parse_store_url(url)
     if parsed.kind == "file":
-        return FolderObjects(Path(parsed.path))
-    return S3Objects(parsed, credentials_dir)
+        return FolderObjectStore(Path(parsed.path))
+    return S3ObjectStore(parsed, credentials_dir)
 
 
 def _read_credentials(folder: Path | None) -> dict[str, str]:
@@ -139,22 +143,22 @@ def _read_credentials(folder: Path | None) -> dict[str, str]:
     }
     for name in ("access-key-id", "secret-access-key"):
         if not found.get(name):
-            raise StoreMisnamed(f"{folder} holds no {name}")
+            raise InvalidStoreConfig(f"{folder} holds no {name}")
     return found
 
 
-def _provide(folder: Path) -> "S3Credential":
+def _current_credentials(folder: Path) -> "S3Credential":
     """Return the keys of now: a Secret may be renewed while an archive runs for months."""
     found = _read_credentials(folder)
     return {
         "access_key_id": found["access-key-id"],
         "secret_access_key": found["secret-access-key"],
         "token": found.get("session-token"),
-        "expires_at": LONG_AGO,  # so that it is asked for each request
+        "expires_at": ALREADY_EXPIRED,  # so that it is asked for each request
     }
 
 
-class S3Objects:
+class S3ObjectStore:
     """A bucket, below a prefix. One request for each object: no upload is ever half there."""
 
     def __init__(self, url: StoreUrl, credentials_dir: Path | None) -> None:
@@ -185,17 +189,19 @@ class S3Objects:
                 config=config,  # type: ignore[arg-type]  # a dict made in steps
                 client_options=client,  # type: ignore[arg-type]  # the same
                 retry_config=retry,  # type: ignore[arg-type]  # the same
-                credential_provider=partial(_provide, credentials_dir) if credentials_dir else None,
+                credential_provider=partial(_current_credentials, credentials_dir)
+                if credentials_dir
+                else None,
             )
-        except (BaseError, ValueError) as problem:
-            raise StoreMisnamed(f"s3://{url.bucket}: {problem}") from problem
+        except (BaseError, ValueError) as error:
+            raise InvalidStoreConfig(f"s3://{url.bucket}: {error}") from error
         self._name = f"s3://{url.bucket}/{url.path}".rstrip("/")
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         try:
             obstore.put(self._store, key, data, use_multipart=False)
-        except (BaseError, OSError) as problem:
-            self._fail(key, problem)
+        except (BaseError, OSError) as error:
+            self._fail(key, error)
 
     def put_new(self, key: str, data: bytes | bytearray) -> None:
         """Write an object on the condition that there is none, where the store can do that."""
@@ -205,11 +211,11 @@ class S3Objects:
             obstore.put(self._store, key, data, mode="create", use_multipart=False)
         except AlreadyExistsError:
             raise ObjectExists(f"{self._name}/{key} exists") from None
-        except (BaseError, OSError) as problem:
-            if isinstance(problem, NotSupportedError) or _code_of(problem) == "NotImplemented":
+        except (BaseError, OSError) as error:
+            if isinstance(error, NotSupportedError) or _s3_error_code(error) == "NotImplemented":
                 self.put(key, data)
             else:
-                self._fail(key, problem)
+                self._fail(key, error)
 
     def get(self, key: str, bytes_max: int) -> memoryview:
         try:
@@ -217,52 +223,52 @@ class S3Objects:
             if found.meta["size"] > bytes_max:
                 raise StoreFailed(f"{self._name}/{key} has {found.meta['size']} bytes")
             return memoryview(found.bytes())
-        except (BaseError, OSError) as problem:
-            self._fail(key, problem)
+        except (BaseError, OSError) as error:
+            self._fail(key, error)
 
-    def list(self, prefix: str) -> Iterator[Stored]:
+    def list(self, prefix: str) -> Iterator[StoredObject]:
         try:
             for page in obstore.list(self._store, prefix.rstrip("/") or None):
                 for found in page:
-                    yield Stored(found["path"], found["size"])
-        except (BaseError, OSError) as problem:
-            self._fail(prefix, problem)
+                    yield StoredObject(found["path"], found["size"])
+        except (BaseError, OSError) as error:
+            self._fail(prefix, error)
 
     def delete(self, key: str) -> None:
         try:
             obstore.delete(self._store, key)
         except FileNotFoundError:
             pass
-        except (BaseError, OSError) as problem:
-            self._fail(key, problem)
+        except (BaseError, OSError) as error:
+            self._fail(key, error)
 
     def _exists(self, key: str) -> bool:
         try:
             obstore.head(self._store, key)
         except FileNotFoundError:
             return False
-        except (BaseError, OSError) as problem:
-            self._fail(key, problem)
+        except (BaseError, OSError) as error:
+            self._fail(key, error)
         return True
 
-    def _fail(self, key: str, problem: Exception) -> NoReturn:
-        if isinstance(problem, StoreFailed):
-            raise problem
-        if isinstance(problem, FileNotFoundError) and _code_of(problem) in {"", "NoSuchKey"}:
-            raise ObjectMissing(f"there is no {self._name}/{key}") from problem
-        said, _, source = str(problem).partition("\n\nDebug source:")
+    def _fail(self, key: str, error: Exception) -> NoReturn:
+        if isinstance(error, StoreFailed):
+            raise error
+        if isinstance(error, FileNotFoundError) and _s3_error_code(error) in {"", "NoSuchKey"}:
+            raise ObjectMissing(f"there is no {self._name}/{key}") from error
+        message, _, source = str(error).partition("\n\nDebug source:")
         cause = _CAUSE.search(source)
         why = f" ({cause[0]})" if cause else ""
-        raise StoreFailed(f"{self._name}/{key}: {said}{why}") from problem
+        raise StoreFailed(f"{self._name}/{key}: {message}{why}") from error
 
 
-def _code_of(problem: Exception) -> str:
+def _s3_error_code(error: Exception) -> str:
     """Return the code that S3 said, "" for none."""
-    found = _CODE.search(str(problem))
+    found = _CODE.search(str(error))
     return found[1] if found else ""
 
 
-class FolderObjects:
+class FolderObjectStore:
     """A folder of a mounted volume; an object gets its name when its bytes are synced."""
 
     def __init__(self, root: Path) -> None:
@@ -270,7 +276,7 @@ class FolderObjects:
         self._writing = Lock()  # a put that nobody waits for any more goes on in its thread
 
     def put(self, key: str, data: bytes | bytearray) -> None:
-        with self._writing, self._failing(key):
+        with self._writing, self._translate_errors(key):
             self._write(key, data).replace(self._root / key)
             self._sync_folders(key)
 
@@ -278,7 +284,7 @@ class FolderObjects:
         target = self._root / key
         if target.exists():
             raise ObjectExists(f"{target} exists")
-        with self._writing, self._failing(key):
+        with self._writing, self._translate_errors(key):
             temporary = self._write(key, data)
             try:
                 target.hardlink_to(temporary)
@@ -291,15 +297,15 @@ class FolderObjects:
             self._sync_folders(key)
 
     def get(self, key: str, bytes_max: int) -> memoryview:
-        with self._failing(key), (self._root / key).open("rb") as file:
+        with self._translate_errors(key), (self._root / key).open("rb") as file:
             data = file.read(bytes_max + 1)
         if len(data) > bytes_max:
             raise StoreFailed(f"{self._root / key} has more than {bytes_max} bytes")
         return memoryview(data)
 
-    def list(self, prefix: str) -> Iterator[Stored]:
+    def list(self, prefix: str) -> Iterator[StoredObject]:
         """Yield what is there; what is removed meanwhile may be in it or not."""
-        with self._failing(prefix):
+        with self._translate_errors(prefix):
             for folder, _, names in os.walk(self._root / prefix, onerror=_raise_unless_gone):
                 for name in names:
                     path = Path(folder) / name
@@ -307,12 +313,12 @@ class FolderObjects:
                         size_bytes = path.stat().st_size
                     except FileNotFoundError:
                         continue
-                    yield Stored(str(path.relative_to(self._root)), size_bytes)
+                    yield StoredObject(str(path.relative_to(self._root)), size_bytes)
 
     def delete(self, key: str) -> None:
         """Remove an object, and the folders that are empty without it."""
         path = self._root / key
-        with self._failing(key):
+        with self._translate_errors(key):
             path.unlink(missing_ok=True)
             for folder in path.parents:
                 if folder == self._root or not _remove_if_empty(folder):
@@ -338,21 +344,21 @@ class FolderObjects:
             folder = folder.parent
 
     @contextlib.contextmanager
-    def _failing(self, key: str) -> Iterator[None]:
+    def _translate_errors(self, key: str) -> Iterator[None]:
         try:
             yield
         except StoreFailed:
             raise
-        except FileNotFoundError as problem:
-            raise ObjectMissing(f"there is no {self._root / key}") from problem
-        except OSError as problem:
-            raise StoreFailed(f"{self._root / key}: {problem}") from problem
+        except FileNotFoundError as error:
+            raise ObjectMissing(f"there is no {self._root / key}") from error
+        except OSError as error:
+            raise StoreFailed(f"{self._root / key}: {error}") from error
 
 
-def _raise_unless_gone(problem: OSError) -> None:
+def _raise_unless_gone(error: OSError) -> None:
     """A folder that cannot be read must not look empty."""
-    if not isinstance(problem, FileNotFoundError):
-        raise problem
+    if not isinstance(error, FileNotFoundError):
+        raise error
 
 
 def _remove_if_empty(folder: Path) -> bool:

@@ -25,7 +25,7 @@ T = TypeVar("T")
 LEVEL = 3
 SLICE_BYTES = 1024 * 1024  # of pairs under one opening of a copy; it maps up to 16 times as much
 _HEAD = struct.Struct("<II")
-_UNPACK_BYTES = 1024 * 1024
+_DECOMPRESS_BYTES = 1024 * 1024
 
 
 class PartWriter:
@@ -33,10 +33,10 @@ class PartWriter:
 
     def __init__(self, number: int, run: str) -> None:
         self.name = part_name(number, run)
-        self._packer = zstandard.ZstdCompressor(
+        self._compressor = zstandard.ZstdCompressor(
             level=LEVEL, write_checksum=True, write_content_size=False
         ).compressobj()
-        self._packed = bytearray()  # joined at the end it would be there twice
+        self._compressed = bytearray()  # joined at the end it would be there twice
         self._bytes = self._pairs = 0
         self._first_key = self._last_key = b""
 
@@ -62,12 +62,12 @@ class PartWriter:
         block = b"".join(fields)
         self._bytes += len(block)
         self._pairs += len(pairs)
-        self._packed += self._packer.compress(block)
+        self._compressed += self._compressor.compress(block)
 
     def finish(self) -> tuple[Part, bytearray]:
         """Return what the manifest says of the part, and the object."""
-        self._packed += self._packer.flush()
-        block, self._packed = self._packed, bytearray()
+        self._compressed += self._compressor.flush()
+        block, self._compressed = self._compressed, bytearray()
         part = Part(
             name=self.name,
             pairs=self._pairs,
@@ -80,47 +80,49 @@ class PartWriter:
         return part, block
 
 
-def check_part(part: Part, block: memoryview, place: str) -> None:
+def check_part(part: Part, block: memoryview, location: str) -> None:
     """Compare an object with the manifest. Raises `Corrupt` that names it and both digests."""
     found = hashlib.sha256(block).hexdigest()
     if found != part.sha256 or len(block) != part.stored_bytes:
         raise Corrupt(
             "backup",
-            f"{place}/{part.name}: expected {part.stored_bytes} bytes with SHA-256 {part.sha256},"
+            f"{location}/{part.name}: expected {part.stored_bytes} bytes with SHA-256 {part.sha256},"
             f" found {len(block)} bytes with {found}",
         )
 
 
-def read_part(part: Part, block: memoryview, place: str) -> Iterator[list[Pair]]:
+def read_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pair]]:
     """Yield an object's pairs in slices. Raises `Corrupt` for whatever the manifest denies."""
-    check_part(part, block, place)
+    check_part(part, block, location)
     rest, count, unpacked = b"", 0, 0
     last = b""
-    for piece in _unpacked(part, block, place):
-        unpacked += len(piece)
-        pairs, rest = _split(rest + piece)
+    for chunk in _decompress(part, block, location):
+        unpacked += len(chunk)
+        pairs, rest = _split(rest + chunk)
         if pairs:
-            _check_order(last, pairs, place, part)
+            _check_order(last, pairs, location, part)
             last = pairs[-1][0]
             count += len(pairs)
             yield pairs
     found = (count, unpacked, last.hex(), rest)
     if found != (part.pairs, part.bytes, part.last_key, b""):
-        raise Corrupt("backup", f"{place}/{part.name} does not hold what the manifest says")
+        raise Corrupt("backup", f"{location}/{part.name} does not hold what the manifest says")
 
 
-def _unpacked(part: Part, block: memoryview, place: str) -> Iterator[bytes]:
+def _decompress(part: Part, block: memoryview, location: str) -> Iterator[bytes]:
     """Yield the content in pieces, no more of it than the part may have."""
     left = min(part.bytes, PART_BYTES_MAX)
     try:
         with zstandard.ZstdDecompressor().stream_reader(block) as reader:
-            while piece := reader.read(_UNPACK_BYTES):
-                left -= len(piece)
+            while chunk := reader.read(_DECOMPRESS_BYTES):
+                left -= len(chunk)
                 if left < 0:
-                    raise Corrupt("backup", f"{place}/{part.name} has more than {part.bytes} bytes")
-                yield piece
-    except zstandard.ZstdError as problem:
-        raise Corrupt("backup", f"{place}/{part.name}: {problem}") from problem
+                    raise Corrupt(
+                        "backup", f"{location}/{part.name} has more than {part.bytes} bytes"
+                    )
+                yield chunk
+    except zstandard.ZstdError as error:
+        raise Corrupt("backup", f"{location}/{part.name}: {error}") from error
 
 
 def _split(data: bytes) -> tuple[list[Pair], bytes]:
@@ -139,33 +141,33 @@ def _split(data: bytes) -> tuple[list[Pair], bytes]:
     return pairs, data[at:]
 
 
-def _check_order(last: bytes, pairs: Sequence[Pair], place: str, part: Part) -> None:
+def _check_order(last: bytes, pairs: Sequence[Pair], location: str, part: Part) -> None:
     for key, _ in pairs:
         if key <= last:
-            raise Corrupt("backup", f"{place}/{part.name}: keys are not in order")
+            raise Corrupt("backup", f"{location}/{part.name}: keys are not in order")
         last = key
 
 
-def examine(engines: Engines, path: str, look: Callable[[Reader], T]) -> T:
-    """Return what `look` sees in a copy; it must not keep the reader. Raises `Corrupt`."""
-    seen: list[T] = []
+def read_copy(engines: Engines, path: str, read: Callable[[Reader], T]) -> T:
+    """Return what `read` sees in a copy; it must not keep the reader. Raises `Corrupt`."""
+    results: list[T] = []
 
     def describe(reader: Reader) -> Description:
-        seen.append(look(reader))
+        results.append(read(reader))
         return Description()
 
     engines.describe(path, describe)
-    return seen[0]
+    return results[0]
 
 
-def pairs_of_copy(engines: Engines, path: str) -> Iterator[list[Pair]]:
+def iter_copy_pairs(engines: Engines, path: str) -> Iterator[list[Pair]]:
     """Yield all pairs of a copy but the bookkeeping, sorted, in slices. Raises `Corrupt`.
 
     The copy is opened anew for each slice, because what a mapping has touched stays in memory.
     """
     for start, end in ((b"", keys.META), (keys.REQUESTS, None)):
         after = start
-        while pairs := examine(engines, path, partial(_slice, after=after, end=end)):
+        while pairs := read_copy(engines, path, partial(_slice, after=after, end=end)):
             yield pairs
             after = pairs[-1][0]
 

@@ -12,7 +12,7 @@ from typing import Self
 
 EVERY_S = 5.0
 MIB = 1024 * 1024
-Say = Callable[..., None]  # (event, **facts), as `cli.logs.Logger.line`
+LogEvent = Callable[..., None]  # (event, **facts), as `cli.logs.Logger.line`
 
 
 class Progress:
@@ -21,11 +21,11 @@ class Progress:
     0 is no limit.
     """
 
-    def __init__(self, say: Say, every_s: float = EVERY_S, mib_s: float = 0) -> None:
-        self._say, self._every_s, self._bytes_s = say, every_s, mib_s * MIB
+    def __init__(self, log: LogEvent, every_s: float = EVERY_S, mib_s: float = 0) -> None:
+        self._log, self._every_s, self._bytes_s = log, every_s, mib_s * MIB
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run, name="progress", daemon=True)
-        self._stage, self._done, self._total, self._begun_s = "", 0, 0, time.monotonic()
+        self._stage, self._done, self._total, self._started_s = "", 0, 0, time.monotonic()
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -34,32 +34,32 @@ class Progress:
     def __exit__(
         self,
         kind: type[BaseException] | None,
-        problem: BaseException | None,
+        error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
         self._ended.set()
         self._thread.join()
 
-    def stage(self, name: str, total_bytes: int = 0, **facts: object) -> None:
+    def stage(self, name: str, total_bytes: int = 0, **fields: object) -> None:
         """Begin another piece of work; `total_bytes` 0 is not known."""
         self._stage, self._done, self._total = name, 0, total_bytes
-        self._begun_s = time.monotonic()
-        self._say(name, **facts)
+        self._started_s = time.monotonic()
+        self._log(name, **fields)
 
     def advance(self, byte_count: int) -> None:
         """Count what was done, and wait until more may be."""
         self._done += byte_count
         if self._bytes_s:
-            due_s = self._begun_s + self._done / self._bytes_s
+            due_s = self._started_s + self._done / self._bytes_s
             time.sleep(max(0.0, due_s - time.monotonic()))
 
     def _run(self) -> None:
         while not self._ended.wait(self._every_s):
-            self._tell()
+            self._log_progress()
 
-    def _tell(self) -> None:
-        took_s = time.monotonic() - self._begun_s
-        facts = {"seconds": round(took_s), "mib": self._done // MIB}
+    def _log_progress(self) -> None:
+        took_s = time.monotonic() - self._started_s
+        fields = {"elapsed_s": round(took_s), "done_mib": self._done // MIB}
         if self._total:
-            facts |= {"of_mib": self._total // MIB, "percent": 100 * self._done // self._total}
-        self._say("progress", stage=self._stage, **facts)
+            fields |= {"total_mib": self._total // MIB, "percent": 100 * self._done // self._total}
+        self._log("progress", stage=self._stage, **fields)

@@ -2,7 +2,7 @@
 
     plan       the segments that lead from the backup's entry to the target; refused, before
                anything is written, when one is missing or the target lies outside
-    apply      each entry through `machine.Machine`, up to the target and no further
+    apply      each entry through `machine.StateMachine`, up to the target and no further
     floor      timestamps that the lost history had issued are never issued again (SAFETY 10)
 
 A target is an entry, or a time: then the last transaction that is not after it. Only the
@@ -22,28 +22,28 @@ import msgspec
 
 from faunadb.backup.archive_format import (
     SEGMENT_BYTES_MAX,
-    Held,
+    ArchiveListing,
     Incarnation,
-    PointRefused,
     Segment,
+    TargetUnreachable,
+    archive_folder,
     decode_segment,
-    folder_of_log,
-    gap_behind,
-    held,
-    path_through,
+    gap_error_after,
+    parse_listing,
+    segments_covering,
 )
 from faunadb.backup.manifest import LOG, Manifest
-from faunadb.backup.object_store import Objects
+from faunadb.backup.object_store import ObjectStore
 from faunadb.backup.progress import Progress
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import Payload, RaiseCeiling, Transaction, decode_payload
 from faunadb.raft.entries import Entry, EntryKind
-from faunadb.state_machine import Machine
+from faunadb.state_machine import StateMachine
 from faunadb.store.keyspace.ports import KeyValue
-from faunadb.store.metadata import bookkeeping_pair
+from faunadb.store.metadata import metadata_pair
 
 BATCH_ENTRIES = 1000  # of one write transaction
-AHEAD_MAX_US = 61_000_000  # of the clocks: what a client may name, and the ceiling above it
+CLOCK_LEAD_US_MAX = 61_000_000  # of the clocks: what a client may name, and the ceiling above it
 
 
 @dataclass(frozen=True)
@@ -60,7 +60,7 @@ class Target:
 
 
 @dataclass(frozen=True)
-class Point:
+class ReplayEnd:
     """Where a replay ends."""
 
     term: int
@@ -69,56 +69,56 @@ class Point:
 
 
 class Plan(NamedTuple):
-    """What is to be applied to a backup. `floor_us`: the highest time in the whole archive."""
+    """What is to be applied to a backup. `min_timestamp_us`: the highest time in the whole archive."""
 
     manifest: Manifest
     target: Target
     path: tuple[Segment, ...]
-    floor_us: int
+    min_timestamp_us: int
 
 
-def make_plan(objects: Objects, manifest: Manifest, target: Target) -> Plan:
-    """Find the way from a backup to the target. Raises `PointRefused`, `Corrupt`, `StoreFailed`."""
+def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
+    """Find the way from a backup to the target. Raises `TargetUnreachable`, `Corrupt`, `StoreFailed`."""
     _check_not_before(manifest, target)
     incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
-    folder = folder_of_log(manifest.cluster_id, incarnation)
-    found = held(_keys(objects, folder))
+    folder = archive_folder(manifest.cluster_id, incarnation)
+    listing = parse_listing(_keys(objects, folder))
     path: list[Segment] = []
     if target.index is not None:
-        path = path_through(found, manifest.index, target.index)
+        path = segments_covering(listing, manifest.index, target.index)
     elif target.ts_us is not None and target.ts_us > manifest.last_ts:
-        path = path_through(found, manifest.index, None)
-        _check_reaches(objects, found, path, manifest, target.ts_us)
-    return Plan(manifest, target, tuple(path), _highest_us(objects, manifest.cluster_id))
+        path = segments_covering(listing, manifest.index, None)
+        _check_reaches(objects, listing, path, manifest, target.ts_us)
+    return Plan(manifest, target, tuple(path), _highest_archived_us(objects, manifest.cluster_id))
 
 
-def apply(plan: Plan, objects: Objects, kv: KeyValue, progress: Progress) -> None:
+def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) -> None:
     """Apply the archived entries up to the target to a state that holds the backup.
 
     Raises `Corrupt` when they do not follow it, `StoreFailed`.
     """
-    machine = Machine(kv)
+    machine = StateMachine(kv)
     for entries in _entries(plan, objects, progress):
         term, index = machine.record.applied
         if entries[0].index != index + 1 or entries[0].term < term:
             raise Corrupt("archive", f"entry {entries[0].id} does not follow {term}/{index}")
         try:
             machine.apply(entries)
-        except Malformed as problem:
-            raise Corrupt("archive", f"behind entry {index}: {problem}") from problem
-    floor_us = max(machine.record.ceiling, plan.floor_us)
-    record = msgspec.structs.replace(machine.record, ceiling=floor_us)
+        except Malformed as error:
+            raise Corrupt("archive", f"behind entry {index}: {error}") from error
+    min_timestamp_us = max(machine.record.ceiling, plan.min_timestamp_us)
+    record = msgspec.structs.replace(machine.record, ceiling=min_timestamp_us)
     with kv.write() as writer:
-        writer.put_many([bookkeeping_pair(record)])
+        writer.put_many([metadata_pair(record)])
 
 
-def foretell(plan: Plan, objects: Objects, progress: Progress) -> Point:
+def predict_end(plan: Plan, objects: ObjectStore, progress: Progress) -> ReplayEnd:
     """Return where `apply` would end, by reading the same segments."""
     manifest = plan.manifest
-    point = Point(manifest.term, manifest.index, manifest.last_ts)
+    point = ReplayEnd(manifest.term, manifest.index, manifest.last_ts)
     for entries in _entries(plan, objects, progress):
         times = _times(entries)
-        point = Point(entries[-1].term, entries[-1].index, max([point.last_ts, *times]))
+        point = ReplayEnd(entries[-1].term, entries[-1].index, max([point.last_ts, *times]))
     return point
 
 
@@ -137,7 +137,7 @@ def parse_time(text: str) -> int:
     return (found - dt.datetime(1970, 1, 1, tzinfo=dt.UTC)) // dt.timedelta(microseconds=1)
 
 
-def say_time(us: int) -> str:
+def format_time(us: int) -> str:
     """Return microseconds since 1970 as RFC 3339."""
     return (dt.datetime(1970, 1, 1) + dt.timedelta(microseconds=us)).isoformat() + "Z"  # noqa: DTZ001
 
@@ -148,23 +148,27 @@ def say_time(us: int) -> str:
 def _check_not_before(manifest: Manifest, target: Target) -> None:
     backup = f"backup {manifest.backup_id}"
     if target.index is not None and target.index < manifest.index:
-        raise PointRefused(
+        raise TargetUnreachable(
             "before_backup",
             f"entry {target.index} lies before {backup}, which is of entry {manifest.index}:"
             " take an earlier backup",
         )
     if target.ts_us is not None and target.ts_us < manifest.last_ts:
-        raise PointRefused(
+        raise TargetUnreachable(
             "before_backup",
-            f"{say_time(target.ts_us)} lies before {backup}, whose last transaction is of"
-            f" {say_time(manifest.last_ts)}: take an earlier backup",
+            f"{format_time(target.ts_us)} lies before {backup}, whose last transaction is of"
+            f" {format_time(manifest.last_ts)}: take an earlier backup",
         )
 
 
 def _check_reaches(
-    objects: Objects, found: Held, path: list[Segment], manifest: Manifest, ts_us: int
+    objects: ObjectStore,
+    listing: ArchiveListing,
+    path: list[Segment],
+    manifest: Manifest,
+    ts_us: int,
 ) -> None:
-    """Raise `PointRefused` unless the path holds a transaction at or after the wanted time."""
+    """Raise `TargetUnreachable` unless the path holds a transaction at or after the wanted time."""
     last_ts = manifest.last_ts
     for segment in reversed(path):
         try:
@@ -176,32 +180,32 @@ def _check_reaches(
             break
     if last_ts >= ts_us:
         return
-    reach = path[-1].last if path else manifest.index
-    raise gap_behind(found, reach) or PointRefused(
+    covered_to = path[-1].last if path else manifest.index
+    raise gap_error_after(listing, covered_to) or TargetUnreachable(
         "beyond_archive",
-        f"{say_time(ts_us)} lies behind the last archived transaction, which is of"
-        f" {say_time(last_ts)} (the archive ends at entry {reach})",
+        f"{format_time(ts_us)} lies behind the last archived transaction, which is of"
+        f" {format_time(last_ts)} (the archive ends at entry {covered_to})",
     )
 
 
 # ---------------------------------------------------------------- reading
 
 
-def _entries(plan: Plan, objects: Objects, progress: Progress) -> Iterator[Sequence[Entry]]:
+def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[Sequence[Entry]]:
     """Yield the entries behind the backup up to the target, in batches."""
-    reach = plan.manifest.index
+    covered_to = plan.manifest.index
     if plan.path:
         progress.stage("replay", segments=len(plan.path), target=str(plan.target))
     for segment in plan.path:
         block = _read(objects, segment)
         progress.advance(sum(len(entry.raw) for entry in block))
-        wanted = [entry for entry in block if entry.index > reach]
+        wanted = [entry for entry in block if entry.index > covered_to]
         kept = _up_to(wanted, plan.target)
         for at in range(0, len(kept), BATCH_ENTRIES):
             yield kept[at : at + BATCH_ENTRIES]
         if len(kept) < len(wanted):
             return
-        reach = segment.last
+        covered_to = segment.last
 
 
 def _up_to(entries: list[Entry], target: Target) -> list[Entry]:
@@ -215,7 +219,7 @@ def _up_to(entries: list[Entry], target: Target) -> list[Entry]:
     return entries
 
 
-def _read(objects: Objects, segment: Segment) -> list[Entry]:
+def _read(objects: ObjectStore, segment: Segment) -> list[Entry]:
     return decode_segment(segment, objects.get(segment.key, SEGMENT_BYTES_MAX))
 
 
@@ -229,34 +233,34 @@ def _payload(entry: Entry) -> Payload | None:
         return None
     try:
         return decode_payload(entry.payload)
-    except Malformed as problem:
-        raise Corrupt("archive", f"entry {entry.id}: {problem}") from problem
+    except Malformed as error:
+        raise Corrupt("archive", f"entry {entry.id}: {error}") from error
 
 
-def _highest_us(objects: Objects, cluster_id: str) -> int:
+def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
     """Return the highest time that any incarnation's archive tells of, 0 for none (SAFETY 10).
 
     Of a segment that is damaged only this is known: no time in it was further ahead than the
     clocks allow. The backup, and what lies before that segment, can be restored all the same.
     """
-    highest, told = 0, set[str]()
-    segments = held(_keys(objects, f"{cluster_id}/{LOG}")).segments
+    highest, folders_done = 0, set[str]()
+    segments = parse_listing(_keys(objects, f"{cluster_id}/{LOG}")).segments
     for segment in sorted(segments, key=lambda each: each.last, reverse=True):
         folder = segment.key.rpartition("/")[0]
-        if folder in told:
+        if folder in folders_done:
             continue
         try:
             payloads = [_payload(entry) for entry in _read(objects, segment)]
         except Corrupt:
-            highest = max(highest, time.time_ns() // 1000 + AHEAD_MAX_US)
+            highest = max(highest, time.time_ns() // 1000 + CLOCK_LEAD_US_MAX)
             continue
         times = [p.ceiling for p in payloads if isinstance(p, Transaction | RaiseCeiling)]
         times += [p.ts for p in payloads if isinstance(p, Transaction)]
         if times:
-            told.add(folder)
+            folders_done.add(folder)
             highest = max(highest, *times)
     return highest
 
 
-def _keys(objects: Objects, folder: str) -> Iterator[str]:
+def _keys(objects: ObjectStore, folder: str) -> Iterator[str]:
     return (stored.key for stored in objects.list(folder))

@@ -20,9 +20,14 @@ from collections.abc import Callable, Iterable
 import msgspec
 
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.parts import Pair, pairs_of_copy
+from faunadb.backup.parts import Pair, iter_copy_pairs
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
-from faunadb.disk.marker_files import read_whole, replace, seal, unseal
+from faunadb.disk.marker_files import (
+    decode_marker,
+    encode_marker,
+    read_small_file,
+    replace_atomically,
+)
 from faunadb.disk.ports import Description, Engine, Engines
 from faunadb.disk.snapshots import Snapshot, Snapshots
 from faunadb.disk.wal.scan import scan_log
@@ -42,22 +47,31 @@ from faunadb.raft.entries import (
     encode_configuration,
 )
 from faunadb.raft.events import Token, Write
-from faunadb.state_machine import StateHash, insist_on_level
+from faunadb.state_machine import StateHash, check_feature_level
 from faunadb.state_machine import describe as describe_state
 from faunadb.store.keyspace.ports import KeyValue, Reader
-from faunadb.store.metadata import Bookkeeping, bookkeeping_pair
+from faunadb.store.metadata import StateMetadata, metadata_pair
 
 RESTORED = "RESTORED"
-_MAGIC_ORDER, _MAGIC_DONE = b"FaunaRSO", b"FaunaRSD"
+_MAGIC_OPTIONS, _MAGIC_RESULT = b"FaunaRSO", b"FaunaRSD"
 _BUILDING = "restore.tmp"
-_OURS = ("state-", "snap-", "snap.", DIRECTORY, _BUILDING, RESTORED, "IDENTITY.tmp", "RESTORED.tmp")
-_DATA = ("state-", "snap-", DIRECTORY, "FOUNDING")
+_RESTORE_PREFIXES = (
+    "state-",
+    "snap-",
+    "snap.",
+    DIRECTORY,
+    _BUILDING,
+    RESTORED,
+    "IDENTITY.tmp",
+    "RESTORED.tmp",
+)
+_DATA_PREFIXES = ("state-", "snap-", DIRECTORY, "FOUNDING")
 
 Replay = Callable[[KeyValue], None]
 """Applies archived entries behind the base, through `machine.Machine`. Raises `Corrupt`."""
 
 
-class Order(msgspec.Struct, frozen=True):
+class RestoreOptions(msgspec.Struct, frozen=True):
     """What is to be restored, and as what. A retry must say the same."""
 
     from_cluster_id: str
@@ -66,14 +80,14 @@ class Order(msgspec.Struct, frozen=True):
     incarnation: int
     member_id: int
     name: str
-    floor_us: int = 0
+    min_timestamp_us: int = msgspec.field(default=0, name="floor_us")
     target: str = ""  # how far beyond the backup: "", "index I" or "ts T"
 
 
-class Restored(msgspec.Struct, frozen=True):
+class RestoreResult(msgspec.Struct, frozen=True):
     """What was restored. `state_hash` was computed anew from all pairs."""
 
-    order: Order
+    options: RestoreOptions = msgspec.field(name="order")
     nonce: bytes
     term: int
     index: int
@@ -87,88 +101,88 @@ class DirectoryTaken(Exception):
     """The directory is a member's already; it is never restored over."""
 
 
-class Restoring:
-    """One restore into one directory. `draw` gives random bytes, `pause` waits for a moment."""
+class Restorer:
+    """One restore into one directory. `random_bytes` gives random bytes, `pause` waits for a moment."""
 
     def __init__(
         self,
         files: Files,
         engines: Engines,
-        order: Order,
+        options: RestoreOptions,
         *,
-        draw: Callable[[int], bytes],
+        random_bytes: Callable[[int], bytes],
         created_us: int,
         pause: Callable[[], None],
         limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
     ) -> None:
-        self._files, self._engines, self._order = files, engines, order
-        self._draw, self._created_us, self._pause = draw, created_us, pause
+        self._files, self._engines, self._options = files, engines, options
+        self._random_bytes, self._created_us, self._pause = random_bytes, created_us, pause
         self._limits = limits
 
-    def find_done(self) -> Restored | None:
+    def find_completed(self) -> RestoreResult | None:
         """Return what was restored here, None when the directory is to be filled.
 
         Raises `DirectoryTaken`, and `Corrupt` when there are data that no restore has left.
         """
         identity = read_identity(self._files)
         if identity is None:
-            self._check_ours()
+            self._check_no_foreign_data()
             return None
-        done = self._read(RESTORED, _MAGIC_DONE, Restored)
-        if done is None or done.order != self._order or done.nonce != identity.nonce:
+        result = self._read(RESTORED, _MAGIC_RESULT, RestoreResult)
+        if result is None or result.options != self._options or result.nonce != identity.nonce:
             raise DirectoryTaken(
                 f"the directory is member {identity.member_id} of cluster"
                 f" {identity.cluster_id.hex()}, incarnation {identity.incarnation}"
             )
         self._end()
-        return done
+        return result
 
     def run(
         self, manifest: Manifest, base: Iterable[list[Pair]], replay: Replay | None = None
-    ) -> Restored:
+    ) -> RestoreResult:
         """Fill the directory; it is a member on return. Raises `Corrupt`, OSError.
 
         `base` yields the backup's pairs. Nothing counts before the end.
         """
         self._begin()
         identity = Identity(
-            cluster_id=self._order.cluster_id,
-            member_id=MemberId(self._order.member_id),
-            nonce=self._draw(ID_BYTES),
-            incarnation=self._order.incarnation,
-            incarnation_salt=self._draw(ID_BYTES),
+            cluster_id=self._options.cluster_id,
+            member_id=MemberId(self._options.member_id),
+            nonce=self._random_bytes(ID_BYTES),
+            incarnation=self._options.incarnation,
+            incarnation_salt=self._random_bytes(ID_BYTES),
         )
         record, snapshot = self._make_snapshot(identity, manifest, base, replay)
-        found = self._hash_of(snapshot)
-        if found != record.state_hash:
+        state_hash = self._compute_state_hash(snapshot)
+        if state_hash != record.state_hash:
             raise Corrupt(
                 "backup",
-                f"the restored state has hash {found.hex()}, expected {record.state_hash.hex()}",
+                f"the restored state has hash {state_hash.hex()}, expected {record.state_hash.hex()}",
             )
         self._begin_log(identity, snapshot.id)
-        done = Restored(
-            order=self._order,
+        result = RestoreResult(
+            options=self._options,
             nonce=identity.nonce,
             term=snapshot.id.term,
             index=snapshot.id.index,
             txn_ts=record.last_ts,
             ceiling=record.ceiling,
-            state_hash=found.hex(),
+            state_hash=state_hash.hex(),
             expected_state_hash=record.state_hash.hex(),
         )
-        replace(self._files, "", RESTORED, seal(_MAGIC_DONE, done))
+        replace_atomically(self._files, "", RESTORED, encode_marker(_MAGIC_RESULT, result))
         write_identity(self._files, identity, self._created_us)
         self._end()
-        return done
+        return result
 
     # ------------------------------------------------------------ steps
 
     def _begin(self) -> None:
         """Say what this is going to be, then remove what an earlier attempt left."""
         files = self._files
-        replace(files, "", RESTORING, seal(_MAGIC_ORDER, self._order))
+        replace_atomically(files, "", RESTORING, encode_marker(_MAGIC_OPTIONS, self._options))
         for name in files.list(""):
-            if name.startswith(_OURS):
+            if name.startswith(_RESTORE_PREFIXES):
                 files.remove(name)
         files.fsync_directory("")
 
@@ -178,7 +192,7 @@ class Restoring:
         manifest: Manifest,
         base: Iterable[list[Pair]],
         replay: Replay | None,
-    ) -> tuple[Bookkeeping, Snapshot]:
+    ) -> tuple[StateMetadata, Snapshot]:
         """Build the state apart, and take a snapshot of it as a running member does."""
         self._files.make_directory(_BUILDING)
         snapshots = Snapshots(
@@ -186,7 +200,7 @@ class Restoring:
             self._engines,
             identity,
             describe=_describe,
-            kept=[],
+            retained=[],
             pause=self._pause,
         )
         engine = self._engines.open(_BUILDING)
@@ -202,36 +216,36 @@ class Restoring:
         self._files.remove(_BUILDING)
         return record, snapshot
 
-    def _configure(self, engine: Engine, identity: Identity) -> Bookkeeping:
+    def _configure(self, engine: Engine, identity: Identity) -> StateMetadata:
         """Make this member the only one, and close the doors."""
         with engine.read() as reader:
             record = describe_state(reader)
-        peer = Peer(identity.member_id, self._order.name, identity.nonce)
-        alone = Configuration(voters=(peer,), highest_member_id=identity.member_id)
+        peer = Peer(identity.member_id, self._options.name, identity.nonce)
+        single_voter = Configuration(voters=(peer,), highest_member_id=identity.member_id)
         record = msgspec.structs.replace(
             record,
-            configuration=encode_configuration(alone),
+            configuration=encode_configuration(single_voter),
             configuration_id=record.applied,
-            ceiling=max(record.ceiling, record.last_ts, self._order.floor_us),
+            ceiling=max(record.ceiling, record.last_ts, self._options.min_timestamp_us),
             open_for_clients=False,
             leases=(),
         )
         with engine.write() as writer:
-            writer.put_many([bookkeeping_pair(record)])
+            writer.put_many([metadata_pair(record)])
         return record
 
-    def _hash_of(self, snapshot: Snapshot) -> bytes:
-        found = StateHash()
-        for pairs in pairs_of_copy(self._engines, snapshot.path):
-            found.add(pairs)
-        return found.digest()
+    def _compute_state_hash(self, snapshot: Snapshot) -> bytes:
+        state_hash = StateHash()
+        for pairs in iter_copy_pairs(self._engines, snapshot.path):
+            state_hash.add(pairs)
+        return state_hash.digest()
 
     def _begin_log(self, identity: Identity, at: EntryId) -> None:
         """Write a log that says: everything up to `at` came as a snapshot."""
         self._files.make_directory(DIRECTORY)
         self._files.fsync_directory("")
-        opening = scan_log(self._files, identity, self._limits).opening
-        wal = Wal(self._files, identity, opening, self._draw, self._limits)
+        start = scan_log(self._files, identity, self._limits).start
+        wal = Wal(self._files, identity, start, self._random_bytes, self._limits)
         try:
             token = Token(Term(at.term), 0)
             hard_state = HardState(Term(at.term), MemberId(0), Index(at.index))
@@ -245,16 +259,16 @@ class Restoring:
             self._files.remove(RESTORING)
             self._files.fsync_directory("")
 
-    def _check_ours(self) -> None:
+    def _check_no_foreign_data(self) -> None:
         """Refuse to remove what no restore has left."""
         names = self._files.list("")
-        data = [name for name in names if name.startswith(_DATA)]
+        data = [name for name in names if name.startswith(_DATA_PREFIXES)]
         if data and RESTORING not in names:
             raise Corrupt("identity", f"there is no IDENTITY, but there is {data[0]}")
 
-    def _read(self, name: str, magic: bytes, type_: type[Restored]) -> Restored | None:
+    def _read(self, name: str, magic: bytes, type_: type[RestoreResult]) -> RestoreResult | None:
         try:
-            return unseal(magic, type_, read_whole(self._files, name))
+            return decode_marker(magic, type_, read_small_file(self._files, name))
         except (FileNotFoundError, Malformed):
             return None
 
@@ -264,11 +278,11 @@ def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> Non
 
     Raises `Corrupt` for a backup that needs a later version than this one.
     """
-    insist_on_level(manifest.feature_level, FEATURE_LEVEL)
+    check_feature_level(manifest.feature_level, FEATURE_LEVEL)
     for pairs in base:
         with engine.write() as writer:
             writer.put_many(pairs)
-    record = Bookkeeping(
+    record = StateMetadata(
         applied=(manifest.term, manifest.index),
         last_ts=manifest.last_ts,
         ceiling=manifest.ceiling,
@@ -276,7 +290,7 @@ def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> Non
         feature_level=manifest.feature_level,
     )
     with engine.write() as writer:
-        writer.put_many([bookkeeping_pair(record)])
+        writer.put_many([metadata_pair(record)])
 
 
 def _describe(reader: Reader) -> Description:

@@ -7,7 +7,7 @@
 The member takes a snapshot at a read point: everything that was acknowledged before the question
 is in it. What came is believed only when its state hash was computed anew (`take.py`).
 
-House rules: nobody is asked twice for what is here already (`If-Match`, `Range`). `choose` is pure.
+House rules: nobody is asked twice for what is here already (`If-Match`, `Range`). `rank_candidates` is pure.
 Trap: a download that goes on is of the very same snapshot, of the same member, or begins again.
 """
 
@@ -27,16 +27,16 @@ from faunadb.net.tls import client_context
 
 Prefer = Literal["follower", "leader", "any"]
 ADMIN_PORT = 8444
-SURVEY_S = 10.0
-SILENT_S_MAX = 60.0  # of a member: no chunk, and while it takes the snapshot no other answer
+SURVEY_TIMEOUT_S = 10.0
+IDLE_TIMEOUT_S = 60.0  # of a member: no chunk, and while it takes the snapshot no other answer
 ATTEMPTS_MAX = 5  # without a byte of progress, for one member
 RESTARTS_MAX = 5  # because a snapshot was replaced while it was read
 RETRY_S = 1.0
 CHUNK_BYTES = 1024 * 1024
-_GONE, _LATER = 412, 503
+_SNAPSHOT_GONE, _UNAVAILABLE = 412, 503
 
 
-class NoMember(OSError):
+class NoMemberAvailable(OSError):
     """No member gave its state; the message says what each of them said."""
 
 
@@ -57,7 +57,7 @@ class Candidate:
 
 
 @dataclass(frozen=True)
-class Fetched:
+class FetchedSnapshot:
     """A snapshot that is here: `{folder}/data.mdb`, unverified."""
 
     candidate: Candidate
@@ -66,7 +66,7 @@ class Fetched:
     size_bytes: int
 
 
-def address_of(text: str) -> str:
+def admin_address(text: str) -> str:
     """Return `host:port`, with the admin port where `text` names none."""
     host, colon, port = text.strip().rpartition(":")
     if colon and port.isdecimal() and host:
@@ -74,7 +74,7 @@ def address_of(text: str) -> str:
     return f"{text.strip()}:{ADMIN_PORT}"
 
 
-def choose(found: Iterable[Candidate], cluster_id: str, prefer: Prefer) -> list[Candidate]:
+def rank_candidates(found: Iterable[Candidate], cluster_id: str, prefer: Prefer) -> list[Candidate]:
     """Return who may be asked for the state, best first.
 
     Only the latest incarnation counts, and of two members the one that has applied more.
@@ -88,62 +88,62 @@ def choose(found: Iterable[Candidate], cluster_id: str, prefer: Prefer) -> list[
     members = [each for each in members if each.report["incarnation"] == latest]
 
     def rank(each: Candidate) -> tuple[bool, int]:
-        leads = each.report["role"] == "leader"
-        unwanted = {"follower": leads, "leader": not leads, "any": False}[prefer]
+        is_leader = each.report["role"] == "leader"
+        unwanted = {"follower": is_leader, "leader": not is_leader, "any": False}[prefer]
         return unwanted, -each.report["applied"]
 
     return sorted(members, key=rank)
 
 
 @dataclass(frozen=True)
-class Source:
+class MemberSnapshotSource:
     """The members of a cluster as a client of their admin ports."""
 
     members: tuple[str, ...]
     tls_dir: Path
     cluster_id: str
     prefer: Prefer
-    silent_s_max: float = SILENT_S_MAX
+    idle_timeout_s: float = IDLE_TIMEOUT_S
 
-    async def fetch(self, folder: Path, progress: Progress) -> Fetched:
-        """Fetch a fresh snapshot into `folder`. Raises `NoMember`, `MemberRefused`, OSError."""
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=SURVEY_S)
+    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
+        """Fetch a fresh snapshot into `folder`. Raises `NoMemberAvailable`, `MemberRefused`, OSError."""
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=SURVEY_TIMEOUT_S)
         connector = aiohttp.TCPConnector(ssl=client_context(self.tls_dir))
-        said: list[str] = []
+        failures: list[str] = []
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
-            found = await self._survey(session, said)
-            candidates = choose(found, self.cluster_id, self.prefer)
-            said += [
+            found = await self._survey(session, failures)
+            candidates = rank_candidates(found, self.cluster_id, self.prefer)
+            failures += [
                 f"{each.address}: {each.report['state']} of cluster {each.report['cluster_id']}"
                 for each in found
                 if each not in candidates
             ]
             for candidate in candidates:
-                download = _Download(session, candidate, folder, progress, self.silent_s_max)
+                download = _Download(session, candidate, folder, progress, self.idle_timeout_s)
                 try:
                     return await download.run()
-                except NoMember as problem:
-                    said.append(f"{candidate.address}: {problem}")
-        raise NoMember("; ".join(said))
+                except NoMemberAvailable as error:
+                    failures.append(f"{candidate.address}: {error}")
+        raise NoMemberAvailable("; ".join(failures))
 
-    async def _survey(self, session: aiohttp.ClientSession, said: list[str]) -> list[Candidate]:
-        async def ask(address: str) -> Candidate | None:
+    async def _survey(self, session: aiohttp.ClientSession, failures: list[str]) -> list[Candidate]:
+        async def fetch_report(address: str) -> Candidate | None:
             try:
                 async with (
-                    asyncio.timeout(SURVEY_S),
-                    session.get(f"https://{address}/cluster") as answer,
+                    asyncio.timeout(SURVEY_TIMEOUT_S),
+                    session.get(f"https://{address}/cluster") as response,
                 ):
-                    body = json.loads(await answer.text())
-                    if answer.status == 200:
+                    body = json.loads(await response.text())
+                    if response.status == 200:
                         return Candidate(address, body)
-                    said.append(f"{address}: {body['error']['message']}")
-            except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as problem:
-                said.append(f"{address}: {problem or 'no answer in time'}")
+                    failures.append(f"{address}: {body['error']['message']}")
+            except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
+                failures.append(f"{address}: {error or 'no answer in time'}")
             return None
 
         async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(ask(address_of(each))) for each in self.members]
-        return [found for task in asked if (found := task.result()) is not None]
+            tasks = [group.create_task(fetch_report(admin_address(each))) for each in self.members]
+        return [found for task in tasks if (found := task.result()) is not None]
 
 
 class _Download:
@@ -155,133 +155,137 @@ class _Download:
         candidate: Candidate,
         folder: Path,
         progress: Progress,
-        silent_s_max: float,
+        idle_timeout_s: float,
     ) -> None:
         self._session, self._candidate, self._progress = session, candidate, progress
-        self._target, self._silent_s_max = folder / DATA_NAME, silent_s_max
-        self._tag, self._size, self._restarts = "", 0, 0
+        self._target, self._idle_timeout_s = folder / DATA_NAME, idle_timeout_s
+        self._etag, self._size, self._restarts = "", 0, 0
 
-    async def run(self) -> Fetched:
-        """Raises `NoMember` when the member gives up, or we do; `MemberRefused`."""
+    async def run(self) -> FetchedSnapshot:
+        """Raises `NoMemberAvailable` when the member gives up, or we do; `MemberRefused`."""
         self._target.unlink(missing_ok=True)
-        attempts, problem = 0, ""
+        attempts, reason = 0, ""
         while attempts < ATTEMPTS_MAX:
-            here = self._here()
+            offset = self._downloaded_bytes()
             try:
                 if fetched := await self._attempt():
                     return fetched
-            except (aiohttp.ClientError, TimeoutError, ConnectionError) as broken:
-                problem = f"{type(broken).__name__}: {broken}"
-            except _Later as later:
-                problem = str(later)
-            attempts = 0 if self._here() > here else attempts + 1
-            self._progress.stage("again", why=problem, member=self._candidate.address)
+            except (aiohttp.ClientError, TimeoutError, ConnectionError) as error:
+                reason = f"{type(error).__name__}: {error}"
+            except _RetryLater as later:
+                reason = str(later)
+            attempts = 0 if self._downloaded_bytes() > offset else attempts + 1
+            self._progress.stage(
+                "snapshot_retry", level="warning", error=reason, member=self._candidate.address
+            )
             await asyncio.sleep(RETRY_S)
-        raise NoMember(problem)
+        raise NoMemberAvailable(reason)
 
-    async def _attempt(self) -> Fetched | None:
+    async def _attempt(self) -> FetchedSnapshot | None:
         """Ask for what is missing; None when the snapshot is gone and the next one begins at 0."""
-        here = self._here()
+        offset = self._downloaded_bytes()
         url = f"https://{self._candidate.address}/snapshot"
-        headers = {"range": f"bytes={here}-", "if-match": self._tag} if here else {}
-        parameters = {} if here else {"fresh": "true"}
-        if not here:
-            self._progress.stage("snapshot", member=self._candidate.address)
+        headers = {"range": f"bytes={offset}-", "if-match": self._etag} if offset else {}
+        parameters = {} if offset else {"fresh": "true"}
+        if not offset:
+            self._progress.stage("snapshot_request", member=self._candidate.address)
         try:
             async with (
-                asyncio.timeout(self._silent_s_max) as patience,
+                asyncio.timeout(self._idle_timeout_s) as deadline,
                 asyncio.TaskGroup() as group,
             ):
-                alive = group.create_task(self._wait_while_alive(patience))
-                async with self._session.get(url, params=parameters, headers=headers) as answer:
+                alive = group.create_task(self._wait_while_alive(deadline))
+                async with self._session.get(url, params=parameters, headers=headers) as response:
                     alive.cancel()
-                    return await self._receive(answer, here, patience)
+                    return await self._receive(response, offset, deadline)
         except ExceptionGroup as failed:  # there is one
             raise failed.exceptions[0] from None
 
-    async def _wait_while_alive(self, patience: asyncio.Timeout) -> None:
+    async def _wait_while_alive(self, deadline: asyncio.Timeout) -> None:
         """Wait on for as long as the member answers: to copy a large state may take an hour."""
         while True:
-            await asyncio.sleep(self._silent_s_max / 6)
+            await asyncio.sleep(self._idle_timeout_s / 6)
             with suppress(aiohttp.ClientError, TimeoutError, OSError):
                 async with (
-                    asyncio.timeout(SURVEY_S),
-                    self._session.get(f"https://{self._candidate.address}/cluster") as answer,
+                    asyncio.timeout(SURVEY_TIMEOUT_S),
+                    self._session.get(f"https://{self._candidate.address}/cluster") as response,
                 ):
-                    await answer.read()
-                self._prolong(patience)
+                    await response.read()
+                self._extend_deadline(deadline)
 
-    def _prolong(self, patience: asyncio.Timeout) -> None:
-        if not patience.expired():
-            patience.reschedule(asyncio.get_running_loop().time() + self._silent_s_max)
+    def _extend_deadline(self, deadline: asyncio.Timeout) -> None:
+        if not deadline.expired():
+            deadline.reschedule(asyncio.get_running_loop().time() + self._idle_timeout_s)
 
     async def _receive(
-        self, answer: aiohttp.ClientResponse, here: int, patience: asyncio.Timeout
-    ) -> Fetched | None:
-        if answer.status == _GONE:
-            self._begin_again()
+        self, response: aiohttp.ClientResponse, offset: int, deadline: asyncio.Timeout
+    ) -> FetchedSnapshot | None:
+        if response.status == _SNAPSHOT_GONE:
+            self._restart()
             return None
-        if answer.status != (206 if here else 200):
-            await _refuse(answer)
-        self._insist_on_incarnation(answer.headers)
-        size = here + (answer.content_length or 0)
-        if not here:
-            self._tag, self._size = answer.headers["etag"], size
+        if response.status != (206 if offset else 200):
+            await _raise_for_error(response)
+        self._check_incarnation(response.headers)
+        size = offset + (response.content_length or 0)
+        if not offset:
+            self._etag, self._size = response.headers["etag"], size
             self._progress.stage("download", size, member=self._candidate.address)
-        if (self._tag, self._size) != (answer.headers["etag"], size):
-            self._begin_again()
+        if (self._etag, self._size) != (response.headers["etag"], size):
+            self._restart()
             return None
-        await self._write(answer, here, patience)
-        return Fetched(
+        await self._write(response, offset, deadline)
+        return FetchedSnapshot(
             self._candidate,
-            int(answer.headers["x-fauna-snapshot-term"]),
-            int(answer.headers["x-fauna-snapshot-index"]),
+            int(response.headers["x-fauna-snapshot-term"]),
+            int(response.headers["x-fauna-snapshot-index"]),
             size,
         )
 
-    def _insist_on_incarnation(self, headers: Mapping[str, str]) -> None:
-        """Raise `NoMember` when the member was restarted in another one since it was asked.
+    def _check_incarnation(self, headers: Mapping[str, str]) -> None:
+        """Raise `NoMemberAvailable` when the member was restarted in another one since it was asked.
 
         A backup that names the wrong one leads to no later moment. Earlier versions do not say it.
         """
         report = self._candidate.report
-        asked = (str(report["incarnation"]), report["incarnation_salt"])
-        said = (headers.get("x-fauna-incarnation"), headers.get("x-fauna-incarnation-salt"))
-        if said not in {asked, (None, None)}:
-            raise NoMember(f"{self._candidate.address} is in incarnation {said[0]} now: ask again")
+        expected = (str(report["incarnation"]), report["incarnation_salt"])
+        reported = (headers.get("x-fauna-incarnation"), headers.get("x-fauna-incarnation-salt"))
+        if reported not in {expected, (None, None)}:
+            raise NoMemberAvailable(
+                f"{self._candidate.address} is in incarnation {reported[0]} now: ask again"
+            )
 
     async def _write(
-        self, answer: aiohttp.ClientResponse, here: int, patience: asyncio.Timeout
+        self, response: aiohttp.ClientResponse, offset: int, deadline: asyncio.Timeout
     ) -> None:
         with self._target.open("ab") as file:
-            assert file.tell() == here
-            async for chunk in answer.content.iter_chunked(CHUNK_BYTES):
-                self._prolong(patience)
+            assert file.tell() == offset
+            async for chunk in response.content.iter_chunked(CHUNK_BYTES):
+                self._extend_deadline(deadline)
                 file.write(chunk)
                 self._progress.advance(len(chunk))
 
-    def _begin_again(self) -> None:
+    def _restart(self) -> None:
         """The snapshot that we read was replaced by another."""
         self._target.unlink()
         self._restarts += 1
         if self._restarts > RESTARTS_MAX:
-            raise NoMember("its snapshots are replaced faster than they are read")
+            raise NoMemberAvailable("its snapshots are replaced faster than they are read")
 
-    def _here(self) -> int:
+    def _downloaded_bytes(self) -> int:
         """Return how many bytes are here."""
         return self._target.stat().st_size if self._target.exists() else 0
 
 
-class _Later(Exception):
+class _RetryLater(Exception):
     """The member cannot do it now."""
 
 
-async def _refuse(answer: aiohttp.ClientResponse) -> None:
+async def _raise_for_error(response: aiohttp.ClientResponse) -> None:
     try:
-        error = json.loads(await answer.text())["error"]
+        error = json.loads(await response.text())["error"]
         code, message = str(error["code"]), str(error["message"])
     except (ValueError, KeyError, TypeError):
-        code, message = str(answer.status), "no reason was given"
-    if answer.status == _LATER:
-        raise _Later(message)
+        code, message = str(response.status), "no reason was given"
+    if response.status == _UNAVAILABLE:
+        raise _RetryLater(message)
     raise MemberRefused(code, message)

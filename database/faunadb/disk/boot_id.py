@@ -27,34 +27,34 @@ class Boot(msgspec.Struct, frozen=True, array_like=True):
     pod: str
 
 
-def this_boot(
-    pod_uid: str | None, *, boot_id: Path = BOOT_ID, memory: Path = SHARED_MEMORY
+def current_boot(
+    pod_uid: str | None, *, boot_id: Path = BOOT_ID, shared_memory: Path = SHARED_MEMORY
 ) -> Boot:
     """Return the present life; `pod_uid` comes from the downward API, None outside a pod."""
     try:
         boot = boot_id.read_text().strip()
     except OSError:
         boot = secrets.token_hex(NONCE_BYTES)
-    return Boot(boot, pod_uid or _nonce(memory))
+    return Boot(boot, pod_uid or _boot_nonce(shared_memory))
 
 
-def _nonce(memory: Path) -> str:
+def _boot_nonce(shared_memory: Path) -> str:
     """Return the nonce of this boot, drawn by whoever comes first."""
-    path = memory / f"faunadb-boot-{os.geteuid()}"
+    path = shared_memory / f"faunadb-boot-{os.geteuid()}"
     try:
-        return _read(path) or _draw(path)
+        return _read_nonce(path) or _create_nonce(path)
     except OSError:
         return secrets.token_hex(NONCE_BYTES)
 
 
-def _read(path: Path) -> str:
+def _read_nonce(path: Path) -> str:
     try:
         fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     except FileNotFoundError:
         return ""
     try:
-        found = os.fstat(fd)
-        if not stat.S_ISREG(found.st_mode) or found.st_uid != os.geteuid():
+        info = os.fstat(fd)
+        if not stat.S_ISREG(info.st_mode) or info.st_uid != os.geteuid():
             raise PermissionError(f"{path} is not ours")
         text = os.read(fd, 2 * NONCE_BYTES + 1).decode("ascii", "replace")
     finally:
@@ -62,7 +62,7 @@ def _read(path: Path) -> str:
     return text if len(text) == 2 * NONCE_BYTES else ""
 
 
-def _draw(path: Path) -> str:
+def _create_nonce(path: Path) -> str:
     nonce = secrets.token_hex(NONCE_BYTES)
     temporary = path.with_name(f"{path.name}.{os.getpid()}")
     fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)

@@ -12,13 +12,13 @@ Trap: kill -9 and a loss of power leave CRASHED empty, and they must: nothing is
 import faulthandler
 from pathlib import Path
 
-from faunadb.disk.marker_files import write_new
+from faunadb.disk.marker_files import write_synced
 from faunadb.ports import Files
 
 CRASHED = "CRASHED"
 
 
-def report_crashes(root: Path) -> None:
+def enable_crash_marker(root: Path) -> None:
     """Let this process say in the data directory that it dies of a signal like SIGBUS.
 
     For the rest of its life; the file is opened for that and never closed.
@@ -37,6 +37,6 @@ def has_crashed(files: Files) -> bool:
         file.close()
 
 
-def forget_crash(files: Files) -> None:
+def clear_crash_marker(files: Files) -> None:
     """Begin anew, once the state that it read is not believed any more."""
-    write_new(files, CRASHED, b"")
+    write_synced(files, CRASHED, b"")

@@ -18,25 +18,25 @@ import msgspec
 
 from faunadb.disk.boot_id import Boot
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
-from faunadb.disk.incarnation import Begin
+from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.ports import DATA_NAME, Describe, Engine, Engines
-from faunadb.disk.recovery import Opened, recover
+from faunadb.disk.recovery import RecoveryResult, recover
 from faunadb.disk.snapshots import Snapshots
-from faunadb.disk.state_dirs import States
-from faunadb.disk.wal.writer import DIRECTORY, Position, Wal, WalLimits
+from faunadb.disk.state_dirs import StateDirs
+from faunadb.disk.wal.writer import DIRECTORY, Wal, WalLimits, WalPosition
 from faunadb.errors import Corrupt
 from faunadb.ports import Files, Identity, Recovered
 from faunadb.raft.entries import EntryId, MemberId
 
 
-class Built(NamedTuple):
+class BuiltState(NamedTuple):
     """A state that nobody uses yet."""
 
     number: int
     engine: Engine
 
 
-class Expected(msgspec.Struct, frozen=True):
+class ExpectedIdentity(msgspec.Struct, frozen=True):
     """What the caller was told that the directory is."""
 
     cluster_id: bytes
@@ -50,32 +50,32 @@ class DataDirectory:
     `recovered` was made durable again; `notes` are sentences for the process's log.
     """
 
-    def __init__(self, identity: Identity, opened: Opened) -> None:
+    def __init__(self, identity: Identity, result: RecoveryResult) -> None:
         self.identity = identity
-        self.recovered: Recovered = opened.recovered
-        self.wal: Wal = opened.wal
-        self.engine: Engine = opened.engine
-        self.snapshots: Snapshots = opened.snapshots
-        self.notes = opened.notes
-        self._states: States = opened.states
-        self._state_number = opened.state_number
+        self.recovered: Recovered = result.recovered
+        self.wal: Wal = result.wal
+        self.engine: Engine = result.engine
+        self.snapshots: Snapshots = result.snapshots
+        self.notes = result.notes
+        self._states: StateDirs = result.states
+        self._state_number = result.state_number
         self._replaced: list[Engine] = []
 
-    def build_state(self, id_: EntryId) -> Built:
+    def build_state(self, id_: EntryId) -> BuiltState:
         """Build a state from the snapshot of `id_`, after the log recorded its installation.
 
         It takes as long as the copy, and any thread may do it; from the end on the next start
         finds the new state. Raises `Corrupt`, OSError.
         """
-        snapshot = next((kept for kept in self.snapshots.all() if kept.id == id_), None)
+        snapshot = next((retained for retained in self.snapshots.all() if retained.id == id_), None)
         if snapshot is None:
             raise Corrupt("snapshot", f"the snapshot at {id_.index} is not there any more")
         number, path = self._states.prepare()
         self.snapshots.copy(snapshot, f"{path}/{DATA_NAME}")
-        self._states.believe(number)
-        return Built(number, self._states.open(number))
+        self._states.mark_valid(number)
+        return BuiltState(number, self._states.open(number))
 
-    def swap_state(self, built: Built) -> Engine:
+    def swap_state(self, built: BuiltState) -> Engine:
         """Go on with a state that was built: nothing new may read from the old one."""
         self._replaced.append(self.engine)
         self._state_number, self.engine = built
@@ -91,9 +91,9 @@ class DataDirectory:
         self._states.remove_others(self._state_number)
         self.snapshots.prune()
 
-    def disown_state(self) -> None:
+    def invalidate_state(self) -> None:
         """A sync of the state failed: it is not believed at the next start. Crash after it."""
-        self._states.disown(self._state_number)
+        self._states.invalidate(self._state_number)
 
     def close(self) -> None:
         """Let go without saying that all is well, as a crash would."""
@@ -106,7 +106,7 @@ class DataDirectory:
         The writer thread of the log has ended and nothing is written after it. OSError: the mark
         is not written, and the next start takes the longer way.
         """
-        position: Position = self.wal.position()
+        position: WalPosition = self.wal.position()
         self.engine.force_sync()
         self.engine.close()
         self.wal.close()
@@ -116,18 +116,18 @@ class DataDirectory:
 def open_data_directory(
     files: Files,
     engines: Engines,
-    expected: Expected | None,
+    expected: ExpectedIdentity | None,
     *,
     boot: Boot,
     describe: Describe,
-    draw: Callable[[int], bytes],
+    random_bytes: Callable[[int], bytes],
     pause: Callable[[], None],
-    begin: Begin | None = None,
+    begin: BeginIncarnation | None = None,
     limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
 ) -> DataDirectory | None:
     """Open a directory, or return None when it is empty.
 
-    `draw` gives random bytes for salts, `pause` waits a moment between pieces of a long sync,
+    `random_bytes` gives random bytes for salts, `pause` waits a moment between pieces of a long sync,
     `begin` says how the log goes on in an incarnation that `recover_single` named.
     Raises `Corrupt` (exit code 78) when it is another member's or cannot be believed.
     """
@@ -137,27 +137,27 @@ def open_data_directory(
         return None
     if expected is not None:
         _check_expected(identity, expected)
-    opened = recover(
+    result = recover(
         files,
         engines,
         identity,
         boot=boot,
         describe=describe,
-        draw=draw,
+        random_bytes=random_bytes,
         limits=limits,
         pause=pause,
         begin=begin,
     )
-    return DataDirectory(identity, opened)
+    return DataDirectory(identity, result)
 
 
 def recover_single(
     files: Files,
-    target: Expected,
+    target: ExpectedIdentity,
     source: int,
     *,
-    open_as: Callable[[Expected], DataDirectory | None],
-    draw: Callable[[int], bytes],
+    open_as: Callable[[ExpectedIdentity], DataDirectory | None],
+    random_bytes: Callable[[int], bytes],
     created_us: int,
 ) -> None:
     """Name this member's directory the beginning of `target`, if it is of incarnation `source`.
@@ -174,13 +174,15 @@ def recover_single(
         return
     directory = open_as(msgspec.structs.replace(target, incarnation=source))
     assert directory is not None, "it has an IDENTITY"
-    found = directory.recovered
+    recovered = directory.recovered
     directory.close()
-    if not found.entries and found.snapshot is None:
+    if not recovered.entries and recovered.snapshot is None:
         raise Corrupt("log", "the log is empty: this member never had anything to recover")
-    salt = draw(ID_BYTES)
-    begun = msgspec.structs.replace(identity, incarnation=target.incarnation, incarnation_salt=salt)
-    write_identity(files, begun, created_us)
+    salt = random_bytes(ID_BYTES)
+    new_identity = msgspec.structs.replace(
+        identity, incarnation=target.incarnation, incarnation_salt=salt
+    )
+    write_identity(files, new_identity, created_us)
 
 
 def _check_empty(files: Files) -> None:
@@ -193,7 +195,7 @@ def _check_empty(files: Files) -> None:
         raise Corrupt("identity", f"there is no IDENTITY, but there is {data[0]}")
 
 
-def _check_expected(identity: Identity, expected: Expected) -> None:
+def _check_expected(identity: Identity, expected: ExpectedIdentity) -> None:
     if identity.cluster_id != expected.cluster_id:
         raise Corrupt("identity", f"the directory belongs to cluster {identity.cluster_id.hex()}")
     if identity.member_id != expected.member_id:

@@ -82,7 +82,7 @@ class DirectoryFile:
             if code not in {errno.ENOSYS, errno.EINVAL, errno.ESPIPE, errno.EPERM}:
                 raise OSError(code, os.strerror(code))
 
-    def forget(self, length: int, offset: int) -> None:
+    def drop_cache(self, length: int, offset: int) -> None:
         """Let the page cache drop a range that is on the device."""
         os.posix_fadvise(self.fd, offset, length, os.POSIX_FADV_DONTNEED)
 
@@ -141,8 +141,10 @@ class DirectoryFiles:
         if not target.is_dir() or target.is_symlink():
             target.unlink()
             return
-        with contextlib.ExitStack() as opened:
-            large = [opened.enter_context(contextlib.closing(file)) for file in _large(target)]
+        with contextlib.ExitStack() as stack:
+            large = [
+                stack.enter_context(contextlib.closing(file)) for file in _open_large_files(target)
+            ]
             shutil.rmtree(target)
             if large:
                 self.fsync_directory(path.rpartition("/")[0])  # no crash brings back half a file
@@ -154,7 +156,7 @@ class DirectoryFiles:
 
     def list(self, path: str) -> list[str]:
         try:
-            return sorted(found.name for found in (self.root / path).iterdir())
+            return sorted(entry.name for entry in (self.root / path).iterdir())
         except FileNotFoundError:
             return []
 
@@ -176,7 +178,7 @@ class DirectoryFiles:
             self._lock = -1
 
 
-def _large(directory: Path) -> Iterator[DirectoryFile]:
+def _open_large_files(directory: Path) -> Iterator[DirectoryFile]:
     for path in directory.iterdir():
         is_large = path.is_file() and path.lstat().st_size > FREED_AT_ONCE_BYTES_MAX
         if is_large and os.access(path, os.W_OK):

@@ -13,29 +13,29 @@ from faunadb.disk.ports import Engine
 
 INTERVAL_S = 10.0
 DIRTY_BYTES_MAX = 64 * 1024 * 1024
-LOOK_EVERY_S = 0.5
+POLL_INTERVAL_S = 0.5
 STOP_TIMEOUT_S = 60.0
 
 
 class Flusher:
     """Syncs `engine()` every `interval_s` when something was written, or after 64 MiB.
 
-    `disown` takes the state's marks back, `on_fatal` must end the process; both are called on
+    `invalidate` takes the state's marks back, `on_fatal` must end the process; both are called on
     this thread.
     """
 
     def __init__(
         self,
         engine: Callable[[], Engine],
-        disown: Callable[[], None],
+        invalidate: Callable[[], None],
         on_fatal: Callable[[BaseException], None],
         *,
         interval_s: float = INTERVAL_S,
         dirty_bytes_max: int = DIRTY_BYTES_MAX,
     ) -> None:
-        self._engine, self._disown, self._on_fatal = engine, disown, on_fatal
+        self._engine, self._invalidate, self._on_fatal = engine, invalidate, on_fatal
         self._interval_s, self._dirty_bytes_max = interval_s, dirty_bytes_max
-        self._look_every_s = min(LOOK_EVERY_S, interval_s)
+        self._poll_interval_s = min(POLL_INTERVAL_S, interval_s)
         self._stop = threading.Event()
         self._pause = threading.Lock()
         self._syncs = 0
@@ -60,8 +60,8 @@ class Flusher:
         synced_bytes = 0
         waited_s = 0.0
         synced: Engine | None = None
-        while not self._stop.wait(self._look_every_s):
-            waited_s += self._look_every_s
+        while not self._stop.wait(self._poll_interval_s):
+            waited_s += self._poll_interval_s
             with self._pause:
                 engine = self._engine()
                 written = engine.written_bytes()
@@ -78,8 +78,8 @@ class Flusher:
     def _sync(self, engine: Engine) -> bool:
         try:
             engine.force_sync()
-        except BaseException as problem:  # noqa: BLE001 - nothing may end this thread silently
-            self._disown()
-            self._on_fatal(problem)
+        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+            self._invalidate()
+            self._on_fatal(error)
             return False
         return True

@@ -10,7 +10,12 @@ from collections.abc import Callable
 
 import msgspec
 
-from faunadb.disk.marker_files import read_whole, replace, seal, unseal
+from faunadb.disk.marker_files import (
+    decode_marker,
+    encode_marker,
+    read_small_file,
+    replace_atomically,
+)
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Files, Identity
 from faunadb.raft.entries import MemberId
@@ -29,11 +34,11 @@ class _IdentityFile(msgspec.Struct, frozen=True):
 def read_identity(files: Files) -> Identity | None:
     """Return what the directory is, None when it is empty. Raises `Corrupt`."""
     try:
-        identity = unseal(MAGIC, _IdentityFile, read_whole(files, NAME)).identity
+        identity = decode_marker(MAGIC, _IdentityFile, read_small_file(files, NAME)).identity
     except FileNotFoundError:
         return None
-    except Malformed as problem:
-        raise Corrupt("identity", f"{NAME}: {problem}") from problem
+    except Malformed as error:
+        raise Corrupt("identity", f"{NAME}: {error}") from error
     for part in (identity.cluster_id, identity.nonce, identity.incarnation_salt):
         if len(part) != ID_BYTES:
             raise Corrupt("identity", f"{NAME} holds an id of {len(part)} bytes")
@@ -48,14 +53,14 @@ def create_identity(
     incarnation: int,
     incarnation_salt: bytes,
     created_us: int,
-    draw: Callable[[int], bytes],
+    random_bytes: Callable[[int], bytes],
 ) -> Identity:
     """Make an empty directory a member, with a nonce of its own; durable on return."""
     assert read_identity(files) is None, "a directory is one member for its life"
     identity = Identity(
         cluster_id=cluster_id,
         member_id=member_id,
-        nonce=draw(ID_BYTES),
+        nonce=random_bytes(ID_BYTES),
         incarnation=incarnation,
         incarnation_salt=incarnation_salt,
     )
@@ -67,4 +72,4 @@ def write_identity(files: Files, identity: Identity, created_us: int) -> None:
     """Put IDENTITY in place at once; also how a later incarnation of the same member begins."""
     for part in (identity.cluster_id, identity.nonce, identity.incarnation_salt):
         assert len(part) == ID_BYTES
-    replace(files, "", NAME, seal(MAGIC, _IdentityFile(identity, created_us)))
+    replace_atomically(files, "", NAME, encode_marker(MAGIC, _IdentityFile(identity, created_us)))

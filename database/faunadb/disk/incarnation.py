@@ -30,17 +30,17 @@ from faunadb.raft.entries import (
     decode_configuration,
 )
 
-Begin = Callable[[HardState, Index, MemberId], tuple[HardState, tuple[Entry, ...]]]
+BeginIncarnation = Callable[[HardState, Index, MemberId], tuple[HardState, tuple[Entry, ...]]]
 """From the hard state, the last index and the highest member id of a log: how it goes on."""
 
 
-def has_ended(scan: LogScan, identity: Identity) -> bool:
+def needs_new_incarnation(scan: LogScan, identity: Identity) -> bool:
     """Say whether the log ends in an incarnation before the directory's own."""
     return scan.newest is not None and scan.incarnation < identity.incarnation
 
 
 def begin_incarnation(
-    scan: LogScan, kept: Sequence[Snapshot], identity: Identity, begin: Begin | None
+    scan: LogScan, retained: Sequence[Snapshot], identity: Identity, begin: BeginIncarnation | None
 ) -> tuple[LogScan, str]:
     """Return the log with the entries that begin our incarnation, and a sentence about it.
 
@@ -49,36 +49,36 @@ def begin_incarnation(
     if begin is None:
         raise Corrupt("identity", f"the log ends in incarnation {scan.incarnation}")
     old = scan.hard_state
-    highest = _highest_member_id(scan.entries, kept)
+    highest = _highest_member_id(scan.entries, retained)
     hard_state, entries = begin(old, Index(scan.last_index), highest)
-    opening = msgspec.structs.replace(
-        scan.opening,
+    start = msgspec.structs.replace(
+        scan.start,
         hard_state=hard_state,
         joined=True,
-        operations=(*scan.opening.operations, Append(entries)),
+        operations=(*scan.start.operations, Append(entries)),
         last_index=entries[-1].index,
     )
-    begun = msgspec.structs.replace(
+    new_scan = msgspec.structs.replace(
         scan,
         hard_state=hard_state,
         joined=True,
         entries=(*scan.entries, *entries),
         last_index=entries[-1].index,
-        opening=opening,
+        start=start,
     )
-    return begun, (
+    return new_scan, (
         f"incarnation {identity.incarnation} begins at {entries[0].term}/{entries[0].index}:"
         f" everything up to {scan.last_index} is kept,"
         f" of which {scan.last_index - old.commit} entries were not known to be committed"
     )
 
 
-def _highest_member_id(entries: Sequence[Entry], kept: Sequence[Snapshot]) -> MemberId:
+def _highest_member_id(entries: Sequence[Entry], retained: Sequence[Snapshot]) -> MemberId:
     """Return the highest member id that was ever given out, as far as log and snapshots say."""
-    configurations = [snapshot.manifest.configuration for snapshot in kept]
+    configurations = [snapshot.manifest.configuration for snapshot in retained]
     configurations += [
         decode_configuration(entry.payload)
         for entry in entries
         if entry.kind is EntryKind.CONFIGURATION
     ]
-    return max((found.highest_member_id for found in configurations), default=MemberId(0))
+    return max((each.highest_member_id for each in configurations), default=MemberId(0))

@@ -13,7 +13,7 @@ import signal
 import sys
 from pathlib import Path
 
-from faunadb.disk.lmdb_engine import walk
+from faunadb.disk.lmdb_engine import check_integrity
 from faunadb.errors import Corrupt
 
 _PR_SET_PDEATHSIG = 1
@@ -28,9 +28,9 @@ def main(arguments: list[str]) -> int:
     if os.getppid() != parent:
         return 1
     try:
-        sys.stdout.write(f"{walk(path)}\n")
-    except (Corrupt, OSError) as problem:
-        sys.stderr.write(f"{problem}\n")
+        sys.stdout.write(f"{check_integrity(path)}\n")
+    except (Corrupt, OSError) as error:
+        sys.stderr.write(f"{error}\n")
         return 1
     return 0
 

@@ -31,12 +31,12 @@ from faunadb.store.keyspace.ports import Reader
 
 MAP_BYTES = 1 << 40
 READERS_MAX = 512
-SPARE_READERS = 16
+CACHED_READERS = 16
 META_PAGES = 2  # each names one of the last two transactions
 GROWTH_BYTES_MIN = 64 << 20  # a small state may grow by this while it is copied
-CHECK_HERE_BYTES_MAX = 16 << 20  # larger copies are walked by a process of their own
+CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are walked by a process of their own
 CHECK_POLL_S = 0.1  # how soon a walk hears that it shall end
-WALK_SLICE_BYTES = 4 << 20  # maps up to 16 times as much
+CHECK_SLICE_BYTES = 4 << 20  # maps up to 16 times as much
 SCRUB_BYTES_MAX = 1 << 20  # of values, in one slice
 CRC_BYTES = 4
 _pack_crc = struct.Struct("<I").pack
@@ -44,7 +44,7 @@ _pack_crc = struct.Struct("<I").pack
 _READ = os.O_RDONLY | os.O_CLOEXEC
 _WRITE = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 
-_BROKEN = (
+_CORRUPTION_ERRORS = (
     lmdb.CorruptedError,
     lmdb.PageNotFoundError,
     lmdb.InvalidError,
@@ -64,7 +64,7 @@ class LmdbEngine:
                 str(root / path),
                 map_size=map_bytes,
                 max_readers=READERS_MAX,
-                max_spare_txns=SPARE_READERS,
+                max_spare_txns=CACHED_READERS,
                 sync=False,
                 metasync=False,
                 writemap=False,
@@ -72,10 +72,10 @@ class LmdbEngine:
                 meminit=True,  # what was in memory never reaches the disk
                 mode=0o600,
             )
-        except _BROKEN as problem:
-            raise Corrupt("state", f"{path} is not a state: {problem}") from problem
-        except lmdb.Error as problem:
-            raise _as_oserror(problem) from problem
+        except _CORRUPTION_ERRORS as error:
+            raise Corrupt("state", f"{path} is not a state: {error}") from error
+        except lmdb.Error as error:
+            raise _as_oserror(error) from error
         self._env.reader_check()
 
     def read(self) -> "LmdbReader":
@@ -87,8 +87,8 @@ class LmdbEngine:
     def force_sync(self) -> None:
         try:
             self._env.sync(True)  # noqa: FBT003 - lmdb takes it by position
-        except lmdb.Error as problem:
-            raise _as_oserror(problem) from problem
+        except lmdb.Error as error:
+            raise _as_oserror(error) from error
 
     def data_bytes(self) -> int:
         info = self._env.info()
@@ -113,7 +113,7 @@ class LmdbEngine:
             "last_transaction": int(info["last_txnid"]),
         }
 
-    def copy_to(self, path: str, go_on: Callable[[], None]) -> None:
+    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
         """Copy what is committed now: what LMDB does itself, but not through its mapping.
 
         Reading all of the state there would drive out of a small memory what queries need, and the
@@ -123,27 +123,27 @@ class LmdbEngine:
         source = DirectoryFile(os.open(self._root / self.path / DATA_NAME, _READ))
         target = DirectoryFile(os.open(self._root / path, _WRITE, 0o600))
         try:
-            nobody_commits = self._env.begin(write=True)
+            write_lock = self._env.begin(write=True)
             try:
                 reader = self._env.begin()
                 head = source.pread(META_PAGES * int(self._env.stat()["psize"]), 0)
                 size = self.data_bytes()
             finally:
-                nobody_commits.abort()
+                write_lock.abort()
             try:
                 target.pwrite(head, 0)
                 for start in range(len(head), size, PACE_BYTES):
                     length = min(PACE_BYTES, size - start)
-                    _carry(source, target, start, length)
+                    _copy_range(source, target, start, length)
                     target.write_out(length, start)
-                    target.forget(length, start)
-                    go_on()
+                    target.drop_cache(length, start)
+                    check_cancelled()
                     if self.data_bytes() > limit:
                         raise CopyAborted("the state grew by a quarter while it was copied")
             finally:
                 reader.abort()
-        except lmdb.Error as problem:
-            raise _as_oserror(problem) from problem
+        except lmdb.Error as error:
+            raise _as_oserror(error) from error
         finally:
             source.close()
             target.close()
@@ -151,7 +151,7 @@ class LmdbEngine:
     def close(self) -> None:
         self._env.close()
 
-    def wrote(self, byte_count: int) -> None:
+    def count_written(self, byte_count: int) -> None:
         """Count what a transaction put."""
         self._written += byte_count
 
@@ -171,7 +171,7 @@ class LmdbReader:
     def __exit__(
         self,
         kind: type[BaseException] | None,
-        problem: BaseException | None,
+        exception: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
         self._txn.abort()
@@ -179,18 +179,18 @@ class LmdbReader:
     def get(self, key: bytes) -> bytes | None:
         try:
             stored = self._txn.get(key)
-        except _BROKEN as problem:
-            raise _as_corrupt(problem) from problem
-        return None if stored is None else _open_value(key, stored)
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
+        return None if stored is None else _verified_value(key, stored)
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         try:
             cursor = self._txn.cursor()
             if not cursor.set_range(start) or (key := cursor.key()) >= end:
                 return None
-            return key, _open_value(key, cursor.value())
-        except _BROKEN as problem:
-            raise _as_corrupt(problem) from problem
+            return key, _verified_value(key, cursor.value())
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
@@ -215,7 +215,7 @@ class LmdbWriter(LmdbReader):
     def __exit__(
         self,
         kind: type[BaseException] | None,
-        problem: BaseException | None,
+        exception: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
         if kind is not None:
@@ -223,30 +223,30 @@ class LmdbWriter(LmdbReader):
             return
         try:
             self._txn.commit()
-        except _BROKEN as error:
+        except _CORRUPTION_ERRORS as error:
             raise _as_corrupt(error) from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
-        self._engine.wrote(self._byte_count)
+        self._engine.count_written(self._byte_count)
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
         stored = [(key, _pack_crc(crc32c(value, crc32c(key))) + value) for key, value in pairs]
         try:
             self._txn.cursor().putmulti(stored)
-        except _BROKEN as problem:
-            raise _as_corrupt(problem) from problem
-        except lmdb.Error as problem:
-            raise _as_oserror(problem) from problem
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
+        except lmdb.Error as error:
+            raise _as_oserror(error) from error
         self._byte_count += sum(map(len, chain.from_iterable(stored)))
 
     def delete_many(self, keys: Iterable[bytes]) -> None:
         try:
             for key in keys:
                 self._txn.delete(key)
-        except _BROKEN as problem:
-            raise _as_corrupt(problem) from problem
-        except lmdb.Error as problem:
-            raise _as_oserror(problem) from problem
+        except _CORRUPTION_ERRORS as error:
+            raise _as_corrupt(error) from error
+        except lmdb.Error as error:
+            raise _as_oserror(error) from error
 
 
 class LmdbEngines:
@@ -263,18 +263,18 @@ class LmdbEngines:
         try:
             with LmdbReader(env) as reader:
                 return describe(reader)
-        except lmdb.Error as problem:
-            raise Corrupt("snapshot", f"{path}: {problem}") from problem
+        except lmdb.Error as error:
+            raise Corrupt("snapshot", f"{path}: {error}") from error
         finally:
             env.close()
 
-    def check(self, path: str, go_on: Callable[[], None]) -> int:
-        if (self._root / path / DATA_NAME).stat().st_size <= CHECK_HERE_BYTES_MAX:
-            return walk(self._root / path)
-        return check_apart(self._root / path, go_on)
+    def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
+        if (self._root / path / DATA_NAME).stat().st_size <= CHECK_IN_PROCESS_BYTES_MAX:
+            return check_integrity(self._root / path)
+        return check_in_subprocess(self._root / path, check_cancelled)
 
 
-def _carry(source: DirectoryFile, target: DirectoryFile, start: int, length: int) -> None:
+def _copy_range(source: DirectoryFile, target: DirectoryFile, start: int, length: int) -> None:
     """Copy a range from file to file inside the kernel; the last pages may not be written yet."""
     os.lseek(target.fd, start, os.SEEK_SET)
     end = start + length
@@ -286,7 +286,7 @@ def _carry(source: DirectoryFile, target: DirectoryFile, start: int, length: int
         start += moved
 
 
-def walk(path: Path) -> int:
+def check_integrity(path: Path) -> int:
     """Read every pair of the copy in a directory and return how many. Raises `Corrupt`.
 
     It is opened anew for each slice: what a mapping has touched stays in the process's memory.
@@ -297,12 +297,12 @@ def walk(path: Path) -> int:
         try:
             with env.begin() as txn:
                 entries = int(txn.stat()["entries"])
-                read, last = _read_slice(txn, after)
-        except lmdb.Error as problem:
-            raise Corrupt("snapshot", f"{path.name}: {problem}") from problem
+                read, last = _check_slice(txn, after)
+        except lmdb.Error as error:
+            raise Corrupt("snapshot", f"{path.name}: {error}") from error
         finally:
             env.close()
-            _forget(path / DATA_NAME)
+            _drop_page_cache(path / DATA_NAME)
         count += read
         if last == after:
             break
@@ -312,35 +312,35 @@ def walk(path: Path) -> int:
     return count
 
 
-def _forget(path: Path) -> None:
+def _drop_page_cache(path: Path) -> None:
     """Nobody reads a snapshot again soon; its pages would drive out those of the state."""
     file = DirectoryFile(os.open(path, _READ))
-    file.forget(0, 0)  # all of it
+    file.drop_cache(0, 0)  # all of it
     file.close()
 
 
-def _read_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
+def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
     """Check pairs behind the key `after`; return how many, and the last key.
 
     Each key is looked for from the root as well: a leaf that is whole helps nobody who is led past
     it. Keys that do not rise would lead in a circle.
     """
     count, size, last = 0, 0, after
-    for key, value in _walk_pairs(txn, after, None, reverse=False):
+    for key, value in _iterate(txn, after, None, reverse=False):
         if key == after:
             continue
         if key < last or txn.get(key) is None:
             raise Corrupt("snapshot", f"no way leads to the key {key.hex()}")
         count, size, last = count + 1, size + len(value), key
-        if size >= WALK_SLICE_BYTES:
+        if size >= CHECK_SLICE_BYTES:
             break
     return count, last
 
 
-def check_apart(path: Path, go_on: Callable[[], None]) -> int:
+def check_in_subprocess(path: Path, check_cancelled: Callable[[], None]) -> int:
     """Walk a copy in a process of its own: a broken tree may kill it, and it holds no lock of ours.
 
-    Raises `Corrupt`, and what `go_on` raises, which is called again and again.
+    Raises `Corrupt`, and what `check_cancelled` raises, which is called again and again.
     """
     with subprocess.Popen(  # noqa: S603 - our own interpreter and module
         [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", str(path), str(os.getpid())],
@@ -348,24 +348,26 @@ def check_apart(path: Path, go_on: Callable[[], None]) -> int:
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-    ) as walking:
+    ) as process:
         try:
-            found, complaint = _outcome(walking, go_on)
+            stdout, stderr = _wait_for_output(process, check_cancelled)
         except BaseException:
-            walking.kill()
+            process.kill()
             raise
-    if walking.returncode != 0:
-        last = complaint.decode(errors="replace").strip().rpartition("\n")[2]
-        raise Corrupt("snapshot", f"walking {path.name} ended with {walking.returncode}: {last}")
-    return int(found)
+    if process.returncode != 0:
+        last = stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        raise Corrupt("snapshot", f"walking {path.name} ended with {process.returncode}: {last}")
+    return int(stdout)
 
 
-def _outcome(walking: "subprocess.Popen[bytes]", go_on: Callable[[], None]) -> tuple[bytes, bytes]:
+def _wait_for_output(
+    process: "subprocess.Popen[bytes]", check_cancelled: Callable[[], None]
+) -> tuple[bytes, bytes]:
     while True:
         try:
-            return walking.communicate(timeout=CHECK_POLL_S)
+            return process.communicate(timeout=CHECK_POLL_S)
         except subprocess.TimeoutExpired:
-            go_on()
+            check_cancelled()
 
 
 def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:
@@ -382,28 +384,28 @@ def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:
             if reader.get(key) is None:
                 raise Corrupt("state", f"no way leads to the key {key.hex()}")
             size += len(value)
-    except lmdb.Error as problem:
-        raise Corrupt("state", f"a scrub met a broken page: {problem}") from problem
+    except lmdb.Error as error:
+        raise Corrupt("state", f"a scrub met a broken page: {error}") from error
     return None
 
 
 def _open_copy(path: Path) -> Any:
     try:
         return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=False)
-    except lmdb.Error as problem:
-        raise Corrupt("snapshot", f"{path.name} is not a state: {problem}") from problem
+    except lmdb.Error as error:
+        raise Corrupt("snapshot", f"{path.name} is not a state: {error}") from error
 
 
 def _scan(
     txn: Any, start: bytes, end: bytes | None, *, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
     try:
-        yield from _walk_pairs(txn, start, end, reverse=reverse)
-    except _BROKEN as problem:
-        raise _as_corrupt(problem) from problem
+        yield from _iterate(txn, start, end, reverse=reverse)
+    except _CORRUPTION_ERRORS as error:
+        raise _as_corrupt(error) from error
 
 
-def _walk_pairs(
+def _iterate(
     txn: Any, start: bytes, end: bytes | None, *, reverse: bool
 ) -> Iterator[tuple[bytes, bytes]]:
     cursor = txn.cursor()
@@ -415,27 +417,27 @@ def _walk_pairs(
         for key, stored in cursor.iterprev(keys=True, values=True):
             if key < start:
                 return
-            yield key, _open_value(key, stored)
+            yield key, _verified_value(key, stored)
         return
     if not (cursor.set_range(start) if start else cursor.first()):
         return
     for key, stored in cursor.iternext(keys=True, values=True):
         if end is not None and key >= end:
             return
-        yield key, _open_value(key, stored)
+        yield key, _verified_value(key, stored)
 
 
-def _open_value(key: bytes, stored: bytes) -> bytes:
+def _verified_value(key: bytes, stored: bytes) -> bytes:
     value = stored[CRC_BYTES:]
     if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:
         raise Corrupt("state", f"the value of key {key.hex()} does not match its checksum")
     return value
 
 
-def _as_corrupt(problem: Exception) -> Corrupt:
-    return Corrupt("state", f"a page of the state is broken: {problem}")
+def _as_corrupt(error: Exception) -> Corrupt:
+    return Corrupt("state", f"a page of the state is broken: {error}")
 
 
-def _as_oserror(problem: Exception) -> OSError:
-    full = isinstance(problem, lmdb.DiskError | lmdb.MapFullError) or "No space" in str(problem)
-    return OSError(errno.ENOSPC if full else errno.EIO, f"state: {problem}")
+def _as_oserror(error: Exception) -> OSError:
+    full = isinstance(error, lmdb.DiskError | lmdb.MapFullError) or "No space" in str(error)
+    return OSError(errno.ENOSPC if full else errno.EIO, f"state: {error}")

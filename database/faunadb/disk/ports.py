@@ -12,7 +12,7 @@ from typing import Protocol
 
 import msgspec
 
-from faunadb.raft.entries import NOTHING, Configuration, EntryId
+from faunadb.raft.entries import NO_ENTRY, Configuration, EntryId
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 DATA_NAME = "data.mdb"
@@ -22,9 +22,9 @@ PACE_BYTES = 8 * 1024 * 1024  # of a large file that are written, handed to the 
 class Description(msgspec.Struct, frozen=True):
     """What a state says of itself; `configuration` is None while nothing was applied."""
 
-    applied: EntryId = NOTHING
+    applied: EntryId = NO_ENTRY
     configuration: Configuration | None = None
-    configuration_id: EntryId = NOTHING
+    configuration_id: EntryId = NO_ENTRY
 
 
 Describe = Callable[[Reader], Description]
@@ -45,10 +45,10 @@ class Engine(KeyValue, Protocol):
         """Return the bytes put since the state was opened: it only grows."""
         ...
 
-    def copy_to(self, path: str, go_on: Callable[[], None]) -> None:
+    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
         """Write a consistent copy of the data to the file `path`, not synced.
 
-        Raises `CopyAborted` when the data grow by a quarter meanwhile, and what `go_on` raises,
+        Raises `CopyAborted` when the data grow by a quarter meanwhile, and what `check_cancelled` raises,
         which is called between two pieces.
         """
         ...
@@ -71,9 +71,9 @@ class Engines(Protocol):
         """Open a copy read-only and let it describe itself. Raises `Corrupt`."""
         ...
 
-    def check(self, path: str, go_on: Callable[[], None]) -> int:
+    def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
         """Walk all pairs of a copy and return how many.
 
-        Raises `Corrupt`, and what `go_on` raises, which is called while it takes long.
+        Raises `Corrupt`, and what `check_cancelled` raises, which is called while it takes long.
         """
         ...

@@ -19,8 +19,8 @@ from collections.abc import Callable
 import msgspec
 
 from faunadb.disk.boot_id import Boot
-from faunadb.disk.crash_marker import forget_crash, has_crashed
-from faunadb.disk.incarnation import Begin, begin_incarnation, has_ended
+from faunadb.disk.crash_marker import clear_crash_marker, has_crashed
+from faunadb.disk.incarnation import BeginIncarnation, begin_incarnation, needs_new_incarnation
 from faunadb.disk.ports import DATA_NAME, Describe, Description, Engine, Engines
 from faunadb.disk.snapshot_transfer import RECEIVING
 from faunadb.disk.snapshots import (
@@ -33,22 +33,22 @@ from faunadb.disk.snapshots import (
     verified_chunks,
 )
 from faunadb.disk.space import LAST_RESERVE_BYTES
-from faunadb.disk.state_dirs import States
+from faunadb.disk.state_dirs import StateDirs
 from faunadb.disk.wal.format import Restart
 from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
-from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, SPARE_TMP, Wal, WalLimits
+from faunadb.disk.wal.writer import DIRECTORY, NEW_TMP, PREALLOCATED_TMP, Wal, WalLimits
 from faunadb.errors import Corrupt
 from faunadb.ports import Files, Identity, Recovered
 from faunadb.raft.entries import HardState, Index, MemberId, Term
 
 
-class Opened(msgspec.Struct, frozen=True):
+class RecoveryResult(msgspec.Struct, frozen=True):
     """A data directory that is open. `notes` are sentences for the log of the process."""
 
     recovered: Recovered
     wal: Wal
     engine: Engine
-    states: States
+    states: StateDirs
     state_number: int
     snapshots: Snapshots
     notes: tuple[str, ...]
@@ -61,64 +61,64 @@ def recover(
     *,
     boot: Boot,
     describe: Describe,
-    draw: Callable[[int], bytes],
+    random_bytes: Callable[[int], bytes],
     limits: WalLimits,
     pause: Callable[[], None],
-    begin: Begin | None,
-) -> Opened:
+    begin: BeginIncarnation | None,
+) -> RecoveryResult:
     """Open a member's directory. Raises `Corrupt` with one word and a sentence, or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
-    _sweep(files)
+    _remove_temporary_files(files)
     scan = scan_log(files, identity, limits)
-    kept, notes = list_snapshots(files, identity)
-    states = States(files, engines, boot)
+    retained, notes = list_snapshots(files, identity)
+    states = StateDirs(files, engines, boot)
     number = states.newest()
-    _check_tail(scan, kept, states, number)
-    scan = _finish_installation(scan, kept)
-    _check_reach(scan, kept, notes)
+    _check_tail(scan, retained, states, number)
+    scan = _finish_installation(scan, retained)
+    _check_snapshot_meets_log(scan, retained, notes)
     if number and has_crashed(files):
-        states.disown(number)
+        states.invalidate(number)
         notes.append("a process died of a signal while it used the state: rebuilding")
-    if has_ended(scan, identity):
-        scan, note = begin_incarnation(scan, kept, identity, begin)
+    if needs_new_incarnation(scan, identity):
+        scan, note = begin_incarnation(scan, retained, identity, begin)
         notes.append(note)
     fresh = scan.newest is None
-    wal = Wal(files, identity, scan.opening, draw, limits) if fresh else None
-    state = _State(files, states, describe, notes)
-    engine, number, description, used = state.open(number, scan, kept)
+    wal = Wal(files, identity, scan.start, random_bytes, limits) if fresh else None
+    state = _StateOpener(files, states, describe, notes)
+    engine, number, description, usable = state.open(number, scan, retained)
     if wal is None:  # a directory that turns out to be `Corrupt` stays as it is
-        wal = Wal(files, identity, scan.opening, draw, limits)
-    states.take_over(number)
+        wal = Wal(files, identity, scan.start, random_bytes, limits)
+    states.activate(number)
     if has_crashed(files):
-        forget_crash(files)
-    _remove_broken(files, used)
-    snapshots = Snapshots(files, engines, identity, describe=describe, kept=used, pause=pause)
+        clear_crash_marker(files)
+    _remove_unusable_snapshots(files, usable)
+    snapshots = Snapshots(files, engines, identity, describe=describe, retained=usable, pause=pause)
     recovered = Recovered(
         hard_state=scan.hard_state,
-        snapshot=used[-1].meta if used else None,
+        snapshot=usable[-1].meta if usable else None,
         entries=scan.entries,
         joined=scan.joined,
         state_applied=description.applied,
     )
-    return Opened(recovered, wal, engine, states, number, snapshots, tuple(notes))
+    return RecoveryResult(recovered, wal, engine, states, number, snapshots, tuple(notes))
 
 
-def _sweep(files: Files) -> None:
+def _remove_temporary_files(files: Files) -> None:
     """Remove what never got its name; a part of a snapshot that is received only for its room."""
     present = files.list(DIRECTORY)
-    for path in (NEW_TMP, SPARE_TMP):
+    for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
             files.remove(path)
-    is_short = files.free_bytes() < LAST_RESERVE_BYTES
-    for path in (TAKING, RECEIVING) if is_short else (TAKING,):
+    is_space_low = files.free_bytes() < LAST_RESERVE_BYTES
+    for path in (TAKING, RECEIVING) if is_space_low else (TAKING,):
         if path in files.list(""):
             files.remove(path)
 
 
-def _remove_broken(files: Files, used: list[Snapshot]) -> None:
+def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:
     """Remove snapshots that cannot be used: a state stands without them."""
-    good = {snapshot.path for snapshot in used}
+    good = {snapshot.path for snapshot in usable}
     for name in files.list(""):
         if is_snapshot_name(name) and name not in good:
             files.remove(name)
@@ -128,25 +128,25 @@ def _remove_broken(files: Files, used: list[Snapshot]) -> None:
 # ---------------------------------------------------------------- judging
 
 
-def _check_tail(scan: LogScan, kept: list[Snapshot], states: States, number: int) -> None:
+def _check_tail(scan: LogScan, retained: list[Snapshot], states: StateDirs, number: int) -> None:
     """Raise `Corrupt` when something proves that the log was longer."""
     if scan.newest is None:
-        if number or kept:
+        if number or retained:
             raise Corrupt("log", "there is a state, but no log")
         return
-    own = [snapshot.id.index for snapshot in kept if not snapshot.received]
+    own = [snapshot.id.index for snapshot in retained if not snapshot.received]
     if own and own[-1] > scan.last_index:
         raise Corrupt(
             "tail", f"we made a snapshot at {own[-1]}, but the log ends at {scan.last_index}"
         )
-    clean = states.clean(number) if number else None
+    clean = states.clean_marker(number) if number else None
     if clean is None:
         return
     stopped = (clean.log.seq, clean.log.end, clean.log.crc)
-    cut_short = scan.newest[0] < clean.log.seq or (
+    truncated = scan.newest[0] < clean.log.seq or (
         scan.newest[0] == clean.log.seq and scan.newest != stopped
     )
-    if cut_short or scan.last_index < clean.log.last_index:
+    if truncated or scan.last_index < clean.log.last_index:
         raise Corrupt(
             "tail",
             f"the member stopped cleanly with a log up to {clean.log.last_index},"
@@ -154,22 +154,24 @@ def _check_tail(scan: LogScan, kept: list[Snapshot], states: States, number: int
         )
 
 
-def _check_reach(scan: LogScan, kept: list[Snapshot], notes: list[str]) -> None:
+def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: list[str]) -> None:
     """Raise `Corrupt` when entries between the newest snapshot and the log are missing."""
     first_index = _first_index(scan)
-    if first_index > 1 and (not kept or kept[-1].id.index < first_index - 1):
-        said = "; ".join(notes) or "there is none"
-        raise Corrupt("snapshot", f"the log begins at {first_index} and no snapshot fits: {said}")
+    if first_index > 1 and (not retained or retained[-1].id.index < first_index - 1):
+        details = "; ".join(notes) or "there is none"
+        raise Corrupt(
+            "snapshot", f"the log begins at {first_index} and no snapshot fits: {details}"
+        )
 
 
-def _finish_installation(scan: LogScan, kept: list[Snapshot]) -> LogScan:
+def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
     """Restart the log behind a received snapshot whose record is missing."""
-    if not kept:
+    if not retained:
         return scan
-    newest = kept[-1]
+    newest = retained[-1]
     known = entry_id_at(scan, newest.id.index)
-    fits = known == newest.id or (known is None and newest.id.index <= scan.last_index)
-    if fits:
+    matches = known == newest.id or (known is None and newest.id.index <= scan.last_index)
+    if matches:
         return scan
     if not newest.received:
         raise Corrupt("snapshot", f"we made a snapshot at {newest.id}, but the log holds {known}")
@@ -179,11 +181,11 @@ def _finish_installation(scan: LogScan, kept: list[Snapshot]) -> LogScan:
         vote=old.vote if old.term >= newest.id.term else MemberId(0),
         commit=Index(max(old.commit, newest.id.index)),
     )
-    opening = msgspec.structs.replace(
-        scan.opening,
+    start = msgspec.structs.replace(
+        scan.start,
         hard_state=hard_state,
         joined=True,
-        operations=(*scan.opening.operations, Restart(newest.id)),
+        operations=(*scan.start.operations, Restart(newest.id)),
         last_index=newest.id.index,
     )
     return msgspec.structs.replace(
@@ -192,47 +194,49 @@ def _finish_installation(scan: LogScan, kept: list[Snapshot]) -> LogScan:
         joined=True,
         entries=(),
         last_index=newest.id.index,
-        opening=opening,
+        start=start,
     )
 
 
 # ---------------------------------------------------------------- the state
 
 
-class _State:
+class _StateOpener:
     """Opens the state that is believed, or builds one from the newest snapshot that verifies."""
 
-    def __init__(self, files: Files, states: States, describe: Describe, notes: list[str]) -> None:
+    def __init__(
+        self, files: Files, states: StateDirs, describe: Describe, notes: list[str]
+    ) -> None:
         self._files, self._states, self._describe, self._notes = files, states, describe, notes
 
     def open(
-        self, number: int, scan: LogScan, kept: list[Snapshot]
+        self, number: int, scan: LogScan, retained: list[Snapshot]
     ) -> tuple[Engine, int, Description, list[Snapshot]]:
         """Return the state, its number, what it holds, and the snapshots that may be used."""
-        believed = self._believed(number)
-        if believed is not None:
-            engine, description = believed
-            if _reaches(scan, kept, description):
-                return engine, number, description, kept
+        trusted = self._open_trusted(number)
+        if trusted is not None:
+            engine, description = trusted
+            if _can_resume(scan, retained, description):
+                return engine, number, description, retained
             engine.close()
             self._notes.append(
                 f"the state ends at {description.applied.index}: a snapshot replaces it"
             )
-            self._make_room(number, kept)
-        return self._build(scan, list(kept))
+            self._free_space(number, retained)
+        return self._build(scan, list(retained))
 
-    def _make_room(self, number: int, kept: list[Snapshot]) -> None:
+    def _free_space(self, number: int, retained: list[Snapshot]) -> None:
         """Give up a state that a whole snapshot replaces, when there is no room for both."""
-        wanted_bytes = kept[-1].manifest.data_bytes + LAST_RESERVE_BYTES if kept else 0
-        if self._files.free_bytes() < wanted_bytes:
+        needed_bytes = retained[-1].manifest.data_bytes + LAST_RESERVE_BYTES if retained else 0
+        if self._files.free_bytes() < needed_bytes:
             with contextlib.suppress(Corrupt):  # said when the state is built
-                for _ in verified_chunks(self._files, kept[-1]):
+                for _ in verified_chunks(self._files, retained[-1]):
                     pass
-                self._states.disown(number)
+                self._states.invalidate(number)
 
-    def _believed(self, number: int) -> tuple[Engine, Description] | None:
+    def _open_trusted(self, number: int) -> tuple[Engine, Description] | None:
         """Open the state if its marks say so, and if it can be read."""
-        if not self._states.is_believed(number):
+        if not self._states.is_trusted(number):
             if number:
                 self._notes.append(
                     "the state was not synced before the machine stopped: rebuilding"
@@ -241,40 +245,40 @@ class _State:
         engine: Engine | None = None
         try:
             engine = self._states.open(number)
-            return engine, _described(engine, self._describe)
-        except Corrupt as problem:
+            return engine, _describe_engine(engine, self._describe)
+        except Corrupt as error:
             if engine is not None:
                 engine.close()
-            self._states.disown(number)
-            self._notes.append(f"{problem.detail}: rebuilding")
+            self._states.invalidate(number)
+            self._notes.append(f"{error.detail}: rebuilding")
             return None
 
     def _build(
-        self, scan: LogScan, kept: list[Snapshot]
+        self, scan: LogScan, retained: list[Snapshot]
     ) -> tuple[Engine, int, Description, list[Snapshot]]:
         first_index = _first_index(scan)
-        while kept and kept[-1].id.index >= first_index - 1:
-            number, path = self._states.begin_anew()
+        while retained and retained[-1].id.index >= first_index - 1:
+            number, path = self._states.prepare_rebuild()
             try:
-                copy_verified(self._files, kept[-1], f"{path}/{DATA_NAME}")
-            except Corrupt as problem:
-                self._notes.append(str(problem))
-                kept.pop()
+                copy_verified(self._files, retained[-1], f"{path}/{DATA_NAME}")
+            except Corrupt as error:
+                self._notes.append(str(error))
+                retained.pop()
                 continue
             engine = self._states.open(number)
-            return engine, number, _described(engine, self._describe), kept
-        _check_reach(scan, kept, self._notes)
-        number, _ = self._states.begin_anew()
+            return engine, number, _describe_engine(engine, self._describe), retained
+        _check_snapshot_meets_log(scan, retained, self._notes)
+        number, _ = self._states.prepare_rebuild()
         engine = self._states.open(number)
-        return engine, number, _described(engine, self._describe), []
+        return engine, number, _describe_engine(engine, self._describe), []
 
 
-def _described(engine: Engine, describe: Describe) -> Description:
+def _describe_engine(engine: Engine, describe: Describe) -> Description:
     with engine.read() as reader:
         return describe(reader)
 
 
-def _reaches(scan: LogScan, kept: list[Snapshot], description: Description) -> bool:
+def _can_resume(scan: LogScan, retained: list[Snapshot], description: Description) -> bool:
     """Say whether the log goes on where a believed state ends. Raises `Corrupt` when it cannot."""
     applied = description.applied
     if applied.index > scan.last_index:
@@ -284,7 +288,7 @@ def _reaches(scan: LogScan, kept: list[Snapshot], description: Description) -> b
     known = entry_id_at(scan, applied.index)
     if known is not None and known != applied:
         raise Corrupt("state", f"the state has applied {applied}, but the log holds {known}")
-    installed = kept[-1].id.index if kept else 0
+    installed = retained[-1].id.index if retained else 0
     return applied.index >= max(_first_index(scan) - 1, installed)
 
 

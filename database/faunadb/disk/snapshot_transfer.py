@@ -19,19 +19,19 @@ import hashlib
 
 from crc32c import crc32c
 
-from faunadb.disk.marker_files import read_whole, write_new
+from faunadb.disk.marker_files import read_small_file, write_synced
 from faunadb.disk.ports import DATA_NAME, Describe, Description, Engines
 from faunadb.disk.snapshots import (
-    BEHIND_BYTES,
     CHUNK_BYTES,
     MANIFEST,
+    WRITEBACK_LAG_BYTES,
     Manifest,
     Snapshot,
     Snapshots,
     checked_chunks,
     decode_manifest,
-    digest_of,
-    is_of,
+    manifest_digest,
+    matches_incarnation,
     write_paced,
 )
 from faunadb.disk.space import LAST_RESERVE_BYTES
@@ -41,7 +41,7 @@ from faunadb.ports import File, Files, Identity
 RECEIVING = "snap.receiving.tmp"
 
 
-class Source:
+class ChunkReader:
     """Reads the chunks of one snapshot; it may be removed meanwhile."""
 
     def __init__(self, files: Files, snapshot: Snapshot) -> None:
@@ -49,7 +49,7 @@ class Source:
         self._manifest = snapshot.manifest
         self.path = snapshot.path
         self.manifest_block = snapshot.manifest_block
-        self.digest = digest_of(snapshot.manifest_block)
+        self.digest = manifest_digest(snapshot.manifest_block)
         self.data_bytes = snapshot.manifest.data_bytes
 
     def chunk(self, offset: int) -> bytes:
@@ -58,8 +58,8 @@ class Source:
         assert rest == 0
         try:
             data = self._file.pread(CHUNK_BYTES, offset)
-        except OSError as problem:
-            raise Corrupt("snapshot", f"{self.path}: chunk {number}: {problem}") from problem
+        except OSError as error:
+            raise Corrupt("snapshot", f"{self.path}: chunk {number}: {error}") from error
         if crc32c(data) != self._manifest.chunk_crc(number):
             raise Corrupt("snapshot", f"{self.path}: chunk {number} does not match")
         return data
@@ -94,10 +94,10 @@ class Receiver:
         Raises `Malformed` when the manifest is not what it says, or not of our cluster, and OSError
         when the disk has no room for the data.
         """
-        if digest_of(manifest_block) != digest:
+        if manifest_digest(manifest_block) != digest:
             raise Malformed("the manifest does not match its digest")
         manifest = decode_manifest(manifest_block)
-        if not is_of(manifest, self._identity):
+        if not matches_incarnation(manifest, self._identity):
             raise Malformed("the snapshot belongs to another cluster or incarnation")
         if self._manifest is None or digest != self._digest:
             self._close()
@@ -107,16 +107,16 @@ class Receiver:
             except OSError:
                 self._close()
                 raise
-            self._demand_room(manifest.data_bytes - self._offset)
+            self._require_free_space(manifest.data_bytes - self._offset)
         return self._offset
 
-    def _demand_room(self, wanted_bytes: int) -> None:
+    def _require_free_space(self, needed_bytes: int) -> None:
         """Leave the log its reserve: a member whose disk is full to the last byte cannot start."""
         free_bytes = self._files.free_bytes()
-        if wanted_bytes > free_bytes - LAST_RESERVE_BYTES:
+        if needed_bytes > free_bytes - LAST_RESERVE_BYTES:
             self._close()
             self._files.remove(RECEIVING)
-            text = f"a snapshot of {wanted_bytes} more bytes, and {free_bytes} are free"
+            text = f"a snapshot of {needed_bytes} more bytes, and {free_bytes} are free"
             raise OSError(errno.ENOSPC, text)
 
     def add(self, offset: int, data: bytes) -> int:
@@ -144,8 +144,8 @@ class Receiver:
 
     def _write(self, file: File, data: bytes) -> None:
         write_paced(file, data, self._offset)
-        if self._offset >= BEHIND_BYTES:
-            file.forget(CHUNK_BYTES, self._offset - BEHIND_BYTES)
+        if self._offset >= WRITEBACK_LAG_BYTES:
+            file.drop_cache(CHUNK_BYTES, self._offset - WRITEBACK_LAG_BYTES)
         self._hasher.update(data)
         self._offset += len(data)
 
@@ -161,8 +161,8 @@ class Receiver:
             raise Malformed("the end of a snapshot whose chunks are missing")
         sha256 = self._hasher.digest()
         try:
-            file.fdatasync()  # short: the device has all but `BEHIND_BYTES`
-            file.forget(manifest.data_bytes, 0)
+            file.fdatasync()  # short: the device has all but `WRITEBACK_LAG_BYTES`
+            file.drop_cache(manifest.data_bytes, 0)
         finally:
             self._close()
         try:
@@ -170,7 +170,7 @@ class Receiver:
         except Corrupt:
             self._files.remove(RECEIVING)
             raise
-        return self._snapshots.keep(RECEIVING, manifest, block, received=True)
+        return self._snapshots.publish(RECEIVING, manifest, block, received=True)
 
     def _verify(self, manifest: Manifest, sha256: bytes) -> None:
         if sha256 != manifest.data_sha256:
@@ -178,19 +178,19 @@ class Receiver:
         partial = Snapshot(RECEIVING, manifest, b"", received=True)
         for _ in checked_chunks(self._files, partial, forget=False):  # they are copied next
             pass
-        said = Description(manifest.id, manifest.configuration, manifest.configuration_id)
+        expected = Description(manifest.id, manifest.configuration, manifest.configuration_id)
         found = self._engines.describe(RECEIVING, self._describe)
-        if found != said:
+        if found != expected:
             raise Corrupt("snapshot", f"the data hold {found.applied}, not {manifest.id}")
 
     def _resume(self, manifest: Manifest, manifest_block: bytes) -> None:
         """Open the partial data, and take as much of them as verifies as if it came now."""
-        kept = self._manifest_block() == manifest_block
-        if not kept:
+        is_same_transfer = self._manifest_block() == manifest_block
+        if not is_same_transfer:
             if RECEIVING in self._files.list(""):
                 self._files.remove(RECEIVING)
             self._files.make_directory(RECEIVING)
-            write_new(self._files, f"{RECEIVING}/{MANIFEST}", manifest_block)
+            write_synced(self._files, f"{RECEIVING}/{MANIFEST}", manifest_block)
         self._file = self._files.open(f"{RECEIVING}/{DATA_NAME}", create=True)
         for number in range(manifest.chunk_count()):
             at = number * CHUNK_BYTES
@@ -203,7 +203,7 @@ class Receiver:
 
     def _manifest_block(self) -> bytes:
         try:
-            return read_whole(self._files, f"{RECEIVING}/{MANIFEST}")
+            return read_small_file(self._files, f"{RECEIVING}/{MANIFEST}")
         except (FileNotFoundError, Malformed):
             return b""
 

@@ -20,15 +20,17 @@ from contextlib import closing, contextmanager
 import msgspec
 from crc32c import crc32c
 
-from faunadb.disk.marker_files import read_whole, seal, unseal, write_new
+from faunadb.disk.marker_files import decode_marker, encode_marker, read_small_file, write_synced
 from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Engine, Engines
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import File, Files, Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, SnapshotMeta
 
 CHUNK_BYTES = 1024 * 1024
-BEHIND_BYTES = 2 * CHUNK_BYTES  # that the device may lag: a sync of the log stands behind them
-KEPT = 2
+WRITEBACK_LAG_BYTES = (
+    2 * CHUNK_BYTES
+)  # that the device may lag: a sync of the log stands behind them
+RETAINED_COUNT = 2
 MANIFEST, RECEIVED = "MANIFEST", "RECEIVED"
 TAKING = "snap.taking.tmp"
 _MAGIC = b"FaunaSNP"
@@ -74,7 +76,7 @@ class Snapshot(msgspec.Struct, frozen=True):
         return SnapshotMeta(
             id=self.manifest.id,
             configuration=self.manifest.configuration,
-            digest=digest_of(self.manifest_block),
+            digest=manifest_digest(self.manifest_block),
             configuration_id=self.manifest.configuration_id,
         )
 
@@ -85,12 +87,12 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """Return the bytes of the file MANIFEST."""
-    return seal(_MAGIC, manifest)
+    return encode_marker(_MAGIC, manifest)
 
 
 def decode_manifest(block: bytes) -> Manifest:
     """Undo `encode_manifest`. Raises `Malformed` for anything else."""
-    manifest = unseal(_MAGIC, Manifest, block)
+    manifest = decode_marker(_MAGIC, Manifest, block)
     if manifest.data_bytes < 0 or manifest.id.index < 1:
         raise Malformed("a snapshot of nothing")
     if len(manifest.chunk_crcs) != manifest.chunk_count() * _CRC_BYTES:
@@ -98,12 +100,12 @@ def decode_manifest(block: bytes) -> Manifest:
     return manifest
 
 
-def digest_of(manifest_block: bytes) -> bytes:
+def manifest_digest(manifest_block: bytes) -> bytes:
     """Return the name of a snapshot on the wire."""
     return hashlib.sha256(manifest_block).digest()
 
 
-def is_of(manifest: Manifest, identity: Identity) -> bool:
+def matches_incarnation(manifest: Manifest, identity: Identity) -> bool:
     """Say whether a snapshot was made in this very incarnation of the cluster."""
     ours = (identity.cluster_id, identity.incarnation, identity.incarnation_salt)
     return (manifest.cluster_id, manifest.incarnation, manifest.incarnation_salt) == ours
@@ -122,24 +124,27 @@ def is_snapshot_name(name: str) -> bool:
 def list_snapshots(files: Files, identity: Identity) -> tuple[list[Snapshot], list[str]]:
     """Return the snapshots in order of index, and sentences about those that are broken."""
     found: list[Snapshot] = []
-    broken: list[str] = []
+    problems: list[str] = []
     for name in files.list(""):
         if not is_snapshot_name(name):
             continue
         try:
-            block = read_whole(files, f"{name}/{MANIFEST}")
+            block = read_small_file(files, f"{name}/{MANIFEST}")
             manifest = decode_manifest(block)
-        except (FileNotFoundError, Malformed) as problem:
-            broken.append(f"{name}: {problem}")
+        except (FileNotFoundError, Malformed) as error:
+            problems.append(f"{name}: {error}")
             continue
         if manifest.cluster_id != identity.cluster_id or snapshot_path(manifest.id) != name:
-            broken.append(f"{name}: belongs to another cluster or place")
+            problems.append(f"{name}: belongs to another cluster or place")
             continue
-        if not is_of(manifest, identity) and manifest.incarnation >= identity.incarnation:
-            broken.append(f"{name}: belongs to incarnation {manifest.incarnation}")
+        if (
+            not matches_incarnation(manifest, identity)
+            and manifest.incarnation >= identity.incarnation
+        ):
+            problems.append(f"{name}: belongs to incarnation {manifest.incarnation}")
             continue
         found.append(Snapshot(name, manifest, block, RECEIVED in files.list(name)))
-    return sorted(found, key=lambda snapshot: snapshot.id.index), broken
+    return sorted(found, key=lambda snapshot: snapshot.id.index), problems
 
 
 def copy_verified(files: Files, snapshot: Snapshot, target: str) -> None:
@@ -158,11 +163,11 @@ def _copy(files: Files, chunks: Iterable[bytes], target: str) -> None:
 
 
 def write_paced(file: File, chunk: bytes, offset: int) -> None:
-    """Write the next chunk of a large file; wait until the device lags `BEHIND_BYTES` at most."""
+    """Write the next chunk of a large file; wait until the device lags `WRITEBACK_LAG_BYTES` at most."""
     file.pwrite(chunk, offset)
     file.begin_write_out(len(chunk), offset)
-    if offset >= BEHIND_BYTES:
-        file.write_out(CHUNK_BYTES, offset - BEHIND_BYTES)
+    if offset >= WRITEBACK_LAG_BYTES:
+        file.write_out(CHUNK_BYTES, offset - WRITEBACK_LAG_BYTES)
 
 
 def verified_chunks(files: Files, snapshot: Snapshot) -> Iterator[bytes]:
@@ -188,11 +193,11 @@ def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> 
         for number in range(manifest.chunk_count()):
             try:
                 chunk = file.pread(CHUNK_BYTES, number * CHUNK_BYTES)
-            except OSError as problem:
-                detail = f"{snapshot.path}: chunk {number}: {problem}"
-                raise Corrupt("snapshot", detail) from problem
+            except OSError as error:
+                detail = f"{snapshot.path}: chunk {number}: {error}"
+                raise Corrupt("snapshot", detail) from error
             if forget:
-                file.forget(CHUNK_BYTES, number * CHUNK_BYTES)
+                file.drop_cache(CHUNK_BYTES, number * CHUNK_BYTES)
             if crc32c(chunk) != manifest.chunk_crc(number):
                 raise Corrupt("snapshot", f"{snapshot.path}: chunk {number} does not match")
             yield chunk
@@ -201,12 +206,12 @@ def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> 
 
 
 @contextmanager
-def _copied_from_the_state() -> Iterator[None]:
+def _attribute_corruption_to_state() -> Iterator[None]:
     """What is broken in a copy that was just made is broken in the state, which says so here."""
     try:
         yield
-    except Corrupt as problem:
-        raise Corrupt("state", f"a copy of it is broken: {problem.detail}") from problem
+    except Corrupt as error:
+        raise Corrupt("state", f"a copy of it is broken: {error.detail}") from error
 
 
 class Snapshots:
@@ -219,14 +224,14 @@ class Snapshots:
         identity: Identity,
         *,
         describe: Describe,
-        kept: list[Snapshot],
+        retained: list[Snapshot],
         pause: Callable[[], None],
     ) -> None:
         self._files, self._engines, self._identity = files, engines, identity
         self._describe, self._pause = describe, pause
-        self._kept = tuple(kept)
+        self._retained = tuple(retained)
         self._verified: set[str] = set()
-        self._leaving_bytes = 0  # given up, and not yet free
+        self._removing_bytes = 0  # given up, and not yet free
         self._lock = threading.Lock()
         self.is_stopping = False
 
@@ -237,21 +242,23 @@ class Snapshots:
         """
         self.is_stopping = True
 
-    def _go_on(self) -> None:
+    def _check_cancelled(self) -> None:
         if self.is_stopping:
             raise CopyAborted("the member stops")
 
     def all(self) -> tuple[Snapshot, ...]:
         """Return what is kept, in order of index."""
-        return self._kept
+        return self._retained
 
     def newest(self) -> Snapshot | None:
-        return self._kept[-1] if self._kept else None
+        return self._retained[-1] if self._retained else None
 
     def older_bytes(self) -> int:
         """Return what is free once only the newest is left."""
         with self._lock:
-            return self._leaving_bytes + sum(older.manifest.data_bytes for older in self._kept[:-1])
+            return self._removing_bytes + sum(
+                older.manifest.data_bytes for older in self._retained[:-1]
+            )
 
     def copied_bytes(self) -> int:
         """Return how much space the copy takes that is under way."""
@@ -270,14 +277,16 @@ class Snapshots:
         newest = self.newest()
         if newest is None or newest.id.index < index_min:
             return None
-        return newest if is_of(newest.manifest, self._identity) else None
+        return newest if matches_incarnation(newest.manifest, self._identity) else None
 
-    def cut_index(self) -> Index:
+    def compaction_index(self) -> Index:
         """Return up to where the log may be cut: the older of two verified snapshots, else 0."""
-        kept = self._kept
-        if len(kept) < KEPT or any(s.path not in self._verified for s in kept[-KEPT:]):
+        retained = self._retained
+        if len(retained) < RETAINED_COUNT or any(
+            s.path not in self._verified for s in retained[-RETAINED_COUNT:]
+        ):
             return Index(0)
-        return kept[-KEPT].id.index
+        return retained[-RETAINED_COUNT].id.index
 
     def verify_all(self) -> list[str]:
         """Read what was not read since the start; return sentences about what is broken.
@@ -285,19 +294,19 @@ class Snapshots:
         A broken snapshot is given up, so that it never counts; another one will be taken.
         """
         problems: list[str] = []
-        for snapshot in self._kept:
+        for snapshot in self._retained:
             try:
                 self._verify(snapshot)
-            except Corrupt as problem:
-                problems.append(str(problem))
-                self.give_up(snapshot)
+            except Corrupt as error:
+                problems.append(str(error))
+                self.discard(snapshot)
         return problems
 
     def _verify(self, snapshot: Snapshot) -> None:
         """Read a snapshot whole, once in the life of this process. Raises `Corrupt`."""
         if snapshot.path not in self._verified:
             for _ in verified_chunks(self._files, snapshot):
-                self._go_on()
+                self._check_cancelled()
                 self._pause()
             self._verified.add(snapshot.path)
 
@@ -315,8 +324,8 @@ class Snapshots:
         self.discard_partial()
         self._files.make_directory(TAKING)
         data = f"{TAKING}/{DATA_NAME}"
-        engine.copy_to(data, self._go_on)
-        with _copied_from_the_state():
+        engine.copy_to(data, self._check_cancelled)
+        with _attribute_corruption_to_state():
             description = self._engines.describe(TAKING, self._describe)
         newest = self.newest()
         if description.configuration is None or (
@@ -326,8 +335,10 @@ class Snapshots:
             return None
         self._sync_paced(data)
         size, sha256, crcs = self._digest(data)
-        with _copied_from_the_state():  # last: what has this digest was walked, wherever it lies
-            self._engines.check(TAKING, self._go_on)
+        with (
+            _attribute_corruption_to_state()
+        ):  # last: what has this digest was walked, wherever it lies
+            self._engines.check(TAKING, self._check_cancelled)
         manifest = Manifest(
             cluster_id=self._identity.cluster_id,
             incarnation=self._identity.incarnation,
@@ -339,24 +350,24 @@ class Snapshots:
             data_sha256=sha256,
             chunk_crcs=crcs,
         )
-        snapshot = self.keep(TAKING, manifest, encode_manifest(manifest), received=False)
+        snapshot = self.publish(TAKING, manifest, encode_manifest(manifest), received=False)
         self.prune()
         return snapshot
 
-    def keep(self, path: str, manifest: Manifest, block: bytes, *, received: bool) -> Snapshot:
+    def publish(self, path: str, manifest: Manifest, block: bytes, *, received: bool) -> Snapshot:
         """Give verified and synced data their place among the snapshots; durable on return.
 
         Returns the snapshot of the same entry that is there already, if that is whole: it may be
         the only one, and its place must not be empty at any moment.
         """
         target = snapshot_path(manifest.id)
-        for kept in self._kept:
-            if kept.path == target and self._is_whole(kept):
+        for retained in self._retained:
+            if retained.path == target and self._is_intact(retained):
                 self._files.remove(path)
-                return kept
-        write_new(self._files, f"{path}/{MANIFEST}", block)
+                return retained
+        write_synced(self._files, f"{path}/{MANIFEST}", block)
         if received:
-            write_new(self._files, f"{path}/{RECEIVED}", b"")
+            write_synced(self._files, f"{path}/{RECEIVED}", b"")
         self._files.fsync_directory(path)
         if target in self._files.list(""):
             self._files.remove(target)
@@ -365,12 +376,14 @@ class Snapshots:
         self._files.fsync_directory("")
         snapshot = Snapshot(target, manifest, block, received)
         with self._lock:
-            others = [kept for kept in self._kept if kept.path != target]
-            self._kept = tuple(sorted([*others, snapshot], key=lambda kept: kept.id.index))
+            others = [retained for retained in self._retained if retained.path != target]
+            self._retained = tuple(
+                sorted([*others, snapshot], key=lambda retained: retained.id.index)
+            )
             self._verified.add(target)
         return snapshot
 
-    def _is_whole(self, snapshot: Snapshot) -> bool:
+    def _is_intact(self, snapshot: Snapshot) -> bool:
         try:
             self._verify(snapshot)
         except Corrupt:
@@ -379,8 +392,8 @@ class Snapshots:
 
     def prune(self) -> None:
         """Remove all but the two newest."""
-        for snapshot in self._kept[:-KEPT]:
-            self.give_up(snapshot)
+        for snapshot in self._retained[:-RETAINED_COUNT]:
+            self.discard(snapshot)
 
     def drop_older(self) -> bool:
         """Give up the older of two, because space is short; say whether there was one.
@@ -388,25 +401,27 @@ class Snapshots:
         The newest is read before, unless it was since the start: it will be the only one.
         """
         self.verify_all()
-        if len(self._kept) < KEPT:
+        if len(self._retained) < RETAINED_COUNT:
             return False
-        for snapshot in self._kept[:-1]:
-            self.give_up(snapshot)
+        for snapshot in self._retained[:-1]:
+            self.discard(snapshot)
         return True
 
-    def give_up(self, snapshot: Snapshot) -> None:
+    def discard(self, snapshot: Snapshot) -> None:
         """Remove one whose data turned out to be broken; any thread may say so, and twice."""
         with self._lock:
-            if snapshot not in self._kept:
+            if snapshot not in self._retained:
                 return
-            self._kept = tuple(kept for kept in self._kept if kept.path != snapshot.path)
+            self._retained = tuple(
+                retained for retained in self._retained if retained.path != snapshot.path
+            )
             self._verified.discard(snapshot.path)
-            self._leaving_bytes += snapshot.manifest.data_bytes
+            self._removing_bytes += snapshot.manifest.data_bytes
         try:
             self._files.remove(snapshot.path)
         finally:
             with self._lock:
-                self._leaving_bytes -= snapshot.manifest.data_bytes
+                self._removing_bytes -= snapshot.manifest.data_bytes
         self._files.fsync_directory("")
 
     def discard_partial(self) -> None:
@@ -420,8 +435,8 @@ class Snapshots:
         try:
             for at in range(0, file.size(), PACE_BYTES):
                 file.write_out(PACE_BYTES, at)
-                file.forget(PACE_BYTES, at)
-                self._go_on()
+                file.drop_cache(PACE_BYTES, at)
+                self._check_cancelled()
                 self._pause()
             file.fdatasync()
         finally:
@@ -435,10 +450,10 @@ class Snapshots:
             size = file.size()
             for at in range(0, size, CHUNK_BYTES):
                 chunk = file.pread(CHUNK_BYTES, at)
-                file.forget(CHUNK_BYTES, at)
+                file.drop_cache(CHUNK_BYTES, at)
                 hasher.update(chunk)
                 crcs.append(crc32c(chunk).to_bytes(_CRC_BYTES, "little"))
-                self._go_on()
+                self._check_cancelled()
         finally:
             file.close()
         return size, hasher.digest(), b"".join(crcs)

@@ -23,7 +23,7 @@ class Space(msgspec.Struct, frozen=True):
     older_snapshot: int
     log_since_snapshot: int
     segment: int
-    spare_ready: bool
+    has_preallocated: bool
     copied: int = 0  # of the next copy, which is under way
 
 
@@ -46,18 +46,18 @@ def admit(space: Space) -> Admission:
     True
     """
     next_copy = space.state * COPY_GROWTH[0] // COPY_GROWTH[1] - space.copied
-    spares = space.segment if space.spare_ready else 2 * space.segment
-    needed = next_copy + spares + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
-    short = space.free < needed
-    freed = space.free + space.older_snapshot
+    next_segments = space.segment if space.has_preallocated else 2 * space.segment
+    needed = next_copy + next_segments + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
+    is_space_low = space.free < needed
+    reclaimable = space.free + space.older_snapshot
     log_bytes_max = max(SNAPSHOT_LOG_BYTES_MIN, space.state // 2)
     overlong = 2 * log_bytes_max
     return Admission(
         needed=needed,
-        ordinary_writes=freed >= needed,
+        ordinary_writes=reclaimable >= needed,
         reserved_writes=space.free >= LAST_RESERVE_BYTES,
-        drop_older_snapshot=short and space.older_snapshot > 0,
+        drop_older_snapshot=is_space_low and space.older_snapshot > 0,
         snapshot_due=space.log_since_snapshot > log_bytes_max
-        and freed >= next_copy + LAST_RESERVE_BYTES,
+        and reclaimable >= next_copy + LAST_RESERVE_BYTES,
         snapshot_may_wait=space.log_since_snapshot <= overlong and space.free >= needed + overlong,
     )

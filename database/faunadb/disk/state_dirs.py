@@ -20,9 +20,14 @@ from typing import TypeVar
 import msgspec
 
 from faunadb.disk.boot_id import Boot
-from faunadb.disk.marker_files import read_whole, replace, seal, unseal
+from faunadb.disk.marker_files import (
+    decode_marker,
+    encode_marker,
+    read_small_file,
+    replace_atomically,
+)
 from faunadb.disk.ports import Engine, Engines
-from faunadb.disk.wal.writer import Position
+from faunadb.disk.wal.writer import WalPosition
 from faunadb.errors import Malformed
 from faunadb.ports import Files
 
@@ -31,19 +36,19 @@ _VALID, _CLEAN = "VALID", "CLEAN"
 _VALID_MAGIC, _CLEAN_MAGIC = b"FaunaVAL", b"FaunaCLN"
 
 
-class Valid(msgspec.Struct, frozen=True):
+class ValidMarker(msgspec.Struct, frozen=True):
     boot: Boot
     number: int
 
 
-class Clean(msgspec.Struct, frozen=True):
+class CleanMarker(msgspec.Struct, frozen=True):
     """`log`: where the log ended when the member stopped; nothing of it may be missing."""
 
     number: int
-    log: Position
+    log: WalPosition
 
 
-Mark = TypeVar("Mark", Valid, Clean)
+Marker = TypeVar("Marker", ValidMarker, CleanMarker)
 
 
 def state_path(number: int) -> str:
@@ -51,7 +56,7 @@ def state_path(number: int) -> str:
     return f"state-{number}"
 
 
-class States:
+class StateDirs:
     """The state directories of one data directory."""
 
     def __init__(self, files: Files, engines: Engines, boot: Boot) -> None:
@@ -61,19 +66,19 @@ class States:
         """Return the highest number in use, 0 for none."""
         return max(self._numbers(), default=0)
 
-    def clean(self, number: int) -> Clean | None:
+    def clean_marker(self, number: int) -> CleanMarker | None:
         """Return the mark of a clean stop when it stands."""
-        mark = self._read(number, _CLEAN, _CLEAN_MAGIC, Clean)
-        return mark if mark is not None and mark.number == number else None
+        marker = self._read(number, _CLEAN, _CLEAN_MAGIC, CleanMarker)
+        return marker if marker is not None and marker.number == number else None
 
-    def is_believed(self, number: int) -> bool:
+    def is_trusted(self, number: int) -> bool:
         """Say whether what the state's files hold is what was committed to it."""
         if number == 0:
             return False
-        if self.clean(number) is not None:
+        if self.clean_marker(number) is not None:
             return True
-        mark = self._read(number, _VALID, _VALID_MAGIC, Valid)
-        return mark == Valid(self._boot, number)
+        marker = self._read(number, _VALID, _VALID_MAGIC, ValidMarker)
+        return marker == ValidMarker(self._boot, number)
 
     def open(self, number: int) -> Engine:
         """Open a state that is believed."""
@@ -86,7 +91,7 @@ class States:
         self._files.make_directory(path)
         return number, path
 
-    def begin_anew(self) -> tuple[int, str]:
+    def prepare_rebuild(self) -> tuple[int, str]:
         """Make the directory of the next state, and remove all that no start can believe.
 
         A start that is interrupted while it builds a state leaves a part of it. The new directory
@@ -94,23 +99,25 @@ class States:
         """
         number, path = self.prepare()
         for other in self._numbers():
-            if other != number and not self.is_believed(other):
+            if other != number and not self.is_trusted(other):
                 self._files.remove(state_path(other))
         self._files.fsync_directory("")
         return number, path
 
-    def take_over(self, number: int) -> None:
+    def activate(self, number: int) -> None:
         """Let a state be written from now on, and remove every other one."""
-        self.believe(number)
+        self.mark_valid(number)
         self.remove_others(number)
 
-    def believe(self, number: int) -> None:
+    def mark_valid(self, number: int) -> None:
         """Let a state be written from now on.
 
         VALID is durable before CLEAN goes, and both before the caller writes.
         """
         path = state_path(number)
-        replace(self._files, path, _VALID, seal(_VALID_MAGIC, Valid(self._boot, number)))
+        replace_atomically(
+            self._files, path, _VALID, encode_marker(_VALID_MAGIC, ValidMarker(self._boot, number))
+        )
         if _CLEAN in self._files.list(path):
             self._files.remove(f"{path}/{_CLEAN}")
             self._files.fsync_directory(path)
@@ -123,12 +130,14 @@ class States:
                 self._files.remove(state_path(other))
         self._files.fsync_directory("")
 
-    def mark_clean(self, number: int, log: Position) -> None:
+    def mark_clean(self, number: int, log: WalPosition) -> None:
         """Say that state and log are whole and synced; nothing is written after it."""
         path = state_path(number)
-        replace(self._files, path, _CLEAN, seal(_CLEAN_MAGIC, Clean(number, log)))
+        replace_atomically(
+            self._files, path, _CLEAN, encode_marker(_CLEAN_MAGIC, CleanMarker(number, log))
+        )
 
-    def disown(self, number: int) -> None:
+    def invalidate(self, number: int) -> None:
         """Take back VALID because a sync failed; does what it can, the caller crashes anyway."""
         path = state_path(number)
         for name in (_VALID, _CLEAN):
@@ -141,8 +150,10 @@ class States:
         names = self._files.list("")
         return sorted(int(match[1]) for name in names if (match := _NAME.fullmatch(name)))
 
-    def _read(self, number: int, name: str, magic: bytes, type_: type[Mark]) -> Mark | None:
+    def _read(self, number: int, name: str, magic: bytes, type_: type[Marker]) -> Marker | None:
         try:
-            return unseal(magic, type_, read_whole(self._files, f"{state_path(number)}/{name}"))
+            return decode_marker(
+                magic, type_, read_small_file(self._files, f"{state_path(number)}/{name}")
+            )
         except (FileNotFoundError, Malformed):
             return None

@@ -6,7 +6,7 @@
 The root secret is compared here, in constant time. Of every other one only the claim goes on
 (which key, and the digest of its random part); it is proven in the snapshot that the query is
 evaluated at, so that a caller is to be believed only once a query of his was answered
-(`prove` for requests that are none). So is the database that the path leads to: here it is names.
+(`verify_caller` for requests that are none). So is the database that the path leads to: here it is names.
 
 Trap: a secret of Fauna may not hold a colon, so the first one always begins the scope. What
 follows it and is no scope opens nothing, unlike in the original: a misspelt role must not give
@@ -28,11 +28,11 @@ from faunadb.api.ports import Database, Secret
 from faunadb.errors import Unauthorized
 from faunadb.fql.auth.credentials import claim_of
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
-from faunadb.model.codec import Answer, RequestId
+from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.query.request import Caller, Outcome, Query
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
-USABLE = (
+ROOT_KEY_FORMAT = (
     "a root secret is of printable ASCII characters, without `:`, and begins and ends with no space"
 )
 HEADERS_CACHED_MAX = 256
@@ -67,10 +67,12 @@ class Authenticator:
         claim = claim_of(secret.key)
         if claim is None:
             raise Unauthorized("Access token required")
-        return Caller(role="", path=secret.database, claim=claim, asked=secret.role or "")
+        return Caller(role="", path=secret.database, claim=claim, requested_role=secret.role or "")
 
 
-def prove(database: Database, caller: Caller, done: Callable[[Outcome | None], None]) -> None:
+def verify_caller(
+    database: Database, caller: Caller, done: Callable[[Outcome | None], None]
+) -> None:
     """Find out whether a caller is to be believed: `done(None)`, else with what to answer.
 
     For requests that are no query themselves. The root is known at once; a claim is proven by a
@@ -81,23 +83,25 @@ def prove(database: Database, caller: Caller, done: Callable[[Outcome | None], N
         done(None)
         return
 
-    def answered(outcome: Outcome) -> None:
-        good = isinstance(outcome, Answer) and outcome.http_status == HTTPStatus.OK
-        done(None if good else outcome)
+    def on_outcome(outcome: Outcome) -> None:
+        succeeded = isinstance(outcome, QueryResponse) and outcome.http_status == HTTPStatus.OK
+        done(None if succeeded else outcome)
 
-    database.submit(Query(b'{"query":"null"}', caller=caller), answered)
+    database.submit(Query(b'{"query":"null"}', caller=caller), on_outcome)
 
 
-def own_request(caller: Caller, request: RequestId | None) -> RequestId | None:
+def scope_request_id(caller: Caller, request: RequestId | None) -> RequestId | None:
     """Return a request id as only this caller can ask with it: an answer is kept under it.
 
     The same id from somebody else, or for another database, is another request.
     """
     if request is None:
         return None
-    whose = msgspec.msgpack.encode(caller)
-    nonce = hashlib.blake2b(whose, key=request.nonce, digest_size=len(request.nonce)).digest()
-    return RequestId(request.born_us, nonce)
+    encoded_caller = msgspec.msgpack.encode(caller)
+    nonce = hashlib.blake2b(
+        encoded_caller, key=request.nonce, digest_size=len(request.nonce)
+    ).digest()
+    return RequestId(request.created_us, nonce)
 
 
 def parse_secret(authorization: str | None) -> Secret | None:
@@ -117,7 +121,7 @@ def parse_secret(authorization: str | None) -> Secret | None:
     return None
 
 
-def is_usable(secret: str) -> bool:
+def is_valid_root_secret(secret: str) -> bool:
     """Return whether somebody can log in with a root secret: a `:` would begin a scope."""
     is_text = secret.isascii() and secret.isprintable() and secret == secret.strip()
     return is_text and secret != "" and ":" not in secret

@@ -18,15 +18,15 @@ from faunadb.errors import FaunaError, KeysUnreachable
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import refused
 
-KEPT_S = 3600.0
-AGAIN_S = 30.0  # between two fetches from one place
+CACHE_TTL_S = 3600.0
+REFETCH_INTERVAL_S = 30.0  # between two fetches from one place
 FETCH_S = 5.0  # in all, as long as a driver waits for a query
 SET_BYTES_MAX = 256 * 1024
 SETS_MAX = 256
 _KEY_BITS = range(2048, 4097)  # a weak key protects nobody, a huge one takes the loop's time
 _EXPONENT_MAX = 2**32
 _UNREACHABLE = "The keys of this token's issuer cannot be fetched from here."
-Found = Callable[[RSAPublicKey | FaunaError], None]
+KeyCallback = Callable[[RSAPublicKey | FaunaError], None]
 
 
 class _Key(msgspec.Struct, frozen=True):
@@ -37,7 +37,7 @@ class _Key(msgspec.Struct, frozen=True):
     e: str = ""
 
 
-class _Published(msgspec.Struct, frozen=True):
+class _JwksDocument(msgspec.Struct, frozen=True):
     keys: list[_Key]
 
 
@@ -50,23 +50,23 @@ class KeySet(msgspec.Struct):
 
     def find(self, kid: str | None) -> RSAPublicKey | None:
         """Return the key of that name; a token that names none means the only one."""
-        fitting = [key for name, key in self.keys if kid is None or name == kid]
-        return fitting[0] if len(fitting) == 1 else None
+        matching = [key for name, key in self.keys if kid is None or name == kid]
+        return matching[0] if len(matching) == 1 else None
 
 
 def parse_keys(body: bytes) -> list[tuple[str | None, RSAPublicKey]]:
     """Read a JSON Web Key Set; keys of other kinds are left out. Raises `msgspec.MsgspecError`."""
-    found = []
-    for item in msgspec.json.decode(body, type=_Published).keys:
+    keys = []
+    for item in msgspec.json.decode(body, type=_JwksDocument).keys:
         if item.kty != "RSA" or item.use not in (None, "sig"):
             continue
         try:
             n, e = (_number(part) for part in (item.n, item.e))
             if n.bit_length() in _KEY_BITS and e < _EXPONENT_MAX:
-                found.append((item.kid, RSAPublicNumbers(e, n).public_key()))
+                keys.append((item.kid, RSAPublicNumbers(e, n).public_key()))
         except ValueError:
             continue
-    return found
+    return keys
 
 
 def _number(text: str) -> int:
@@ -79,7 +79,7 @@ class KeySets:
     def __init__(self, now_s: Callable[[], float], tls: ssl.SSLContext | None = None) -> None:
         self._now_s, self._tls = now_s, tls
         self._sets: dict[str, KeySet] = {}
-        self._waiting: dict[str, list[tuple[str | None, Found]]] = {}
+        self._waiting: dict[str, list[tuple[str | None, KeyCallback]]] = {}
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
@@ -91,40 +91,40 @@ class KeySets:
             finally:
                 self._group = None
 
-    def find(self, uri: str, kid: str | None, found: Found) -> None:
-        """Call `found` once, now or when the keys have come."""
-        known, now_s = self._sets.get(uri), self._now_s()
-        if known is not None:
-            is_fresh = now_s - known.fetched_s < KEPT_S and known.find(kid) is not None
-            if is_fresh or now_s - known.tried_s < AGAIN_S:
-                found(self._told(known, kid))
+    def find(self, uri: str, kid: str | None, done: KeyCallback) -> None:
+        """Call `done` once, now or when the keys have come."""
+        key_set, now_s = self._sets.get(uri), self._now_s()
+        if key_set is not None:
+            is_fresh = now_s - key_set.fetched_s < CACHE_TTL_S and key_set.find(kid) is not None
+            if is_fresh or now_s - key_set.tried_s < REFETCH_INTERVAL_S:
+                done(self._lookup(key_set, kid))
                 return
         if self._group is None:
-            found(KeysUnreachable(_UNREACHABLE))
+            done(KeysUnreachable(_UNREACHABLE))
             return
-        self._waiting.setdefault(uri, []).append((kid, found))
+        self._waiting.setdefault(uri, []).append((kid, done))
         if len(self._waiting[uri]) == 1:
             self._group.create_task(self._fetch(uri))
 
-    def _told(self, known: KeySet, kid: str | None) -> RSAPublicKey | FaunaError:
-        if self._now_s() - known.fetched_s >= KEPT_S:
+    def _lookup(self, key_set: KeySet, kid: str | None) -> RSAPublicKey | FaunaError:
+        if self._now_s() - key_set.fetched_s >= CACHE_TTL_S:
             return KeysUnreachable(_UNREACHABLE)
-        return known.find(kid) or refused()
+        return key_set.find(kid) or refused()
 
     async def _fetch(self, uri: str) -> None:
-        known = self._sets.get(uri) or KeySet([], -KEPT_S, 0.0)
+        key_set = self._sets.get(uri) or KeySet([], -CACHE_TTL_S, 0.0)
         try:
-            known.keys = parse_keys(await self._download(uri))
-            known.fetched_s = self._now_s()
+            key_set.keys = parse_keys(await self._download(uri))
+            key_set.fetched_s = self._now_s()
         except Exception:  # noqa: BLE001, S110 - whatever a stranger's server does to us
             pass  # what is known stays so for its hour
-        known.tried_s = self._now_s()
+        key_set.tried_s = self._now_s()
         self._sets.pop(uri, None)
         while len(self._sets) >= SETS_MAX:
             del self._sets[next(iter(self._sets))]
-        self._sets[uri] = known
-        for kid, found in self._waiting.pop(uri):
-            found(self._told(known, kid))
+        self._sets[uri] = key_set
+        for kid, done in self._waiting.pop(uri):
+            done(self._lookup(key_set, kid))
 
     async def _download(self, uri: str) -> bytes:
         """Return what is published; a redirection is none, it might leave HTTPS."""
@@ -140,12 +140,12 @@ class KeySets:
             ) as session,
             session.get(
                 uri, allow_redirects=False, headers={"accept-encoding": "identity"}
-            ) as answer,
+            ) as response,
         ):
-            if answer.status != 200:
-                raise ValueError(f"status {answer.status}")
-            async for piece in answer.content.iter_chunked(64 * 1024):
-                body += piece
+            if response.status != 200:
+                raise ValueError(f"status {response.status}")
+            async for chunk in response.content.iter_chunked(64 * 1024):
+                body += chunk
                 if len(body) > SET_BYTES_MAX:
                     raise ValueError("too large for keys")
         return body

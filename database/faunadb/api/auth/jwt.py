@@ -2,7 +2,7 @@
 
     what the token says       its issuer, its database: unproven
     the provider there        found by a query of this member, as the root
-    his key                   `Keys`: fetched from where he publishes them
+    his key                   `KeyProvider`: fetched from where he publishes them
     the signature is good     a claim, that the language judges like any other
     (`fql/auth/access_providers.py`)
 
@@ -25,20 +25,20 @@ from faunadb.fql.auth.access_providers import claim_of_jwt, database_of, promise
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import refused
 from faunadb.fql.schema_api.endpoints import SchemaAsked
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller, Outcome, Query
 
 _HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
-Believed = Callable[[Caller | FaunaError], None]
+AuthCallback = Callable[[Caller | FaunaError], None]
 
 
-class Keys(Protocol):
+class KeyProvider(Protocol):
     """Public keys that are published somewhere."""
 
     def find(
-        self, uri: str, kid: str | None, found: Callable[[RSAPublicKey | FaunaError], None]
+        self, uri: str, kid: str | None, done: Callable[[RSAPublicKey | FaunaError], None]
     ) -> None:
-        """Call `found` once, now or later: with the key, or with why there is none."""
+        """Call `done` once, now or later: with the key, or with why there is none."""
         ...
 
 
@@ -48,7 +48,7 @@ class _Header(msgspec.Struct, frozen=True):
     crit: None = None  # extensions that one has to understand: none
 
 
-class _KeysAt(msgspec.Struct, frozen=True):
+class _ProviderKeys(msgspec.Struct, frozen=True):
     jwks_uri: str
 
 
@@ -80,39 +80,39 @@ def parse_token(text: str) -> Token | None:
         signature = decode_base64url(last)
     except (ValueError, msgspec.MsgspecError, RecursionError):
         return None
-    said = promises_of(payload)
-    database = None if said is None else database_of(said)
-    if said is None or database is None:
+    claims = promises_of(payload)
+    database = None if claims is None else database_of(claims)
+    if claims is None or database is None:
         return None
-    return Token(header.alg, header.kid, said.iss, database, payload, signed.encode(), signature)
+    return Token(header.alg, header.kid, claims.iss, database, payload, signed.encode(), signature)
 
 
-class Bearers:
+class JwtAuthenticator:
     """Turns JWTs into callers."""
 
-    def __init__(self, database: Database, keys: Keys) -> None:
+    def __init__(self, database: Database, keys: KeyProvider) -> None:
         self._database, self._keys = database, keys
 
-    def believe(self, text: str, done: Believed) -> None:
+    def authenticate(self, text: str, done: AuthCallback) -> None:
         """Find out who comes with a token: `done` is called once, with him or with a refusal."""
         token = parse_token(text)
         if token is None:
             done(refused())
             return
 
-        def answered(outcome: Outcome) -> None:
+        def on_provider(outcome: Outcome) -> None:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             elif outcome.http_status != HTTPStatus.OK:
                 done(refused())
             else:
-                self._check(token, _keys_at(outcome), done)
+                self._verify_signature(token, _jwks_uri(outcome), done)
 
-        asked = SchemaAsked("keys", name=token.issuer, kind=str(token.database))
-        self._database.submit(Query(b"", schema=asked), answered)
+        request = SchemaAsked("keys", name=token.issuer, kind=str(token.database))
+        self._database.submit(Query(b"", schema=request), on_provider)
 
-    def _check(self, token: Token, uri: str, done: Believed) -> None:
-        def found(key: RSAPublicKey | FaunaError) -> None:
+    def _verify_signature(self, token: Token, uri: str, done: AuthCallback) -> None:
+        def on_key(key: RSAPublicKey | FaunaError) -> None:
             if isinstance(key, FaunaError):
                 done(key)
             elif token.is_signed_with(key):
@@ -120,8 +120,8 @@ class Bearers:
             else:
                 done(refused())
 
-        self._keys.find(uri, token.kid, found)
+        self._keys.find(uri, token.kid, on_key)
 
 
-def _keys_at(answer: Answer) -> str:
-    return msgspec.json.decode(answer.data, type=_KeysAt).jwks_uri
+def _jwks_uri(answer: QueryResponse) -> str:
+    return msgspec.json.decode(answer.data, type=_ProviderKeys).jwks_uri

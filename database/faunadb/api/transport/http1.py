@@ -21,10 +21,10 @@ import httptools
 
 from faunadb.api.responses import Headers, Response, channel_error
 from faunadb.api.routes import Request
-from faunadb.api.streams import Flowing, Streaming
-from faunadb.api.transport.http2 import Http2, NotOffered
-from faunadb.api.transport.server_state import Hub
-from faunadb.api.transport.tracing import answer_trace
+from faunadb.api.streams import StreamingResponse, StreamProducer
+from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
+from faunadb.api.transport.server_state import ServerState
+from faunadb.api.transport.tracing import response_traceparent
 
 _REASONS = {
     200: b"OK",
@@ -44,10 +44,10 @@ _REASONS = {
 }
 _LINE_BYTES = 32  # what a header line counts for beside its text, as in HTTP/2
 _ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # as to a proxy (RFC 9112, 3.2.2)
-_REST_S = 0.002  # between pieces of an upload that was refused; whoever waits is its sender
+_THROTTLE_S = 0.002  # between pieces of an upload that was refused; whoever waits is its sender
 _SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
-_BROKEN = channel_error(400, "bad request")
-_SLOW = channel_error(408, "request timeout: Client timed out.")
+_BAD_REQUEST = channel_error(400, "bad request")
+_REQUEST_TIMEOUT = channel_error(408, "request timeout: Client timed out.")
 
 
 def _head(status: int, headers: Headers) -> bytes:
@@ -56,7 +56,7 @@ def _head(status: int, headers: Headers) -> bytes:
     return b"HTTP/1.1 %d %s\r\n" % (status, _REASONS.get(status, b"-")) + lines.encode("latin-1")
 
 
-_usual_head = lru_cache(64)(_head)  # nearly all are alike
+_cached_head = lru_cache(64)(_head)  # nearly all are alike
 
 
 @lru_cache(256)
@@ -68,24 +68,26 @@ class Http1:
     """The state of one connection; `front.Front` carries its bytes, until `switch` is called."""
 
     def __init__(
-        self, hub: Hub, transport: asyncio.Transport, switch: Callable[[Http2], None]
+        self, state: ServerState, transport: asyncio.Transport, switch: Callable[[Http2], None]
     ) -> None:
-        self._hub, self._limits, self._transport = hub, hub.limits, transport
+        self._state, self._limits, self._transport = state, state.limits, transport
         self._switch = switch
-        self._offers: str | None = None  # settings for HTTP/2, with the head that is read next
-        self._offered: str | None = None  # with the head that was read last
+        self._next_h2c_settings: str | None = (
+            None  # settings for HTTP/2, with the head that is read next
+        )
+        self._h2c_settings: str | None = None  # with the head that was read last
         self._parser = httptools.HttpRequestParser(self)
         self._queue: deque[tuple[Request | Response, bool]] = deque()
-        self._answering = False  # one request was handed over and not answered yet
+        self._responding = False  # one request was handed over and not answered yet
         self._pumping = False
-        self._paused = self._resting = self._waiting = False
+        self._paused = self._throttled = self._reading_paused = False
         self._finished = False  # nothing more is read
-        self._ending = False  # the client sends no more: close after the last answer
+        self._eof_received = False  # the client sends no more: close after the last answer
         self._request_began_s: float | None = None
-        self._quiet_since_s = hub.now_s()
+        self._idle_since_s = state.now_s()
         self._messages = 0
         self._stalled_since_s: float | None = None
-        self._stream: Flowing | None = None  # the answer that is under way and does not end
+        self._stream: StreamProducer | None = None  # the answer that is under way and does not end
         self._unsent_bytes = 0
         self._start_message()
 
@@ -96,27 +98,27 @@ class Http1:
         self._header_bytes = self._body_bytes = self._unfinished_bytes = 0
         self._in_headers = True
         self._wants_continue = False
-        self._refusal: Response | None = None
+        self._rejection: Response | None = None
 
     # ------------------------------------------------------------ bytes in
 
     def feed(self, data: bytes) -> None:
         """Take bytes of the client."""
         if self._finished:
-            self._resting = True
-            asyncio.get_running_loop().call_later(_REST_S, self._rested)
+            self._throttled = True
+            asyncio.get_running_loop().call_later(_THROTTLE_S, self._end_throttle)
         while data and not self._finished:
             data = self._feed(data)
         self._pump()
-        self._read_or_wait()
+        self._update_reading()
 
-    def _rested(self) -> None:
-        self._resting = False
-        self._read_or_wait()
+    def _end_throttle(self) -> None:
+        self._throttled = False
+        self._update_reading()
 
     def refuse(self) -> None:
         """Answer 400 to whatever this is, and close."""
-        self._fail(_BROKEN)
+        self._fail(_BAD_REQUEST)
         self._pump()
 
     def _feed(self, data: bytes) -> bytes:
@@ -125,17 +127,17 @@ class Http1:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
-            if self._refusal is None:
+            if self._rejection is None:
                 rest = self._decline_upgrade() + data[upgrade.args[0] :]
         except httptools.HttpParserError:
-            self._fail(_BROKEN)
+            self._fail(_BAD_REQUEST)
             return b""
         if before == self._progress():
             self._unfinished_bytes += len(data)  # a line that the parser holds back grows, too
         if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
-            self._fail(_BROKEN)
-        if self._refusal is not None:
-            self._fail(self._refusal)
+            self._fail(_BAD_REQUEST)
+        if self._rejection is not None:
+            self._fail(self._rejection)
         if self._wants_continue:
             self._wants_continue = False
             if not self._queue:
@@ -149,23 +151,25 @@ class Http1:
     def _decline_upgrade(self) -> bytes:
         """Return the head again without its offer: the parser would not read a body after it."""
         if not self._queue or self._parser.get_method() == b"CONNECT":
-            self._fail(_BROKEN)
+            self._fail(_BAD_REQUEST)
             return b""
-        asked, keep_alive = self._queue.pop()
-        assert isinstance(asked, Request)
-        if asked.headers.get("upgrade", "").lower() == "h2c":
-            self._offers = asked.headers.get("http2-settings")
+        request, keep_alive = self._queue.pop()
+        assert isinstance(request, Request)
+        if request.headers.get("upgrade", "").lower() == "h2c":
+            self._next_h2c_settings = request.headers.get("http2-settings")
         self._parser = httptools.HttpRequestParser(self)
-        kept = [item for item in asked.headers.items() if item[0] not in {"upgrade", "connection"}]
+        kept = [
+            item for item in request.headers.items() if item[0] not in {"upgrade", "connection"}
+        ]
         if not keep_alive:
             kept.append(("connection", "close"))
-        lines = [f"{asked.method} {asked.target} HTTP/1.1", *(f"{k}: {v}" for k, v in kept)]
+        lines = [f"{request.method} {request.target} HTTP/1.1", *(f"{k}: {v}" for k, v in kept)]
         return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
     def _fail(self, response: Response) -> None:
         """Answer after all that was asked before, then hear no more."""
         if not self._finished:
-            self._hub.release_body(self._body_bytes)
+            self._state.release_body(self._body_bytes)
             self._body_bytes = 0
             self._queue.append((response, False))
             self._finished = True
@@ -176,8 +180,8 @@ class Http1:
     def on_message_begin(self) -> None:
         self._start_message()
         self._messages += 1
-        self._request_began_s = self._hub.now_s()
-        self._offered, self._offers = self._offers, None
+        self._request_began_s = self._state.now_s()
+        self._h2c_settings, self._next_h2c_settings = self._next_h2c_settings, None
 
     def on_url(self, url: bytes) -> None:
         self._target += url
@@ -193,21 +197,21 @@ class Http1:
     def on_headers_complete(self) -> None:
         self._in_headers, self._unfinished_bytes = False, 0
         if self._header_bytes > self._limits.header_bytes_max:
-            self._refusal = _BROKEN
+            self._rejection = _BAD_REQUEST
             return
         length = self._headers.get("content-length", "0")
         if length.isdecimal() and int(length[:20]) > self._limits.request_bytes_max:
-            self._refusal = self._hub.too_large
+            self._rejection = self._state.too_large
         elif self._headers.get("expect", "").lower() == "100-continue":
             self._wants_continue = True
 
     def on_body(self, body: bytes) -> None:
-        if self._refusal is not None or self._finished:
+        if self._rejection is not None or self._finished:
             return
         if self._body_bytes + len(body) > self._limits.request_bytes_max:
-            self._refusal = self._hub.too_large
-        elif not self._hub.reserve_body(len(body)):
-            self._refusal = self._hub.too_many
+            self._rejection = self._state.too_large
+        elif not self._state.reserve_body(len(body)):
+            self._rejection = self._state.too_many
         else:
             if not self._body:
                 self._body = body  # most come in one piece
@@ -221,7 +225,7 @@ class Http1:
     def on_message_complete(self) -> None:
         self._request_began_s = None
         self._in_headers, self._header_bytes = True, 0
-        if self._refusal is not None or self._finished:
+        if self._rejection is not None or self._finished:
             return
         method = self._parser.get_method().decode("latin-1")
         target = self._target.decode("latin-1")
@@ -239,45 +243,45 @@ class Http1:
         if self._pumping:
             return
         self._pumping = True
-        while self._queue and not self._answering and not self._paused:
-            asked, keep_alive = self._queue.popleft()
-            self._answering = True
-            if isinstance(asked, Response):
-                self._respond(asked, "", keep_alive=False)
+        while self._queue and not self._responding and not self._paused:
+            request, keep_alive = self._queue.popleft()
+            self._responding = True
+            if isinstance(request, Response):
+                self._respond(request, "", keep_alive=False)
             else:
-                self._handle(asked, keep_alive=keep_alive)
+                self._handle(request, keep_alive=keep_alive)
         self._pumping = False
 
     def _handle(self, request: Request, *, keep_alive: bool) -> None:
         method, size = request.method, len(request.body)
-        trace = answer_trace(request.headers.get("traceparent"))
+        trace = response_traceparent(request.headers.get("traceparent"))
 
-        def respond(response: Response | Streaming) -> None:
-            self._hub.release_body(size)
-            if not isinstance(response, Streaming):
+        def respond(response: Response | StreamingResponse) -> None:
+            self._state.release_body(size)
+            if not isinstance(response, StreamingResponse):
                 self._respond(response, method, keep_alive=keep_alive, trace=trace)
-            elif not self._begin_in_http2(response, request):
+            elif not self._upgrade_to_http2(response, request):
                 self._begin_stream(response, trace)
 
-        self._hub.dispatch(request, respond)
+        self._state.dispatch(request, respond)
 
-    def _begin_in_http2(self, streaming: Streaming, request: Request) -> bool:
+    def _upgrade_to_http2(self, streaming: StreamingResponse, request: Request) -> bool:
         """Take a client's offer, if it sent nothing since; return whether there was one."""
         busy = bool(self._queue) or self._finished or self._request_began_s is not None
-        if self._offered is None or busy or self._transport.is_closing():
+        if self._h2c_settings is None or busy or self._transport.is_closing():
             return False
         try:
-            http2 = Http2(self._hub, self._transport, self._offered)
-        except NotOffered:
+            http2 = Http2(self._state, self._transport, self._h2c_settings)
+        except InvalidUpgradeSettings:
             return False
         self._transport.write(_SWITCHING)
         self._switch(http2)
-        http2.go_on(request, streaming)
+        http2.start_upgraded_stream(request, streaming)
         return True
 
-    def _begin_stream(self, streaming: Streaming, trace: str) -> None:
+    def _begin_stream(self, streaming: StreamingResponse, trace: str) -> None:
         """Begin an answer in chunks, the last one of this connection."""
-        if self._transport.is_closing() or self._ending:
+        if self._transport.is_closing() or self._eof_received:
             streaming.stream.lost()
             self._transport.close()
             return
@@ -304,9 +308,9 @@ class Http1:
         """End the answer and, once it is written, the connection."""
         if not self._transport.is_closing():
             self._transport.write(b"0\r\n\r\n")
-        self.cut()
+        self.abort()
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         self._stream = None
         self._transport.close()
 
@@ -315,12 +319,12 @@ class Http1:
     def _respond(
         self, response: Response, method: str, *, keep_alive: bool, trace: str = ""
     ) -> None:
-        self._answering = False
+        self._responding = False
         if self._transport.is_closing():
             return
-        keep = keep_alive and not response.close and not self._hub.draining
-        keep = keep and not (self._ending and not self._queue)
-        head = _usual_head(response.status, response.headers)
+        keep = keep_alive and not response.close and not self._state.draining
+        keep = keep and not (self._eof_received and not self._queue)
+        head = _cached_head(response.status, response.headers)
         end = b"content-length: %d\r\n%s%s\r\n" % (
             len(response.body),
             b"traceparent: %s\r\n" % trace.encode() if trace else b"",
@@ -329,38 +333,38 @@ class Http1:
         body = b"" if method == "HEAD" else response.body
         self._transport.write(head + end + body)
         self._count_unsent()
-        self._quiet_since_s = self._hub.now_s()
+        self._idle_since_s = self._state.now_s()
         if not keep:
             self._close()
-        elif self._queue or self._waiting:
+        elif self._queue or self._reading_paused:
             self._pump()
-            self._read_or_wait()
+            self._update_reading()
 
     def _count_unsent(self) -> None:
         """Tell the hub what the client has not read yet; who has much of too much is cut off."""
         waiting = self._transport.get_write_buffer_size()
         if waiting or self._unsent_bytes:
-            self._hub.unsent_bytes += waiting - self._unsent_bytes
+            self._state.unsent_bytes += waiting - self._unsent_bytes
             self._unsent_bytes = waiting
-            too_many = self._hub.unsent_bytes > self._limits.unsent_bytes_max
+            too_many = self._state.unsent_bytes > self._limits.unsent_bytes_max
             if too_many and waiting > self._limits.header_bytes_max:
                 self._transport.abort()
 
     def _close(self) -> None:
         """Close once everything is written; what a refused upload still sends is thrown away."""
-        lingering = self._finished and not self._ending
+        lingering = self._finished and not self._eof_received
         self._finished = True
         self._drop()
         if lingering and self._transport.can_write_eof():
             self._transport.write_eof()
-            self._quiet_since_s = self._hub.now_s() - self._limits.idle_s + self._limits.linger_s
+            self._idle_since_s = self._state.now_s() - self._limits.idle_s + self._limits.linger_s
         else:
             self._transport.close()
 
     def _drop(self) -> None:
         """Forget what was asked and not begun."""
         held = sum(len(one.body) for one, _ in self._queue if isinstance(one, Request))
-        self._hub.release_body(held)
+        self._state.release_body(held)
         self._queue.clear()
 
     # ------------------------------------------------------------ back-pressure, time, end
@@ -368,8 +372,8 @@ class Http1:
     def pause(self) -> None:
         """The client reads too slowly: take no more of it."""
         self._paused = True
-        self._stalled_since_s = self._hub.now_s()
-        self._read_or_wait()
+        self._stalled_since_s = self._state.now_s()
+        self._update_reading()
 
     def resume(self) -> None:
         self._paused = False
@@ -378,14 +382,14 @@ class Http1:
         if self._stream is not None:
             self._stream.drained()
         self._pump()
-        self._read_or_wait()
+        self._update_reading()
 
-    def _read_or_wait(self) -> None:
+    def _update_reading(self) -> None:
         full = len(self._queue) >= self._limits.requests_per_connection_max
-        wait = self._paused or self._resting or full
-        if wait == self._waiting or self._transport.is_closing():
+        wait = self._paused or self._throttled or full
+        if wait == self._reading_paused or self._transport.is_closing():
             return
-        self._waiting = wait
+        self._reading_paused = wait
         if wait:
             self._transport.pause_reading()
         else:
@@ -393,10 +397,10 @@ class Http1:
 
     def eof(self) -> bool:
         """The client sends no more; return whether to keep the connection for its answers."""
-        waiting = self._stream is None and (self._answering or bool(self._queue))
-        self._hub.release_body(self._body_bytes)
+        waiting = self._stream is None and (self._responding or bool(self._queue))
+        self._state.release_body(self._body_bytes)
         self._body_bytes = 0
-        self._finished = self._ending = True
+        self._finished = self._eof_received = True
         self._request_began_s = None
         return waiting
 
@@ -407,10 +411,10 @@ class Http1:
         if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:
             self._transport.abort()
         elif began is not None and now_s - began > limits.request_s:
-            self._fail(_SLOW)
+            self._fail(_REQUEST_TIMEOUT)
             self._pump()
-        elif not self._answering and (
-            now_s - self._quiet_since_s > limits.idle_s or self._hub.draining
+        elif not self._responding and (
+            now_s - self._idle_since_s > limits.idle_s or self._state.draining
         ):
             self._transport.close()
 
@@ -418,9 +422,9 @@ class Http1:
         """The connection is gone; answers that still come go nowhere."""
         if self._stream is not None:
             self._stream.lost()
-        self._hub.unsent_bytes -= self._unsent_bytes
+        self._state.unsent_bytes -= self._unsent_bytes
         self._unsent_bytes = 0
-        self._hub.release_body(self._body_bytes)
+        self._state.release_body(self._body_bytes)
         self._body_bytes = 0
         self._finished = True
         self._drop()

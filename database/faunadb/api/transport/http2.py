@@ -20,9 +20,9 @@ import msgspec
 
 from faunadb.api.responses import Response
 from faunadb.api.routes import Request
-from faunadb.api.streams import Flowing, Streaming
-from faunadb.api.transport.server_state import Hub
-from faunadb.api.transport.tracing import answer_trace
+from faunadb.api.streams import StreamingResponse, StreamProducer
+from faunadb.api.transport.server_state import ServerState
+from faunadb.api.transport.tracing import response_traceparent
 
 PREFACE_BYTES = 24
 _FRAME_BYTES_MAX = 16_384  # the protocol's default, which we keep
@@ -31,7 +31,7 @@ _ERROR = h2.errors.ErrorCodes
 _SETTING = h2.settings.SettingCodes
 
 
-class NotOffered(Exception):
+class InvalidUpgradeSettings(Exception):
     """The settings of an offer say nothing."""
 
 
@@ -46,7 +46,7 @@ class _Stream(msgspec.Struct):
     body_bytes: int = 0  # with the head, until it is complete
 
 
-class Flow:
+class _StreamSink:
     """Where the bytes of one stream of events go: implements `streams.Sink`."""
 
     def __init__(self, connection: "Http2", stream_id: int) -> None:
@@ -54,41 +54,43 @@ class Flow:
 
     @property
     def full(self) -> bool:
-        return self._connection.flow_full(self._stream_id)
+        return self._connection.is_stream_full(self._stream_id)
 
     def write(self, data: bytes) -> None:
-        self._connection.flow_write(self._stream_id, data)
+        self._connection.write_stream(self._stream_id, data)
 
     def end(self) -> None:
-        self._connection.flow_end(self._stream_id)
+        self._connection.end_stream(self._stream_id)
 
-    def cut(self) -> None:
-        self._connection.flow_cut(self._stream_id)
+    def abort(self) -> None:
+        self._connection.abort_stream(self._stream_id)
 
 
 class Http2:
     """The state of one connection; `front.Front` carries its bytes.
 
-    With `offer`, the settings that came with a request in HTTP/1.1 (RFC 7540, 3.2.1), nothing is
-    written before `go_on`. Raises NotOffered.
+    With `h2c_settings`, the settings that came with a request in HTTP/1.1 (RFC 7540, 3.2.1), nothing is
+    written before `start_upgraded_stream`. Raises NotOffered.
     """
 
-    def __init__(self, hub: Hub, transport: asyncio.Transport, offer: str | None = None) -> None:
-        self._hub, self._limits, self._transport = hub, hub.limits, transport
+    def __init__(
+        self, state: ServerState, transport: asyncio.Transport, h2c_settings: str | None = None
+    ) -> None:
+        self._state, self._limits, self._transport = state, state.limits, transport
         config = h2.config.H2Configuration(client_side=False, header_encoding=None)
         self._h2 = h2.connection.H2Connection(config)
         self._streams: dict[int, _Stream] = {}
         self._unsent: dict[int, memoryview] = {}
         self._unsent_bytes = 0
-        self._flows: dict[int, Flowing] = {}  # answers that go on
+        self._producers: dict[int, StreamProducer] = {}  # answers that go on
         self._in_flight = 0
         self._resets = 0
         self._skip, self._head = PREFACE_BYTES, b""  # of the frame that is coming in
         self._closed = False
-        self._leaving = False  # the client said goodbye
+        self._goaway_received = False  # the client said goodbye
         self._paused = False
         self._flush_scheduled = False
-        self._quiet_since_s = self._progress_s = hub.now_s()
+        self._idle_since_s = self._progress_s = state.now_s()
         self._loop = asyncio.get_running_loop()
         self._h2.local_settings = h2.settings.Settings(
             client=False,
@@ -100,26 +102,26 @@ class Http2:
             },
         )
         self._h2.decoder.max_header_list_size = self._limits.header_bytes_max
-        if offer is None:
+        if h2c_settings is None:
             self._h2.initiate_connection()
         else:
-            self._accept(offer)
+            self._accept_upgrade(h2c_settings)
         self._h2.increment_flow_control_window(_WINDOW_BYTES)
         self._schedule_flush()
 
-    def _accept(self, offer: str) -> None:
-        padded = offer + "=" * (-len(offer) % 4)
+    def _accept_upgrade(self, h2c_settings: str) -> None:
+        padded = h2c_settings + "=" * (-len(h2c_settings) % 4)
         try:
             self._h2.initiate_upgrade_connection(padded.encode("latin-1"))
         except (h2.exceptions.H2Error, hyperframe.exceptions.HyperframeError, ValueError) as error:
-            raise NotOffered from error
+            raise InvalidUpgradeSettings from error
 
-    def go_on(self, request: Request, streaming: Streaming) -> None:
+    def start_upgraded_stream(self, request: Request, streaming: StreamingResponse) -> None:
         """Begin the answer to the request that came with the offer: it is stream 1."""
         self._streams[1] = _Stream(
             request.headers, request.method, request.target, None, bytearray()
         )
-        self._begin_flow(1, streaming)
+        self._begin_streaming(1, streaming)
 
     # ------------------------------------------------------------ bytes in
 
@@ -137,7 +139,7 @@ class Http2:
             return
         for event in events:
             if not self._closed:
-                self._happened(event)
+                self._on_event(event)
         self._flush()
 
     def _is_overlong(self, data: bytes) -> bool:
@@ -156,31 +158,31 @@ class Http2:
         self._skip = at - size
         return False
 
-    def _happened(self, event: h2.events.Event) -> None:
+    def _on_event(self, event: h2.events.Event) -> None:
         match event:
             case h2.events.RequestReceived():
-                self._began(event)
+                self._on_headers(event)
             case h2.events.DataReceived():
-                self._body(event)
+                self._on_data(event)
             case h2.events.StreamEnded():
-                self._complete(event.stream_id or 0)
+                self._on_request_complete(event.stream_id or 0)
             case h2.events.StreamReset():
-                self._was_reset(event.stream_id)
+                self._on_reset(event.stream_id)
             case h2.events.WindowUpdated() | h2.events.RemoteSettingsChanged():
                 for stream_id in list(self._unsent):
                     self._send_body(stream_id)
             case h2.events.ConnectionTerminated():
-                self._leave(event)
+                self._on_goaway(event)
 
-    def _leave(self, event: h2.events.ConnectionTerminated) -> None:
+    def _on_goaway(self, event: h2.events.ConnectionTerminated) -> None:
         """The client asks no more but waits for answers (RFC 9113, 6.8), which h2 would refuse."""
         if event.error_code != _ERROR.NO_ERROR or not self._streams:
             self._close()
             return
-        self._leaving = True
+        self._goaway_received = True
         self._h2.state_machine.state = h2.connection.ConnectionState.SERVER_OPEN
 
-    def _began(self, event: h2.events.RequestReceived) -> None:
+    def _on_headers(self, event: h2.events.RequestReceived) -> None:
         fields = {
             bytes(name).decode("latin-1"): bytes(value).decode("latin-1")
             for name, value in event.headers or ()
@@ -189,7 +191,7 @@ class Http2:
             headers=fields,
             method=fields.get(":method", ""),
             target=fields.get(":path", ""),
-            began_s=self._hub.now_s(),
+            began_s=self._state.now_s(),
             body=bytearray(),
         )
         stream_id = event.stream_id or 0
@@ -197,12 +199,12 @@ class Http2:
         head_bytes = sum(len(name) + len(value) for name, value in fields.items())
         if self._in_flight >= self._limits.requests_per_connection_max:
             self._reset(stream_id, _ERROR.REFUSED_STREAM)
-        elif self._hub.reserve_body(head_bytes):
+        elif self._state.reserve_body(head_bytes):
             stream.body_bytes = head_bytes
         else:
-            self._refuse(stream_id, self._hub.too_many)
+            self._refuse(stream_id, self._state.too_many)
 
-    def _body(self, event: h2.events.DataReceived) -> None:
+    def _on_data(self, event: h2.events.DataReceived) -> None:
         stream_id = event.stream_id or 0
         length = event.flow_controlled_length or 0
         self._h2.acknowledge_received_data(length, stream_id)
@@ -211,14 +213,14 @@ class Http2:
         if stream is None or stream.began_s is None or not data:
             return
         if stream.body_bytes + len(data) > self._limits.request_bytes_max:
-            self._refuse(stream_id, self._hub.too_large)
-        elif not self._hub.reserve_body(len(data)):
-            self._refuse(stream_id, self._hub.too_many)
+            self._refuse(stream_id, self._state.too_large)
+        elif not self._state.reserve_body(len(data)):
+            self._refuse(stream_id, self._state.too_many)
         else:
             stream.body += data
             stream.body_bytes += len(data)
 
-    def _complete(self, stream_id: int) -> None:
+    def _on_request_complete(self, stream_id: int) -> None:
         """The request is whole: hand it over."""
         stream = self._streams.get(stream_id)
         if stream is None or stream.began_s is None:
@@ -229,15 +231,15 @@ class Http2:
         stream.body = bytearray()
         self._in_flight += 1
 
-        def respond(response: Response | Streaming) -> None:
+        def respond(response: Response | StreamingResponse) -> None:
             self._in_flight -= 1
-            self._hub.release_body(size)
-            if isinstance(response, Streaming):
-                self._begin_flow(stream_id, response)
+            self._state.release_body(size)
+            if isinstance(response, StreamingResponse):
+                self._begin_streaming(stream_id, response)
                 return
             self._respond(stream_id, response, head_only=stream.method == "HEAD")
 
-        self._hub.dispatch(request, respond)
+        self._state.dispatch(request, respond)
 
     def _refuse(self, stream_id: int, response: Response) -> None:
         """Answer before the request is complete, and take no more of it."""
@@ -246,30 +248,30 @@ class Http2:
         self._respond(stream_id, response, head_only=False)
 
     def _reset(self, stream_id: int, code: h2.errors.ErrorCodes) -> None:
-        self._forget(stream_id)
+        self._remove_stream(stream_id)
         self._h2.reset_stream(stream_id, code)
         self._schedule_flush()
 
-    def _was_reset(self, stream_id: int | None) -> None:
-        self._forget(stream_id or 0)
+    def _on_reset(self, stream_id: int | None) -> None:
+        self._remove_stream(stream_id or 0)
         self._resets += 1
         if self._resets > self._limits.resets_max:
             self._close(_ERROR.ENHANCE_YOUR_CALM)
 
-    def _forget(self, stream_id: int) -> None:
+    def _remove_stream(self, stream_id: int) -> None:
         stream = self._streams.pop(stream_id, None)
         if stream is not None:
             self._release(stream)
         unsent = self._unsent.pop(stream_id, None)
         self._count_unsent(-len(unsent) if unsent is not None else 0)
-        flow = self._flows.pop(stream_id, None)
-        if flow is not None:
-            flow.lost()
-        self._quiet_since_s = self._hub.now_s()
+        producer = self._producers.pop(stream_id, None)
+        if producer is not None:
+            producer.lost()
+        self._idle_since_s = self._state.now_s()
 
     def _release(self, stream: _Stream) -> None:
         """Let go of a body that is not complete."""
-        self._hub.release_body(stream.body_bytes)
+        self._state.release_body(stream.body_bytes)
         stream.body_bytes, stream.body = 0, bytearray()
 
     # ------------------------------------------------------------ answers out
@@ -281,94 +283,94 @@ class Http2:
             (":status", str(response.status)),
             *response.headers,
             ("content-length", str(len(response.body))),
-            ("traceparent", self._trace_of(stream_id)),
+            ("traceparent", self._traceparent(stream_id)),
         ]
         body = b"" if head_only else response.body
         self._h2.send_headers(stream_id, headers, end_stream=not body)
         if body:
             self._add_body(stream_id, body)
         else:
-            self._forget(stream_id)
+            self._remove_stream(stream_id)
             self._schedule_flush()
 
-    def _trace_of(self, stream_id: int) -> str:
-        return answer_trace(self._streams[stream_id].headers.get("traceparent"))
+    def _traceparent(self, stream_id: int) -> str:
+        return response_traceparent(self._streams[stream_id].headers.get("traceparent"))
 
-    def _begin_flow(self, stream_id: int, streaming: Streaming) -> None:
+    def _begin_streaming(self, stream_id: int, streaming: StreamingResponse) -> None:
         """Begin an answer that goes on."""
         if self._closed or stream_id not in self._streams:
             streaming.stream.lost()
             return
-        trace = ("traceparent", self._trace_of(stream_id))
+        trace = ("traceparent", self._traceparent(stream_id))
         headers = [(":status", str(streaming.status)), *streaming.headers, trace]
         self._h2.send_headers(stream_id, headers)
-        self._flows[stream_id] = streaming.stream
+        self._producers[stream_id] = streaming.stream
         self._schedule_flush()
-        streaming.stream.begin(Flow(self, stream_id))
+        streaming.stream.begin(_StreamSink(self, stream_id))
 
     def _add_body(self, stream_id: int, data: bytes) -> None:
         """Append to an answer, and send what the client takes."""
         waiting = self._unsent.get(stream_id)
         self._unsent[stream_id] = memoryview(data if waiting is None else bytes(waiting) + data)
         if not self._unsent_bytes:
-            self._progress_s = self._hub.now_s()
+            self._progress_s = self._state.now_s()
         self._count_unsent(len(data))
         self._send_body(stream_id)
         limits, unsent_bytes = self._limits, self._unsent_bytes
-        too_many = self._hub.unsent_bytes > limits.unsent_bytes_max
-        if unsent_bytes > (limits.header_bytes_max if too_many else limits.answers_bytes_max):
+        too_many = self._state.unsent_bytes > limits.unsent_bytes_max
+        if unsent_bytes > (limits.header_bytes_max if too_many else limits.responses_bytes_max):
             self._close(_ERROR.ENHANCE_YOUR_CALM)
         self._schedule_flush()
 
     def _count_unsent(self, more_bytes: int) -> None:
         self._unsent_bytes += more_bytes
-        self._hub.unsent_bytes += more_bytes
+        self._state.unsent_bytes += more_bytes
 
     def _send_body(self, stream_id: int) -> None:
         """Send as much of an answer as the client's window takes."""
         unsent = self._unsent.get(stream_id)
         if unsent is None:
             return
-        goes_on = stream_id in self._flows
+        is_streaming = stream_id in self._producers
         while unsent:
-            room = self._h2.local_flow_control_window(stream_id)
-            count = min(room, self._h2.max_outbound_frame_size, len(unsent))
+            window = self._h2.local_flow_control_window(stream_id)
+            count = min(window, self._h2.max_outbound_frame_size, len(unsent))
             if count <= 0:
                 break
-            last = count == len(unsent) and not goes_on
+            last = count == len(unsent) and not is_streaming
             self._h2.send_data(stream_id, bytes(unsent[:count]), end_stream=last)
             unsent = unsent[count:]
             self._count_unsent(-count)
-            self._progress_s = self._hub.now_s()
+            self._progress_s = self._state.now_s()
         self._unsent[stream_id] = unsent
         if not unsent:
             del self._unsent[stream_id]
-            if goes_on:
-                self._flows[stream_id].drained()
+            if is_streaming:
+                self._producers[stream_id].drained()
             else:
-                self._forget(stream_id)
+                self._remove_stream(stream_id)
 
     # ------------------------------------------------------------ what a flow asks
 
-    def flow_full(self, stream_id: int) -> bool:
+    def is_stream_full(self, stream_id: int) -> bool:
         return self._paused or stream_id in self._unsent
 
-    def flow_write(self, stream_id: int, data: bytes) -> None:
-        if not self._closed and stream_id in self._flows:
+    def write_stream(self, stream_id: int, data: bytes) -> None:
+        if not self._closed and stream_id in self._producers:
             self._add_body(stream_id, data)
 
-    def flow_end(self, stream_id: int) -> None:
+    def end_stream(self, stream_id: int) -> None:
         """End an answer once all of it is sent."""
-        if self._closed or self._flows.pop(stream_id, None) is None:
+        if self._closed or self._producers.pop(stream_id, None) is None:
             return
         if stream_id not in self._unsent:
             self._h2.end_stream(stream_id)
-            self._forget(stream_id)
+            self._remove_stream(stream_id)
         self._schedule_flush()
 
-    def flow_cut(self, stream_id: int) -> None:
+    def abort_stream(self, stream_id: int) -> None:
         """Break an answer off, as an error of ours: a driver asks again."""
-        if not self._closed and self._flows.pop(stream_id, None) is not None:
+        if not self._closed and self._producers.pop(stream_id, None) is not None:
             self._reset(stream_id, _ERROR.INTERNAL_ERROR)
 
     def _schedule_flush(self) -> None:
@@ -397,13 +399,13 @@ class Http2:
     def pause(self) -> None:
         """The client reads too slowly: take no more of it."""
         self._paused = True
-        self._progress_s = self._hub.now_s()
+        self._progress_s = self._state.now_s()
         self._transport.pause_reading()
 
     def resume(self) -> None:
         self._paused = False
-        for flow in list(self._flows.values()):
-            flow.drained()
+        for producer in list(self._producers.values()):
+            producer.drained()
         if not self._transport.is_closing():
             self._transport.resume_reading()
 
@@ -416,8 +418,8 @@ class Http2:
         for stream_id, stream in list(self._streams.items()):
             if stream.began_s is not None and now_s - stream.began_s > self._limits.request_s:
                 self._reset(stream_id, _ERROR.CANCEL)
-        idle = now_s - self._quiet_since_s > self._limits.idle_s or self._hub.draining
-        idle = idle or self._leaving
+        idle = now_s - self._idle_since_s > self._limits.idle_s or self._state.draining
+        idle = idle or self._goaway_received
         if not self._streams and not self._in_flight and idle and not self._closed:
             self._h2.close_connection()
             self._close()
@@ -426,4 +428,4 @@ class Http2:
         """The connection is gone; answers that still come go nowhere."""
         self._closed = True
         for stream_id in list(self._streams):
-            self._forget(stream_id)
+            self._remove_stream(stream_id)

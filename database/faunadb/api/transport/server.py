@@ -19,15 +19,15 @@ from faunadb.api.routes import Routes
 from faunadb.api.streams import Streams
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
-from faunadb.api.transport.server_state import Hub
-from faunadb.api.transport.tls_listener import BACKLOG, EncryptedServer
+from faunadb.api.transport.server_state import ServerState
+from faunadb.api.transport.tls_listener import BACKLOG, TlsListener
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _SWEEP_S = 1.0
 _WRITE_BUFFER_BYTES = 256 * 1024  # beyond it a client counts as one that does not read
 
 
-class Front:
+class HttpServer:
     """The client API of one member. `start`, `run` as a task, then `drain` and `close`."""
 
     def __init__(
@@ -37,9 +37,9 @@ class Front:
         limits = limits or Limits()
         self._keys = KeySets(self._loop.time)
         routes = Routes(database, authenticator, Streams(database, limits), self._keys)
-        self.hub = Hub(routes, limits, self._loop.time)
+        self.state = ServerState(routes, limits, self._loop.time)
         self._connections: set[_Connection] = set()
-        self._server: asyncio.Server | EncryptedServer | None = None
+        self._server: asyncio.Server | TlsListener | None = None
         self._sweeper: asyncio.TimerHandle | None = None
 
     async def start(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> int:
@@ -54,7 +54,7 @@ class Front:
             )
             bound = self._server.sockets[0]
         else:
-            self._server = EncryptedServer((host, port), tls, self._accept, self._has_room)
+            self._server = TlsListener((host, port), tls, self._accept, self._can_accept)
             bound = self._server.socket
         self._sweep()
         return int(bound.getsockname()[1])
@@ -63,26 +63,26 @@ class Front:
         """Do what goes on beside requests, until cancelled: handshakes, keys of who signs JWTs."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keys.run())
-            if isinstance(self._server, EncryptedServer):
+            if isinstance(self._server, TlsListener):
                 group.create_task(self._server.run())
 
     def _accept(self) -> "_Connection":
-        return _Connection(self.hub, self._connections)
+        return _Connection(self.state, self._connections)
 
-    def _has_room(self, beside: int) -> bool:
-        return len(self._connections) + beside < self.hub.limits.connections_max
+    def _can_accept(self, handshakes: int) -> bool:
+        return len(self._connections) + handshakes < self.state.limits.connections_max
 
     async def drain(self, timeout_s: float) -> bool:
         """Accept nobody, answer what was asked, and say whether all of it was answered."""
         assert self._server is not None
         self._server.close()
-        self.hub.draining = True
-        self.hub.streams.cut_all()
+        self.state.draining = True
+        self.state.streams.abort_all()
         self._sweep_once()
-        give_up_s = self._loop.time() + timeout_s
-        while self.hub.requests_in_flight and self._loop.time() < give_up_s:  # noqa: ASYNC110 - once
+        deadline_s = self._loop.time() + timeout_s
+        while self.state.requests_in_flight and self._loop.time() < deadline_s:  # noqa: ASYNC110 - once
             await asyncio.sleep(0.005)
-        return not self.hub.requests_in_flight
+        return not self.state.requests_in_flight
 
     async def close(self) -> None:
         """End all connections at once."""
@@ -101,7 +101,7 @@ class Front:
 
     def _sweep_once(self) -> None:
         now_s = self._loop.time()
-        self.hub.streams.sweep(now_s)
+        self.state.streams.sweep(now_s)
         for connection in list(self._connections):
             connection.expire(now_s)
 
@@ -109,69 +109,73 @@ class Front:
 class _Connection(asyncio.Protocol):
     """Carries bytes between a socket and whichever protocol they turn out to be."""
 
-    def __init__(self, hub: Hub, connections: "set[_Connection]") -> None:
-        self._hub, self._connections = hub, connections
+    def __init__(self, state: ServerState, connections: "set[_Connection]") -> None:
+        self._state, self._connections = state, connections
         self._transport: asyncio.Transport | None = None
-        self._speaks: Http1 | Http2 | None = None
-        self._first = b""
-        self._began_s = hub.now_s()
+        self._protocol: Http1 | Http2 | None = None
+        self._first_bytes = b""
+        self._began_s = state.now_s()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the shape of asyncio.Transport and not its class
         self._transport = transport = cast("asyncio.Transport", transport)
-        if len(self._connections) >= self._hub.limits.connections_max or self._hub.draining:
+        if len(self._connections) >= self._state.limits.connections_max or self._state.draining:
             transport.abort()
             return
         self._connections.add(self)
-        self._hub.connections = len(self._connections)
+        self._state.connections = len(self._connections)
         transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
 
     def data_received(self, data: bytes) -> None:
-        if self._speaks is not None:
-            self._speaks.feed(data)
+        if self._protocol is not None:
+            self._protocol.feed(data)
             return
         assert self._transport is not None
-        self._first += data
-        if self._first.startswith(_PREFACE):
-            self._speaks = Http2(self._hub, self._transport)
-        elif self._first.startswith(b"PRI ") and not _PREFACE.startswith(self._first):
-            self._speaks = http1 = Http1(self._hub, self._transport, self._switch)
+        self._first_bytes += data
+        if self._first_bytes.startswith(_PREFACE):
+            self._protocol = Http2(self._state, self._transport)
+        elif self._first_bytes.startswith(b"PRI ") and not _PREFACE.startswith(self._first_bytes):
+            self._protocol = http1 = Http1(self._state, self._transport, self._switch)
             http1.refuse()
-        elif not _PREFACE.startswith(self._first):
-            self._speaks = Http1(self._hub, self._transport, self._switch)
+        elif not _PREFACE.startswith(self._first_bytes):
+            self._protocol = Http1(self._state, self._transport, self._switch)
         else:
             return
-        first, self._first = self._first, b""
-        self._speaks.feed(first)
+        first, self._first_bytes = self._first_bytes, b""
+        self._protocol.feed(first)
 
     def _switch(self, http2: Http2) -> None:
-        self._speaks = http2
+        self._protocol = http2
 
     def eof_received(self) -> bool:
         """A client that only half closes still gets its answer; TLS knows no such thing."""
         assert self._transport is not None
         if self._transport.get_extra_info("sslcontext") is not None:
             return False
-        return self._speaks is not None and isinstance(self._speaks, Http1) and self._speaks.eof()
+        return (
+            self._protocol is not None
+            and isinstance(self._protocol, Http1)
+            and self._protocol.eof()
+        )
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's name
         self._connections.discard(self)
-        self._hub.connections = len(self._connections)
-        if self._speaks is not None:
-            self._speaks.lost()
+        self._state.connections = len(self._connections)
+        if self._protocol is not None:
+            self._protocol.lost()
 
     def pause_writing(self) -> None:
-        if self._speaks is not None:
-            self._speaks.pause()
+        if self._protocol is not None:
+            self._protocol.pause()
 
     def resume_writing(self) -> None:
-        if self._speaks is not None:
-            self._speaks.resume()
+        if self._protocol is not None:
+            self._protocol.resume()
 
     def expire(self, now_s: float) -> None:
-        if self._speaks is not None:
-            self._speaks.expire(now_s)
-        elif now_s - self._began_s > self._hub.limits.request_s or self._hub.draining:
+        if self._protocol is not None:
+            self._protocol.expire(now_s)
+        elif now_s - self._began_s > self._state.limits.request_s or self._state.draining:
             self.abort()
 
     def abort(self) -> None:

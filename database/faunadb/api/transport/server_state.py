@@ -8,16 +8,16 @@ import asyncio
 from collections.abc import Callable
 
 from faunadb.api.limits import Limits
-from faunadb.api.responses import Response, refusal
+from faunadb.api.responses import Response, error_response
 from faunadb.api.routes import Request, Respond, Routes
-from faunadb.api.streams import Streaming, Streams
+from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 
-REFUSAL_S = 0.01  # how long a refused request waits for its answer: it may come in a loop
+THROTTLE_S = 0.01  # how long a refused request waits for its answer: it may come in a loop
 
 
-class Hub:
+class ServerState:
     """Counts what is under way; `now_s` is the monotonic clock of the loop."""
 
     def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
@@ -28,11 +28,11 @@ class Hub:
         self.bodies_bytes = 0
         self.unsent_bytes = 0  # of answers that clients have not read yet
         self.requests_total = 0
-        self.faults_total = 0  # requests that the database failed on by a fault of its own
+        self.internal_errors_total = 0  # requests that the database failed on by a fault of its own
         self.durations = Histogram()
         self.draining = False  # answer what was asked, then close
-        self.too_large = refusal(RequestTooLarge("Request entity is too large"))
-        self.too_many = refusal(TooManyPending("Too many pending requests", retry_after_s=1))
+        self.too_large = error_response(RequestTooLarge("Request entity is too large"))
+        self.too_many = error_response(TooManyPending("Too many pending requests", retry_after_s=1))
 
     def dispatch(self, request: Request, respond: Respond) -> None:
         """Handle a request, or refuse it when too many are under way."""
@@ -43,12 +43,12 @@ class Hub:
         self.requests_in_flight += 1
         began_s = self.now_s()
 
-        def done(response: Response | Streaming) -> None:
+        def done(response: Response | StreamingResponse) -> None:
             self.requests_in_flight -= 1
-            self.faults_total += response.status == 500
+            self.internal_errors_total += response.status == 500
             self.durations.add(self.now_s() - began_s)
-            if isinstance(response, Response) and response.waits:
-                asyncio.get_running_loop().call_later(REFUSAL_S, respond, response)
+            if isinstance(response, Response) and response.throttled:
+                asyncio.get_running_loop().call_later(THROTTLE_S, respond, response)
             else:
                 respond(response)
 

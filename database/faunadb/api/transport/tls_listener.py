@@ -11,11 +11,11 @@ from collections.abc import Callable
 
 BACKLOG = 1024
 HANDSHAKE_S = 10.0
-NO_DESCRIPTOR_S = 0.1  # to wait when the process has too many open files
+ACCEPT_RETRY_S = 0.1  # to wait when the process has too many open files
 
 
-class EncryptedServer:
-    """Listens on one address; `accept` makes a protocol, `has_room` is asked with each socket.
+class TlsListener:
+    """Listens on one address; `accept` makes a protocol, `can_accept` is asked with each socket.
 
     Nobody is answered before `run`. Raises OSError when the address cannot be had.
     """
@@ -25,9 +25,9 @@ class EncryptedServer:
         address: tuple[str, int],
         tls: ssl.SSLContext,
         accept: Callable[[], asyncio.Protocol],
-        has_room: Callable[[int], bool],
+        can_accept: Callable[[int], bool],
     ) -> None:
-        self._tls, self._accept, self._has_room = tls, accept, has_room
+        self._tls, self._accept, self._can_accept = tls, accept, can_accept
         self._loop = asyncio.get_running_loop()
         self._handshakes = 0
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
@@ -41,10 +41,10 @@ class EncryptedServer:
                 try:
                     accepted, _ = await self._loop.sock_accept(self.socket)
                 except OSError:  # closed, or too many open files
-                    await asyncio.sleep(NO_DESCRIPTOR_S)
+                    await asyncio.sleep(ACCEPT_RETRY_S)
                     continue
-                if self._has_room(self._handshakes):
-                    group.create_task(self._agree(accepted))
+                if self._can_accept(self._handshakes):
+                    group.create_task(self._handshake(accepted))
                 else:
                     accepted.close()
 
@@ -53,7 +53,7 @@ class EncryptedServer:
         self._loop.remove_reader(self.socket)
         self.socket.close()
 
-    async def _agree(self, accepted: socket.socket) -> None:
+    async def _handshake(self, accepted: socket.socket) -> None:
         self._handshakes += 1
         try:
             await self._loop.connect_accepted_socket(

@@ -12,9 +12,9 @@ from random import getrandbits  # names of traces are no secrets
 _TRACE = re.compile(r"[0-9a-fA-F]{2}-([0-9a-fA-F]{32})-[0-9a-fA-F]{16}-[0-9a-fA-F]{2}")
 
 
-def answer_trace(asked: str | None) -> str:
-    """Return the `traceparent` of the answer to a request that brought `asked`."""
-    found = None if asked is None else _TRACE.fullmatch(asked)
+def response_traceparent(request_traceparent: str | None) -> str:
+    """Return the `traceparent` of the answer to a request that brought `request_traceparent`."""
+    found = None if request_traceparent is None else _TRACE.fullmatch(request_traceparent)
     if found is None:
         return f"00-{getrandbits(128):032x}-{getrandbits(64):016x}-00"
     return f"00-{found[1].lower()}-{getrandbits(64):016x}-00"

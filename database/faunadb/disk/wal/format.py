@@ -45,8 +45,8 @@ _FRAME_CRC = struct.Struct("<I")
 _FRAME_NUMBER = struct.Struct("<I")
 FRAME_HEADER_BYTES = _FRAME_HEAD.size + _FRAME_CRC.size + _FRAME_NUMBER.size
 _HARD_STATE = struct.Struct("<QQQ")
-_TWIN = struct.Struct("<QQ")
-TWIN_BYTES = _TWIN.size
+_MIRROR = struct.Struct("<QQ")
+MIRROR_BYTES = _MIRROR.size
 _OPERATION = struct.Struct("<BI")
 _TRUNCATE = struct.Struct("<Q")
 _RESTART = struct.Struct("<QQ")
@@ -77,14 +77,14 @@ class SegmentHeader(msgspec.Struct, frozen=True):
 
 class FrameKind(IntEnum):
     DATA = 1
-    TWIN = 2
+    MIRROR = 2
 
 
 class FrameFlag(IntFlag):
     """TWIN_FOLLOWS: a twin is written under the same fsync. JOINED: SAFETY 23, never unset."""
 
     NONE = 0
-    TWIN_FOLLOWS = 1
+    MIRROR_FOLLOWS = 1
     JOINED = 2
 
 
@@ -199,7 +199,7 @@ def decode_header(block: bytes) -> SegmentHeader:
 # ---------------------------------------------------------------- frames
 
 
-def seed_of(salt: bytes) -> int:
+def crc_seed(salt: bytes) -> int:
     """Return what a segment's checksums start from."""
     return crc32c(salt)
 
@@ -336,16 +336,16 @@ def _decode_operation(kind: int, body: memoryview) -> Operation:
     raise Malformed(f"operation of unknown kind {kind} or wrong length")
 
 
-def encode_twin(hard_state: HardState) -> bytes:
+def encode_mirror(hard_state: HardState) -> bytes:
     """Return the payload of a TWIN frame: term and vote once more, and nothing else."""
-    return _TWIN.pack(hard_state.term, hard_state.vote)
+    return _MIRROR.pack(hard_state.term, hard_state.vote)
 
 
-def decode_twin(payload: bytes | memoryview) -> tuple[Term, MemberId]:
-    """Undo `encode_twin`. Raises `Malformed` for anything else."""
-    if len(payload) != _TWIN.size:
+def decode_mirror(payload: bytes | memoryview) -> tuple[Term, MemberId]:
+    """Undo `encode_mirror`. Raises `Malformed` for anything else."""
+    if len(payload) != _MIRROR.size:
         raise Malformed("a twin holds term and vote")
-    term, vote = _TWIN.unpack(payload)
+    term, vote = _MIRROR.unpack(payload)
     _bounded(term, vote)
     return Term(term), MemberId(vote)
 

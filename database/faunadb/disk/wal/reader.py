@@ -13,7 +13,6 @@ meanwhile. What is read from one that was is of another salt and does not verify
 ends early; it is never wrong.
 """
 
-import re
 from collections import deque
 from collections.abc import Generator, Iterator, Sequence
 from itertools import pairwise
@@ -30,22 +29,21 @@ from faunadb.disk.wal.format import (
     SegmentHeader,
     Truncate,
     claimed_bytes,
+    crc_seed,
     decode_data,
     decode_frame,
     decode_header,
-    seed_of,
 )
-from faunadb.disk.wal.writer import DIRECTORY, segment_path
+from faunadb.disk.wal.writer import list_segments, segment_path
 from faunadb.errors import Malformed
 from faunadb.ports import Files
-from faunadb.raft.entries import NOTHING, Entry, EntryId, Index, MemberId
+from faunadb.raft.entries import NO_ENTRY, Entry, EntryId, Index, MemberId
 from faunadb.raft.events import LogRead, ReadLog
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.messages import APPEND_BYTES_MAX
 
 BLOCK_BYTES = 1024 * 1024  # of a segment that are read at once; a longer frame is read whole
-PLACES_MAX = 8  # readers that go on where they were; a ninth begins anew
-_NAME = re.compile(r"([0-9a-f]{16})\.wal")
+CURSORS_MAX = 8  # readers that go on where they were; a ninth begins anew
 
 
 def oldest_index(files: Files) -> Index | None:
@@ -54,24 +52,24 @@ def oldest_index(files: Files) -> Index | None:
     return Index(headers[0].first_index) if headers else None
 
 
-class Piece(NamedTuple):
+class EntryBatch(NamedTuple):
     """Consecutive committed entries, and the one before them if the log says which it is."""
 
     prev: EntryId | None
     entries: tuple[Entry, ...]
 
 
-def read_committed(files: Files, start: Index, bytes_max: int) -> Iterator[Piece]:
+def read_committed(files: Files, start: Index, bytes_max: int) -> Iterator[EntryBatch]:
     """Yield committed entries from `start` on: `bytes_max` at once, or a single larger one.
 
     Ends early, or at once, where the segments do not lead on. Raises OSError.
     """
     headers = _headers(files)
-    began = [at for at, header in enumerate(headers) if header.first_index < start]
-    if not began and not (headers and headers[0].first_index == start):
+    earlier = [at for at, header in enumerate(headers) if header.first_index < start]
+    if not earlier and not (headers and headers[0].first_index == start):
         return
     replay = _Replay(start, bytes_max)
-    for frame in _all_frames(files, headers[began[-1] if began else 0 :]):
+    for frame in _all_frames(files, headers[earlier[-1] if earlier else 0 :]):
         if not replay.data(frame):
             break
         while replay.ready_bytes >= bytes_max:
@@ -89,31 +87,30 @@ class LogReader:
 
     def __init__(self, files: Files) -> None:
         self._files = files
-        self._places: dict[MemberId, tuple[LogRead, Iterator[Piece]]] = {}
+        self._cursors: dict[MemberId, tuple[LogRead, Iterator[EntryBatch]]] = {}
 
-    def read(self, wanted: ReadLog) -> LogRead:
-        """Return what follows `wanted.after`. Raises OSError."""
-        read, pieces = self._places.pop(wanted.to, (None, iter(())))
-        if read is None or read.after != wanted.after:
-            goes_on = read is not None and read.entries[-1].index == wanted.after
-            piece = next(pieces, None) if goes_on else None
-            if piece is None:
-                pieces = read_committed(self._files, Index(wanted.after + 1), APPEND_BYTES_MAX)
-                piece = next(pieces, None)
-            if piece is None or piece.prev is None:
-                return LogRead(wanted.to, wanted.after, None, ())
-            read = LogRead(wanted.to, wanted.after, piece.prev, piece.entries)
-        self._places[wanted.to] = read, pieces
-        while len(self._places) > PLACES_MAX:
-            del self._places[next(iter(self._places))]
+    def read(self, request: ReadLog) -> LogRead:
+        """Return what follows `request.after`. Raises OSError."""
+        read, batches = self._cursors.pop(request.to, (None, iter(())))
+        if read is None or read.after != request.after:
+            continues = read is not None and read.entries[-1].index == request.after
+            batch = next(batches, None) if continues else None
+            if batch is None:
+                batches = read_committed(self._files, Index(request.after + 1), APPEND_BYTES_MAX)
+                batch = next(batches, None)
+            if batch is None or batch.prev is None:
+                return LogRead(request.to, request.after, None, ())
+            read = LogRead(request.to, request.after, batch.prev, batch.entries)
+        self._cursors[request.to] = read, batches
+        while len(self._cursors) > CURSORS_MAX:
+            del self._cursors[next(iter(self._cursors))]
         return read
 
 
 def _headers(files: Files) -> list[SegmentHeader]:
     """Return the headers of the newest segments that follow one another without a hole."""
-    seqs = [int(match[1], 16) for name in files.list(DIRECTORY) if (match := _NAME.fullmatch(name))]
     found: list[SegmentHeader] = []
-    for seq in sorted(seqs):
+    for seq in list_segments(files):
         try:
             header = decode_header(_read_header(files, seq))
         except Malformed:
@@ -172,7 +169,7 @@ class _Window:
     """
 
     def __init__(self, files: Files, header: SegmentHeader) -> None:
-        self._files, self._path, self._seed = files, segment_path(header.seq), seed_of(header.salt)
+        self._files, self._path, self._seed = files, segment_path(header.seq), crc_seed(header.salt)
         self._start, self._block = 0, b""
 
     def frame(self, at: int) -> Frame | None:
@@ -211,7 +208,7 @@ class _Replay:
     def __init__(self, start: Index, bytes_max: int) -> None:
         self._expected: int = start  # the next entry that is handed out
         self._bytes_max = bytes_max
-        self._prev: EntryId | None = NOTHING if start == 1 else None  # before what is handed out
+        self._prev: EntryId | None = NO_ENTRY if start == 1 else None  # before what is handed out
         self._pending: list[Entry] = []  # from `expected` on, not known to be committed yet
         self._ready: deque[Entry] = deque()
         self.ready_bytes = 0
@@ -222,12 +219,12 @@ class _Replay:
             hard_state, operations = decode_data(frame.payload)
         except Malformed:
             return False
-        if not all(self._do(operation) for operation in operations):
+        if not all(self._apply(operation) for operation in operations):
             return False
         self._commit(hard_state.commit)
         return True
 
-    def take(self) -> Piece:
+    def take(self) -> EntryBatch:
         """Return the next entries: at least one, and as many as one message may carry."""
         taken = [self._ready.popleft()]
         size = len(taken[0].raw)
@@ -238,9 +235,9 @@ class _Replay:
             taken.append(self._ready.popleft())
         self.ready_bytes -= sum(len(entry.raw) for entry in taken)
         prev, self._prev = self._prev, taken[-1].id
-        return Piece(prev, tuple(taken))
+        return EntryBatch(prev, tuple(taken))
 
-    def _do(self, operation: Operation) -> bool:
+    def _apply(self, operation: Operation) -> bool:
         match operation:
             case Append(entries):
                 return self._append(entries)
@@ -249,21 +246,21 @@ class _Replay:
                 return True
             case Restart(id_):
                 self._pending.clear()
-                self._note_prev(id_)
+                self._record_prev(id_)
                 return id_.index < self._expected
         raise AssertionError(operation)
 
     def _append(self, entries: Sequence[Entry]) -> bool:
         known = max(0, self._expected - entries[0].index)
         if known:
-            self._note_prev(entries[min(known, len(entries)) - 1].id)
+            self._record_prev(entries[min(known, len(entries)) - 1].id)
         wanted = entries[known:]
         if wanted and wanted[0].index != self._expected + len(self._pending):
             return False
         self._pending += wanted
         return True
 
-    def _note_prev(self, id_: EntryId) -> None:
+    def _record_prev(self, id_: EntryId) -> None:
         """Remember what stands before the first entry that is handed out; the newest counts."""
         if id_.index == self._expected - 1 and not self._ready:
             self._prev = id_

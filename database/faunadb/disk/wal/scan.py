@@ -10,11 +10,10 @@ synced entry or vote can cost the cluster committed data.
     bad frame in a sealed segment                `Corrupt`
 
 House rules: reads only. Trap: the last frame read may be in the page cache and not on the disk
-(SAFETY 14); `LogScan.opening` repeats it in a new segment, whose header leaves it out.
+(SAFETY 14); `LogScan.start` repeats it in a new segment, whose header leaves it out.
 """
 
 import itertools
-import re
 
 import msgspec
 
@@ -30,20 +29,21 @@ from faunadb.disk.wal.format import (
     SegmentHeader,
     Truncate,
     claimed_bytes,
+    crc_seed,
     decode_data,
     decode_frame,
     decode_header,
-    decode_twin,
+    decode_mirror,
     find_frames,
-    seed_of,
 )
 from faunadb.disk.wal.writer import (
     DIRECTORY,
+    PREALLOCATED,
     SEQ_FIRST,
-    SPARE,
-    Opening,
-    Sealed,
+    SealedSegment,
     WalLimits,
+    WalStart,
+    list_segments,
     segment_path,
 )
 from faunadb.errors import Corrupt, Malformed
@@ -51,7 +51,6 @@ from faunadb.ports import File, Files, Identity
 from faunadb.raft.entries import Entry, EntryId, EntryKind, HardState, Index
 
 READ_AHEAD_BYTES = 64 * 1024  # fresh memory for a whole segment costs more than reading it
-_NAME = re.compile(r"([0-9a-f]{16})\.wal")
 
 
 class LogScan(msgspec.Struct, frozen=True):
@@ -61,17 +60,14 @@ class LogScan(msgspec.Struct, frozen=True):
     joined: bool
     entries: tuple[Entry, ...]
     last_index: int
-    opening: Opening
+    start: WalStart
     newest: tuple[int, int, int] | None  # seq, end and last checksum of the newest segment
     incarnation: int  # of the newest segment; 0 without one
 
 
 def scan_log(files: Files, identity: Identity, limits: WalLimits) -> LogScan:
     """Read all segments. Raises `Corrupt` when something that was synced is missing or damaged."""
-    seqs = sorted(
-        int(match[1], 16) for name in files.list(DIRECTORY) if (match := _NAME.fullmatch(name))
-    )
-    headers = [_read_header(files, seq, identity) for seq in seqs]
+    headers = [_read_header(files, seq, identity) for seq in list_segments(files)]
     for before, after in itertools.pairwise(headers):
         _check_chain(before, after)
     replay = _Replay(headers[0].first_index - 1 if headers else 0, limits.memory_bytes)
@@ -84,7 +80,7 @@ def scan_log(files: Files, identity: Identity, limits: WalLimits) -> LogScan:
             f"entries up to {replay.hard_state.commit} were committed,"
             f" but the log ends at {replay.last_index}",
         )
-    return replay.result(_has_spare(files, limits))
+    return replay.result(_has_preallocated(files, limits))
 
 
 def _read_header(files: Files, seq: int, identity: Identity) -> SegmentHeader:
@@ -92,8 +88,8 @@ def _read_header(files: Files, seq: int, identity: Identity) -> SegmentHeader:
     file = files.open(path)
     try:
         header = decode_header(file.pread(HEADER_BYTES, 0))
-    except Malformed as problem:
-        raise Corrupt("header", f"{path}: {problem}") from problem
+    except Malformed as error:
+        raise Corrupt("header", f"{path}: {error}") from error
     finally:
         file.close()
     if header.seq != seq:
@@ -114,10 +110,10 @@ def _check_chain(before: SegmentHeader, after: SegmentHeader) -> None:
         raise Corrupt("chain", f"segment {after.seq} is of an earlier incarnation")
 
 
-def _has_spare(files: Files, limits: WalLimits) -> bool:
-    if SPARE.rpartition("/")[2] not in files.list(DIRECTORY):
+def _has_preallocated(files: Files, limits: WalLimits) -> bool:
+    if PREALLOCATED.rpartition("/")[2] not in files.list(DIRECTORY):
         return False
-    file = files.open(SPARE)
+    file = files.open(PREALLOCATED)
     try:
         return file.size() == limits.segment_bytes
     finally:
@@ -135,15 +131,18 @@ class _Replay:
         self.entries: list[Entry] = []
         self.hard_state = HardState()
         self.joined = False
-        self.sealed: list[Sealed] = []
+        self.sealed: list[SealedSegment] = []
         self.newest: tuple[int, int, int] | None = None
         self.incarnation = 0
         self._operations: tuple[Operation, ...] = ()  # of the last DATA frame
         self._first_index = last_index + 1  # before that frame
-        self._start = (HEADER_BYTES, 0)  # where that frame starts, and the checksum before it
+        self._last_frame_start = (
+            HEADER_BYTES,
+            0,
+        )  # where that frame starts, and the checksum before it
         self._index_max = 0
         self._memory_bytes = memory_bytes
-        self._held_bytes = 0  # of `entries`
+        self._payload_bytes = 0  # of `entries`
         self._hollow_count = 0  # of `entries`, at the beginning
 
     def begin(self, header: SegmentHeader) -> None:
@@ -154,44 +153,44 @@ class _Replay:
                 f" but the log before it ends at {self.last_index}",
             )
         self._operations, self._first_index = (), header.first_index
-        self._start = (HEADER_BYTES, 0)
+        self._last_frame_start = (HEADER_BYTES, 0)
         self._index_max = 0
 
     def data(self, frame: Frame, offset: int, crc_before: int) -> None:
         hard_state, operations = decode_data(frame.payload)
         self._operations, self._first_index = operations, self.last_index + 1
-        self._start = (offset, crc_before)
+        self._last_frame_start = (offset, crc_before)
         self.hard_state = hard_state
         self.joined = self.joined or FrameFlag.JOINED in frame.flags
         for operation in operations:
-            self._do(operation, frame)
-        self._forget()
+            self._apply(operation, frame)
+        self._evict_payloads()
 
-    def twin(self, frame: Frame, *, alone: bool) -> None:
-        """Take over term and vote; `alone`: the frame that it repeats is torn."""
-        term, vote = decode_twin(frame.payload)
-        if not alone and (term, vote) != (self.hard_state.term, self.hard_state.vote):
+    def mirror(self, frame: Frame, *, data_frame_torn: bool) -> None:
+        """Take over term and vote; `data_frame_torn`: the frame that it repeats is torn."""
+        term, vote = decode_mirror(frame.payload)
+        if not data_frame_torn and (term, vote) != (self.hard_state.term, self.hard_state.vote):
             raise Malformed("a twin contradicts its frame")
         self.hard_state = HardState(term, vote, self.hard_state.commit)
 
     def end(self, header: SegmentHeader, end: int, crc: int, size_bytes: int) -> None:
-        self.sealed.append(Sealed(header.seq, self._index_max, size_bytes))
+        self.sealed.append(SealedSegment(header.seq, self._index_max, size_bytes))
         self.newest = (header.seq, end, crc)
         self.incarnation = header.incarnation
 
-    def result(self, spare: bool) -> LogScan:  # noqa: FBT001 - one caller
+    def result(self, preallocated: bool) -> LogScan:  # noqa: FBT001 - one caller
         seq = self.sealed[-1].seq + 1 if self.sealed else SEQ_FIRST
-        opening = Opening(
+        start = WalStart(
             hard_state=self.hard_state,
             joined=self.joined,
             operations=self._operations,
             seq=seq,
             first_index=self._first_index,
-            previous_end=self._start[0] if self.sealed else 0,
-            previous_crc=self._start[1],
+            previous_end=self._last_frame_start[0] if self.sealed else 0,
+            previous_crc=self._last_frame_start[1],
             last_index=self.last_index,
             sealed=tuple(self.sealed),
-            spare=spare,
+            preallocated=preallocated,
             reopened=bool(self.sealed),
         )
         return LogScan(
@@ -199,23 +198,23 @@ class _Replay:
             joined=self.joined,
             entries=tuple(self.entries),
             last_index=self.last_index,
-            opening=opening,
+            start=start,
             newest=self.newest,
             incarnation=self.incarnation,
         )
 
-    def _forget(self) -> None:
+    def _evict_payloads(self) -> None:
         """Let bytes go that are on disk for whoever needs them."""
-        while self._held_bytes > self._memory_bytes and self._hollow_count < len(self.entries):
+        while self._payload_bytes > self._memory_bytes and self._hollow_count < len(self.entries):
             entry = self.entries[self._hollow_count]
             if entry.index > self.hard_state.commit:
                 return
             if entry.kind is not EntryKind.CONFIGURATION:
-                self.entries[self._hollow_count] = entry.hollow()
-            self._held_bytes -= len(entry.raw)
+                self.entries[self._hollow_count] = entry.as_stub()
+            self._payload_bytes -= len(entry.raw)
             self._hollow_count += 1
 
-    def _do(self, operation: Operation, frame: Frame) -> None:
+    def _apply(self, operation: Operation, frame: Frame) -> None:
         match operation:
             case Append(entries):
                 if entries[0].index != self.last_index + 1:
@@ -225,18 +224,18 @@ class _Replay:
                         f" to a log that ends at {self.last_index}",
                     )
                 self.entries += entries
-                self._held_bytes += sum(len(entry.raw) for entry in entries)
+                self._payload_bytes += sum(len(entry.raw) for entry in entries)
                 self.last_index = entries[-1].index
                 self._index_max = max(self._index_max, self.last_index)
             case Truncate(start):
                 kept = max(0, len(self.entries) - max(0, self.last_index - start + 1))
-                self._held_bytes -= sum(len(entry.raw) for entry in self.entries[kept:])
+                self._payload_bytes -= sum(len(entry.raw) for entry in self.entries[kept:])
                 del self.entries[kept:]
                 self._hollow_count = min(self._hollow_count, kept)
                 self.last_index = min(self.last_index, start - 1)
             case Restart(id_):
                 self.entries.clear()
-                self._held_bytes = self._hollow_count = 0
+                self._payload_bytes = self._hollow_count = 0
                 self.last_index = id_.index
                 self._index_max = max(self._index_max, id_.index)
 
@@ -248,50 +247,50 @@ def _read_segment(
     replay.begin(header)
     file = files.open(segment_path(header.seq))
     try:
-        walk = _Walk(replay, header, file)
+        scanner = _SegmentScanner(replay, header, file)
         if successor is None:
-            walk.to_tail()
+            scanner.scan_newest()
         else:
-            walk.to(successor)
+            scanner.scan_sealed(successor)
     finally:
         file.close()
-    replay.end(header, walk.at, walk.crc, walk.size_bytes)
+    replay.end(header, scanner.at, scanner.crc, scanner.size_bytes)
 
 
-class _Walk:
+class _SegmentScanner:
     """Goes through the frames of one segment."""
 
     def __init__(self, replay: _Replay, header: SegmentHeader, file: File) -> None:
         self.at, self.crc = HEADER_BYTES, 0
         self.size_bytes = file.size()
         self._number = 0
-        self._twin_expected = False
+        self._mirror_expected = False
         self._replay, self._header, self._file = replay, header, file
         self._ahead = memoryview(b"")  # what was read from `at` on
-        self._seed = seed_of(header.salt)
+        self._seed = crc_seed(header.salt)
 
-    def to(self, successor: SegmentHeader) -> None:
+    def scan_sealed(self, successor: SegmentHeader) -> None:
         """Read a sealed segment; every frame of it was synced."""
         while self.at < successor.previous_end:
             try:
-                self._next()
-            except Malformed as problem:
-                raise Corrupt("frame", f"{self._place()}: {problem}") from problem
+                self._replay_next_frame()
+            except Malformed as error:
+                raise Corrupt("frame", f"{self._location()}: {error}") from error
         if (self.at, self.crc) != (successor.previous_end, successor.previous_crc):
             raise Corrupt("chain", f"segment {self._header.seq} does not end as its successor says")
 
-    def to_tail(self) -> None:
+    def scan_newest(self) -> None:
         """Read the newest segment up to the last frame that verifies."""
         while self.at < self.size_bytes:
             try:
-                self._next()
-            except Malformed as problem:
-                self._torn(problem)
+                self._replay_next_frame()
+            except Malformed as error:
+                self._check_torn_tail(error)
                 break
         if self._header.reopened and self._number == 0:
-            raise Corrupt("frame", f"{self._place()}: the first frame was synced and is gone")
+            raise Corrupt("frame", f"{self._location()}: the first frame was synced and is gone")
 
-    def _next(self) -> None:
+    def _replay_next_frame(self) -> None:
         """Replay the frame here. Raises `Malformed` when none verifies, `Corrupt` when it lies."""
         self._read(FRAME_HEADER_BYTES)
         if len(self._ahead) >= FRAME_HEADER_BYTES:
@@ -299,16 +298,21 @@ class _Walk:
         frame = decode_frame(self._ahead, 0, self._seed)
         if frame.number > self._number:
             raise Malformed(f"frame {frame.number} stands in the place of {self._number}")
-        if frame.number != self._number or (frame.kind is FrameKind.TWIN) != self._twin_expected:
-            raise Corrupt("frame", f"{self._place()} is whole, but not the one that belongs here")
+        if (
+            frame.number != self._number
+            or (frame.kind is FrameKind.MIRROR) != self._mirror_expected
+        ):
+            raise Corrupt(
+                "frame", f"{self._location()} is whole, but not the one that belongs here"
+            )
         try:
             if frame.kind is FrameKind.DATA:
                 self._replay.data(frame, self.at, self.crc)
             else:
-                self._replay.twin(frame, alone=False)
-        except Malformed as problem:
-            raise Corrupt("frame", f"{self._place()} is whole, but {problem}") from problem
-        self._twin_expected = FrameFlag.TWIN_FOLLOWS in frame.flags
+                self._replay.mirror(frame, data_frame_torn=False)
+        except Malformed as error:
+            raise Corrupt("frame", f"{self._location()} is whole, but {error}") from error
+        self._mirror_expected = FrameFlag.MIRROR_FOLLOWS in frame.flags
         self.at, self.crc, self._number = self.at + frame.end, frame.crc, self._number + 1
         self._ahead = self._ahead[frame.end :]
 
@@ -319,23 +323,23 @@ class _Walk:
             length = min(wanted_bytes + READ_AHEAD_BYTES, left_bytes)
             self._ahead = memoryview(self._file.pread(length, self.at))
 
-    def _torn(self, problem: Malformed) -> None:
+    def _check_torn_tail(self, error: Malformed) -> None:
         """Decide whether the frame here was never synced. Raises `Corrupt` when it was."""
         self._read(self.size_bytes)
         later = list(find_frames(self._ahead, 0, self._seed, self._number + 1))
         if not later:
             return
-        twin = later[0]
-        only_twin = len(later) == 1 and twin.kind is FrameKind.TWIN
-        if only_twin and twin.number == self._number + 1 and not self._twin_expected:
-            self._replay.twin(twin, alone=True)
+        mirror = later[0]
+        only_mirror = len(later) == 1 and mirror.kind is FrameKind.MIRROR
+        if only_mirror and mirror.number == self._number + 1 and not self._mirror_expected:
+            self._replay.mirror(mirror, data_frame_torn=True)
             return
         raise Corrupt(
             "frame",
-            f"{self._place()}: {problem}, but frame {later[-1].number} behind it is whole",
-        ) from problem
+            f"{self._location()}: {error}, but frame {later[-1].number} behind it is whole",
+        ) from error
 
-    def _place(self) -> str:
+    def _location(self) -> str:
         return f"frame {self._number} at byte {self.at} of segment {self._header.seq}"
 
 

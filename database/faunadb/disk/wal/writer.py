@@ -6,10 +6,11 @@ durable. The writer thread calls one after the other; the simulator lets things 
 House rules: frame N+1 is written only after the fsync of frame N returned, therefore a valid
 frame behind a damaged one proves damage (scan.py). The write position never moves back. A file
 gets its name `{seq}.wal` only when its header is synced.
-Trap: `cut` and `prepare_spare` may run on another thread than `write` and `sync`; nothing else may.
+Trap: `compact` and `preallocate_segment` may run on another thread than `write` and `sync`; nothing else may.
 """
 
 import errno
+import re
 import threading
 from collections.abc import Callable, Sequence
 
@@ -18,7 +19,7 @@ import msgspec
 from faunadb.disk.space import LAST_RESERVE_BYTES
 from faunadb.disk.wal.format import (
     HEADER_BYTES,
-    TWIN_BYTES,
+    MIRROR_BYTES,
     Append,
     FrameFlag,
     FrameKind,
@@ -26,30 +27,31 @@ from faunadb.disk.wal.format import (
     Restart,
     SegmentHeader,
     Truncate,
+    crc_seed,
     encode_data,
     encode_frame,
     encode_header,
-    encode_twin,
+    encode_mirror,
     frame_bytes,
-    seed_of,
 )
 from faunadb.ports import File, Files, Identity, LogRestart
 from faunadb.raft.entries import HardState, Index
 from faunadb.raft.events import Write
 
 DIRECTORY = "wal"
-SPARE = f"{DIRECTORY}/spare.wal"
-SPARE_TMP = f"{DIRECTORY}/spare.tmp"
+PREALLOCATED = f"{DIRECTORY}/spare.wal"
+PREALLOCATED_TMP = f"{DIRECTORY}/spare.tmp"
 NEW_TMP = f"{DIRECTORY}/new.tmp"
 SEGMENT_BYTES = 64 * 1024 * 1024
 LOG_MEMORY_BYTES = 32 * 1024 * 1024  # of the newest entries; the others are read when needed
 START_BYTES = 1024 * 1024  # of a segment that is needed at once: it must not delay a start
 FRAME_BYTES_MAX = 8 * 1024 * 1024  # where a batch ends; a single larger write is a frame alone
-SPARE_STEP_BYTES = 4 * 1024 * 1024  # a spare is filled and synced in pieces
-FORGET_BYTES = 1024 * 1024  # what was synced is read again only for who is far behind
+PREALLOCATE_STEP_BYTES = 4 * 1024 * 1024  # a spare is filled and synced in pieces
+CACHE_DROP_BYTES = 1024 * 1024  # what was synced is read again only for who is far behind
 PAGE_BYTES = 4096
 SALT_BYTES = 8
 SEQ_FIRST = 1
+_SEGMENT_NAME = re.compile(r"([0-9a-f]{16})\.wal")
 
 
 class WalLimits(msgspec.Struct, frozen=True):
@@ -60,7 +62,7 @@ class WalLimits(msgspec.Struct, frozen=True):
     memory_bytes: int = LOG_MEMORY_BYTES
 
 
-class Sealed(msgspec.Struct, frozen=True):
+class SealedSegment(msgspec.Struct, frozen=True):
     """A segment that is not written any more; it holds nothing after `index_max`."""
 
     seq: int
@@ -68,7 +70,7 @@ class Sealed(msgspec.Struct, frozen=True):
     size_bytes: int
 
 
-class Position(msgspec.Struct, frozen=True):
+class WalPosition(msgspec.Struct, frozen=True):
     """Where the log ends: behind the last frame, whose checksum is `crc`."""
 
     seq: int
@@ -77,7 +79,7 @@ class Position(msgspec.Struct, frozen=True):
     last_index: int
 
 
-class Opening(msgspec.Struct, frozen=True):
+class WalStart(msgspec.Struct, frozen=True):
     """What the first segment of this start repeats and continues; made by scan and recovery."""
 
     hard_state: HardState
@@ -88,14 +90,20 @@ class Opening(msgspec.Struct, frozen=True):
     previous_end: int
     previous_crc: int
     last_index: int  # after `operations`
-    sealed: tuple[Sealed, ...]
-    spare: bool
+    sealed: tuple[SealedSegment, ...]
+    preallocated: bool
     reopened: bool
 
 
 def segment_path(seq: int) -> str:
     """Return where a segment lies."""
     return f"{DIRECTORY}/{seq:016x}.wal"
+
+
+def list_segments(files: Files) -> list[int]:
+    """Return the sequence numbers of all segment files in ascending order."""
+    names = files.list(DIRECTORY)
+    return sorted(int(match[1], 16) for name in names if (match := _SEGMENT_NAME.fullmatch(name)))
 
 
 class Wal:
@@ -105,46 +113,53 @@ class Wal:
         self,
         files: Files,
         identity: Identity,
-        opening: Opening,
-        draw: Callable[[int], bytes],
+        start: WalStart,
+        random_bytes: Callable[[int], bytes],
         limits: WalLimits,
     ) -> None:
-        """Open a new segment that repeats `opening.operations`; durable on return."""
-        self._files, self._identity, self._draw, self._limits = files, identity, draw, limits
+        """Open a new segment that repeats `start.operations`; durable on return."""
+        self._files, self._identity, self._random_bytes, self._limits = (
+            files,
+            identity,
+            random_bytes,
+            limits,
+        )
         self._lock = threading.Lock()
-        self._spare_name = threading.Lock()  # while SPARE becomes a segment, nothing else may be it
-        self._sealed = list(opening.sealed)
-        self._spare = opening.spare
-        self._hard_state, self._joined = opening.hard_state, opening.joined
-        self._last_index = opening.last_index
-        self._seq = opening.seq
+        self._preallocated_name_lock = (
+            threading.Lock()
+        )  # while SPARE becomes a segment, nothing else may be it
+        self._sealed = list(start.sealed)
+        self._preallocated = start.preallocated
+        self._hard_state, self._joined = start.hard_state, start.joined
+        self._last_index = start.last_index
+        self._seq = start.seq
         self._index_max = 0
         self._unsynced = False
-        self._forgotten = 0  # up to where the page cache was told to drop the segment
-        self._file = self._open_with_first_frame(opening)
+        self._cache_dropped_to = 0  # up to where the page cache was told to drop the segment
+        self._file = self._open_with_first_frame(start)
         self._synced_seq = self._seq
 
-    def _open_with_first_frame(self, opening: Opening) -> File:
+    def _open_with_first_frame(self, start: WalStart) -> File:
         """Make header and first frame durable together, then give the segment its name.
 
         The frame stands for one that may not be on the disk, so it must never be missing.
         """
-        payload = encode_data(opening.hard_state, opening.operations)
-        size = max(self._limits.start_bytes, HEADER_BYTES + _length(payload, twin=True))
+        payload = encode_data(start.hard_state, start.operations)
+        size = max(self._limits.start_bytes, HEADER_BYTES + _encoded_length(payload, mirror=True))
         file = self._create(NEW_TMP, size)
         header = self._start_segment(
-            opening.first_index,
-            previous=(opening.previous_end, opening.previous_crc),
+            start.first_index,
+            previous=(start.previous_end, start.previous_crc),
             size=size,
-            reopened=opening.reopened,
+            reopened=start.reopened,
         )
-        block = self._encode(payload, twin=True)
+        block = self._encode(payload, mirror=True)
         file.pwrite(encode_header(header) + block, 0)
         file.fdatasync()
         self._files.rename(NEW_TMP, segment_path(self._seq))
         self._files.fsync_directory(DIRECTORY)
         self._offset += len(block)
-        self._index_max = max(_indexes(opening.operations))
+        self._index_max = max(_highest_indexes(start.operations))
         return file
 
     # ------------------------------------------------------------ writing
@@ -162,17 +177,19 @@ class Wal:
     def write(self, writes: Sequence[Write | LogRestart]) -> None:
         """Write one frame that holds all of `writes`, in order; not durable before `sync`."""
         assert not self._unsynced, "one frame for each fsync"
-        voted = (self._hard_state.term, self._hard_state.vote)
+        old_term_and_vote = (self._hard_state.term, self._hard_state.vote)
         first_index = self._last_index + 1
-        operations = self._take(writes)
+        operations = self._apply_writes(writes)
         payload = encode_data(self._hard_state, operations)
-        twin = voted != (self._hard_state.term, self._hard_state.vote)
-        length = _length(payload, twin=twin)
+        mirror = old_term_and_vote != (self._hard_state.term, self._hard_state.vote)
+        length = _encoded_length(payload, mirror=mirror)
         if self._offset + length > self._size:
             self._roll(first_index, length)
         self._unsynced = True
-        self._index_max = max(self._index_max, *_indexes(operations))
-        self._file.pwrite(self._encode(payload, twin=twin) + self._padding(length), self._offset)
+        self._index_max = max(self._index_max, *_highest_indexes(operations))
+        self._file.pwrite(
+            self._encode(payload, mirror=mirror) + self._padding(length), self._offset
+        )
         self._offset += length
 
     def _padding(self, length: int) -> bytes:
@@ -191,21 +208,23 @@ class Wal:
         self._file.fdatasync()
         self._unsynced = False
         self._synced_seq = self._seq
-        behind = self._offset - self._forgotten
-        if behind >= FORGET_BYTES:
-            self._file.forget(behind, self._forgotten)  # but for a page that is half written
-            self._forgotten = self._offset
+        cached_bytes = self._offset - self._cache_dropped_to
+        if cached_bytes >= CACHE_DROP_BYTES:
+            self._file.drop_cache(
+                cached_bytes, self._cache_dropped_to
+            )  # but for a page that is half written
+            self._cache_dropped_to = self._offset
 
-    def position(self) -> Position:
+    def position(self) -> WalPosition:
         """Return where the log ends. Asserts that all of it is synced."""
         assert not self._unsynced
-        return Position(self._seq, self._offset, self._crc, self._last_index)
+        return WalPosition(self._seq, self._offset, self._crc, self._last_index)
 
     def close(self) -> None:
         """Give the file back. What is not synced stays so."""
         self._file.close()
 
-    def _take(self, writes: Sequence[Write | LogRestart]) -> tuple[Operation, ...]:
+    def _apply_writes(self, writes: Sequence[Write | LogRestart]) -> tuple[Operation, ...]:
         """Turn writes into operations and move the log's end and hard state accordingly."""
         operations: list[Operation] = []
         for write in writes:
@@ -225,30 +244,30 @@ class Wal:
                 self._hard_state = write.hard_state
         return tuple(operations)
 
-    def _encode(self, payload: bytes, *, twin: bool) -> bytes:
+    def _encode(self, payload: bytes, *, mirror: bool) -> bytes:
         """Return the next frame of this segment, with its twin when there must be one."""
         flags = FrameFlag.JOINED if self._joined else FrameFlag.NONE
-        if not twin:
+        if not mirror:
             block, self._crc = encode_frame(
                 FrameKind.DATA, flags, self._number, payload, self._seed
             )
             self._number += 1
             return block
         data, _ = encode_frame(
-            FrameKind.DATA, flags | FrameFlag.TWIN_FOLLOWS, self._number, payload, self._seed
+            FrameKind.DATA, flags | FrameFlag.MIRROR_FOLLOWS, self._number, payload, self._seed
         )
-        second, self._crc = encode_frame(
-            FrameKind.TWIN, flags, self._number + 1, encode_twin(self._hard_state), self._seed
+        mirror_frame, self._crc = encode_frame(
+            FrameKind.MIRROR, flags, self._number + 1, encode_mirror(self._hard_state), self._seed
         )
         self._number += 2
-        return data + second
+        return data + mirror_frame
 
     # ------------------------------------------------------------ segments
 
     def _roll(self, first_index: int, length: int) -> None:
         """Go on in the next segment: the spare one, or a small new one when there is none."""
-        sealed = Sealed(self._seq, self._index_max, self._size)
-        with self._spare_name:
+        sealed = SealedSegment(self._seq, self._index_max, self._size)
+        with self._preallocated_name_lock:
             file = self._open_next(first_index, length)
         self._files.fsync_directory(DIRECTORY)
         self._file.close()
@@ -261,13 +280,15 @@ class Wal:
         """Give the next segment its header and its name, which is not durable yet."""
         end, crc = self._offset, self._crc
         with self._lock:
-            take_spare = self._spare and HEADER_BYTES + length <= self._limits.segment_bytes
-            self._spare = self._spare and not take_spare
+            use_preallocated = (
+                self._preallocated and HEADER_BYTES + length <= self._limits.segment_bytes
+            )
+            self._preallocated = self._preallocated and not use_preallocated
         size = self._limits.segment_bytes
-        if not take_spare:
+        if not use_preallocated:
             size = max(self._limits.start_bytes, HEADER_BYTES + length)
-        path = SPARE if take_spare else NEW_TMP
-        file = self._files.open(SPARE) if take_spare else self._create(NEW_TMP, size)
+        path = PREALLOCATED if use_preallocated else NEW_TMP
+        file = self._files.open(PREALLOCATED) if use_preallocated else self._create(NEW_TMP, size)
         self._seq += 1
         header = self._start_segment(first_index, previous=(end, crc), size=size, reopened=False)
         file.pwrite(encode_header(header), 0)
@@ -279,10 +300,10 @@ class Wal:
         self, first_index: int, *, previous: tuple[int, int], size: int, reopened: bool
     ) -> SegmentHeader:
         """Draw a salt and return the header of segment `_seq`; its frames are numbered from 0."""
-        salt = self._draw(SALT_BYTES)
-        self._seed = seed_of(salt)
+        salt = self._random_bytes(SALT_BYTES)
+        self._seed = crc_seed(salt)
         self._number, self._crc = 0, 0
-        self._offset, self._size, self._forgotten = HEADER_BYTES, size, 0
+        self._offset, self._size, self._cache_dropped_to = HEADER_BYTES, size, 0
         return SegmentHeader(
             cluster_id=self._identity.cluster_id,
             member_id=self._identity.member_id,
@@ -304,43 +325,43 @@ class Wal:
 
     # ------------------------------------------------------------ housekeeping, any thread
 
-    def needs_spare(self) -> bool:
-        """Say whether `prepare_spare` has something to do."""
-        return not self._spare
+    def needs_preallocation(self) -> bool:
+        """Say whether `preallocate_segment` has something to do."""
+        return not self._preallocated
 
-    def prepare_spare(self) -> None:
+    def preallocate_segment(self) -> None:
         """Fill a file with zeros, so that the next segment costs no allocation. Takes a while.
 
         Where the disk has no room for it there is none: segments are small then, and leave the last
         reserve to deletes.
         """
-        room = self._limits.segment_bytes + LAST_RESERVE_BYTES
-        if self._spare or self._files.free_bytes() < room:
+        needed_bytes = self._limits.segment_bytes + LAST_RESERVE_BYTES
+        if self._preallocated or self._files.free_bytes() < needed_bytes:
             return
         try:
-            self._fill_spare()
-        except OSError as problem:
-            if problem.errno != errno.ENOSPC:
+            self._fill_preallocated()
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
                 raise
-            self._files.remove(SPARE_TMP)
+            self._files.remove(PREALLOCATED_TMP)
             return
-        with self._spare_name:
-            self._files.rename(SPARE_TMP, SPARE)
+        with self._preallocated_name_lock:
+            self._files.rename(PREALLOCATED_TMP, PREALLOCATED)
         self._files.fsync_directory(DIRECTORY)
         with self._lock:
-            self._spare = True
+            self._preallocated = True
 
-    def _fill_spare(self) -> None:
-        file = self._files.open(SPARE_TMP, create=True)
+    def _fill_preallocated(self) -> None:
+        file = self._files.open(PREALLOCATED_TMP, create=True)
         try:
             file.truncate(0)
-            for length in range(0, self._limits.segment_bytes, SPARE_STEP_BYTES):
-                file.allocate(min(length + SPARE_STEP_BYTES, self._limits.segment_bytes))
+            for length in range(0, self._limits.segment_bytes, PREALLOCATE_STEP_BYTES):
+                file.allocate(min(length + PREALLOCATE_STEP_BYTES, self._limits.segment_bytes))
                 file.fdatasync()
         finally:
             file.close()
 
-    def cut(self, through: Index) -> None:
+    def compact(self, through: Index) -> None:
         """Give up the oldest segments that hold nothing after `through`.
 
         One at a time, each durable before the next, so that the chain never has a hole. The
@@ -354,34 +375,34 @@ class Wal:
                 if oldest.index_max > through or oldest.seq >= self._synced_seq:
                     return
                 del self._sealed[0]
-                recycle = not self._spare and oldest.size_bytes == self._limits.segment_bytes
+                recycle = not self._preallocated and oldest.size_bytes == self._limits.segment_bytes
             if recycle:
-                with self._spare_name:
-                    self._files.rename(segment_path(oldest.seq), SPARE)
+                with self._preallocated_name_lock:
+                    self._files.rename(segment_path(oldest.seq), PREALLOCATED)
             else:
                 self._files.remove(segment_path(oldest.seq))
             self._files.fsync_directory(DIRECTORY)
             if recycle:
                 with self._lock:
-                    self._spare = True
+                    self._preallocated = True
 
     def bytes_after(self, index: Index) -> int:
         """Return how much space finished segments take that hold something after `index`."""
         with self._lock:
             return sum(each.size_bytes for each in self._sealed if each.index_max > index)
 
-    def bytes_kept(self) -> int:
+    def total_bytes(self) -> int:
         """Return how much space the segments take, the spare one included."""
         with self._lock:
-            spare = self._limits.segment_bytes if self._spare else 0
-            return sum(sealed.size_bytes for sealed in self._sealed) + self._size + spare
+            preallocated = self._limits.segment_bytes if self._preallocated else 0
+            return sum(sealed.size_bytes for sealed in self._sealed) + self._size + preallocated
 
 
-def _length(payload: bytes, *, twin: bool) -> int:
-    return frame_bytes(len(payload)) + (frame_bytes(TWIN_BYTES) if twin else 0)
+def _encoded_length(payload: bytes, *, mirror: bool) -> int:
+    return frame_bytes(len(payload)) + (frame_bytes(MIRROR_BYTES) if mirror else 0)
 
 
-def _indexes(operations: Sequence[Operation]) -> tuple[int, ...]:
+def _highest_indexes(operations: Sequence[Operation]) -> tuple[int, ...]:
     """Return the highest index that each operation speaks of, and 0."""
     found = [0]
     for operation in operations:

@@ -48,22 +48,24 @@ class WalThread:
         self._stopping = False
         self._sync_started_s = 0.0
         self.syncs = Histogram()  # each with the write before it
-        self._cut_through = Index(0)
-        self._chores = threading.Event()
+        self._compact_through = Index(0)
+        self._maintenance_due = threading.Event()
         self._writer = threading.Thread(target=self._write_all, name="wal-writer", daemon=True)
-        self._keeper = threading.Thread(target=self._keep_house, name="wal-keeper", daemon=True)
+        self._maintainer = threading.Thread(
+            target=self._maintain, name="wal-maintainer", daemon=True
+        )
         self._writer.start()
-        self._keeper.start()
-        self._chores.set()
+        self._maintainer.start()
+        self._maintenance_due.set()
 
     def submit(self, write: Write | LogRestart) -> None:
         assert not self._stopping, "the log is closed"
         assert self._queue.qsize() < QUEUE_WRITES_MAX
         self._queue.put(write)
 
-    def cut(self, through: Index) -> None:
-        self._cut_through = max(self._cut_through, through)
-        self._chores.set()
+    def compact(self, through: Index) -> None:
+        self._compact_through = max(self._compact_through, through)
+        self._maintenance_due.set()
 
     def oldest_sync_age_s(self) -> float:
         started_s = self._sync_started_s
@@ -74,8 +76,8 @@ class WalThread:
         self._stopping = True
         self._queue.put(None)
         self._writer.join(STOP_TIMEOUT_S)
-        self._chores.set()
-        self._keeper.join(STOP_TIMEOUT_S)
+        self._maintenance_due.set()
+        self._maintainer.join(STOP_TIMEOUT_S)
 
     def _write_all(self) -> None:
         try:
@@ -87,10 +89,10 @@ class WalThread:
                 self._sync_started_s = 0.0
                 tokens = tuple(write.token for write in batch)
                 self._call_soon_threadsafe(partial(self._persisted, tokens))
-                if self._wal.needs_spare():
-                    self._chores.set()
-        except BaseException as problem:  # noqa: BLE001 - nothing may end this thread silently
-            self._on_fatal(problem)
+                if self._wal.needs_preallocation():
+                    self._maintenance_due.set()
+        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+            self._on_fatal(error)
 
     def _take_batch(self) -> list[Write | LogRestart]:
         """Wait for writes; return what fits one frame, nothing when all is done and closed."""
@@ -106,14 +108,14 @@ class WalThread:
                 size += sum([len(entry.raw) for entry in write.entries])
         return batch
 
-    def _keep_house(self) -> None:
+    def _maintain(self) -> None:
         try:
             while not self._stopping:
-                self._chores.wait()
-                self._chores.clear()
+                self._maintenance_due.wait()
+                self._maintenance_due.clear()
                 if self._stopping:
                     return
-                self._wal.cut(self._cut_through)
-                self._wal.prepare_spare()
-        except BaseException as problem:  # noqa: BLE001 - nothing may end this thread silently
-            self._on_fatal(problem)
+                self._wal.compact(self._compact_through)
+                self._wal.preallocate_segment()
+        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+            self._on_fatal(error)
