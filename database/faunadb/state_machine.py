@@ -19,10 +19,10 @@ import msgspec
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
     FEATURE_LEVEL,
-    CloseForClients,
+    DisableWrites,
+    EnableWrites,
     HashPoint,
     LeaseWorker,
-    OpenForClients,
     RaiseCeiling,
     RaiseFeatureLevel,
     RemoveVersions,
@@ -33,15 +33,15 @@ from faunadb.model.codec import (
 from faunadb.store.idempotency import (
     EVICTION_SLACK_US,
     REQUEST_HORIZON_US,
-    Remembered,
+    IdempotencyRecord,
+    expired_requests,
     find_request,
-    forgotten,
-    oldest_birth,
+    oldest_request_us,
     request_pair,
 )
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
-from faunadb.store.metadata import Bookkeeping, bookkeeping_pair, lease_worker, read_bookkeeping
+from faunadb.store.metadata import StateMetadata, lease_worker, metadata_pair, read_metadata
 from faunadb.store.mvcc_gc import removed_pairs
 
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # kinds of entries, as consensus numbers them
@@ -70,7 +70,7 @@ class Applied(msgspec.Struct, frozen=True):
     transaction: Transaction
 
 
-class Configured(msgspec.Struct, frozen=True):
+class ConfigurationApplied(msgspec.Struct, frozen=True):
     """A configuration is applied; `payload` is its encoding."""
 
     index: int
@@ -85,7 +85,7 @@ class Hashed(msgspec.Struct, frozen=True):
     state_hash: bytes
 
 
-class Leased(msgspec.Struct, frozen=True):
+class WorkerLeased(msgspec.Struct, frozen=True):
     """(member, process) draws ids with `worker`."""
 
     index: int
@@ -104,26 +104,26 @@ class VersionsRemoved(msgspec.Struct, frozen=True):
     pairs: int
 
 
-class Opened(msgspec.Struct, frozen=True):
+class WritesEnabled(msgspec.Struct, frozen=True):
     """Clients may write from here on."""
 
     index: int
 
 
-class Closed(msgspec.Struct, frozen=True):
+class WritesDisabled(msgspec.Struct, frozen=True):
     """Clients may not write until they are let in again."""
 
     index: int
 
 
-class LevelRaised(msgspec.Struct, frozen=True):
+class FeatureLevelRaised(msgspec.Struct, frozen=True):
     """All members understand this feature level."""
 
     index: int
     level: int
 
 
-class Nothing(msgspec.Struct, frozen=True):
+class NoopApplied(msgspec.Struct, frozen=True):
     """The first entry of a term."""
 
     index: int
@@ -131,34 +131,34 @@ class Nothing(msgspec.Struct, frozen=True):
 
 Outcome = (
     Applied
-    | Configured
+    | ConfigurationApplied
     | Hashed
-    | Leased
+    | WorkerLeased
     | CeilingRaised
     | VersionsRemoved
-    | Opened
-    | Closed
-    | LevelRaised
-    | Nothing
+    | WritesEnabled
+    | WritesDisabled
+    | FeatureLevelRaised
+    | NoopApplied
 )
 
 
-class Machine:
+class StateMachine:
     """The replicated state. One at a time per `KeyValue`.
 
-    `understands` is the feature level of the program around it. Raises `Corrupt` ("too-new") for
+    `supported_level` is the feature level of the program around it. Raises `Corrupt` ("too-new") for
     a state that is beyond it.
     """
 
-    def __init__(self, kv: KeyValue, understands: int = FEATURE_LEVEL) -> None:
-        self._kv, self._understands = kv, understands
+    def __init__(self, kv: KeyValue, supported_level: int = FEATURE_LEVEL) -> None:
+        self._kv, self._supported_level = kv, supported_level
         with kv.read() as reader:
-            self._record = read_bookkeeping(reader)
-            self._oldest_request = oldest_birth(reader)
-        insist_on_level(self._record.feature_level, understands)
+            self._record = read_metadata(reader)
+            self._oldest_request = oldest_request_us(reader)
+        check_feature_level(self._record.feature_level, supported_level)
 
     @property
-    def record(self) -> Bookkeeping:
+    def record(self) -> StateMetadata:
         """Return the bookkeeping as of the last entry applied."""
         return self._record
 
@@ -173,37 +173,29 @@ class Machine:
         with self._kv.write() as writer:
             batch = _Batch(writer, self._record, self._oldest_request)
             outcomes = tuple([batch.apply(entry) for entry in entries])
-            insist_on_level(batch.record().feature_level, self._understands)
+            check_feature_level(batch.record().feature_level, self._supported_level)
             batch.finish()
         self._record, self._oldest_request = batch.record(), batch.oldest_request
         return outcomes
 
-    def find_request(self, reader: Reader, request: RequestId) -> Remembered | None:
+    def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
         """Return how a request was answered, as far as it is applied."""
         return find_request(reader, request)
 
 
-def describe(reader: Reader) -> Bookkeeping:
+def describe(reader: Reader) -> StateMetadata:
     """Return what a state says of itself: applied id, configuration, ceiling, state hash."""
-    return read_bookkeeping(reader)
+    return read_metadata(reader)
 
 
-def insist_on_level(level: int, understood: int) -> None:
+def check_feature_level(level: int, supported_level: int) -> None:
     """Raise `Corrupt` when data need a later version of the program than this one."""
-    if level > understood:
+    if level > supported_level:
         raise Corrupt(
             "too-new",
-            f"the data are of feature level {level}, this version understands {understood}: "
+            f"the data are of feature level {level}, this version understands {supported_level}: "
             "start the later version again",
         )
-
-
-def state_hash_of(reader: Reader) -> bytes:
-    """Compute the state hash anew from all pairs: what the record's must be."""
-    found = StateHash()
-    found.add(reader.scan(b"", keys.META))
-    found.add(reader.scan(keys.REQUESTS, None))
-    return found.digest()
 
 
 class StateHash:
@@ -213,25 +205,25 @@ class StateHash:
         self._total = 0
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        self._total += _hash_of(pairs)
+        self._total += _sum_hashes(pairs)
 
     def digest(self) -> bytes:
         """Return the hash of all that was added, as the bookkeeping would hold it."""
         return (self._total % _HASH_MODULUS).to_bytes(16, "big")
 
 
-def _hash_of(pairs: Iterable[tuple[bytes, bytes]]) -> int:
+def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
     """Return what these pairs add to the state hash."""
-    total, digest, number = 0, keys.digest, int.from_bytes
+    total, digest, to_int = 0, keys.digest, int.from_bytes
     for key, raw in pairs:
-        total += number(digest(_pack_length(len(key)) + key + raw))
+        total += to_int(digest(_pack_length(len(key)) + key + raw))
     return total
 
 
 class _Batch:
     """One write transaction. Puts wait until pairs or hash are asked for, deletes are at once."""
 
-    def __init__(self, writer: Writer, record: Bookkeeping, oldest_request: int | None) -> None:
+    def __init__(self, writer: Writer, record: StateMetadata, oldest_request: int | None) -> None:
         self._writer = writer
         self._record = record
         self.oldest_request = oldest_request
@@ -242,7 +234,7 @@ class _Batch:
         self._last_ts = record.last_ts
         self._ceiling = record.ceiling
 
-    def record(self) -> Bookkeeping:
+    def record(self) -> StateMetadata:
         """Return the bookkeeping as of the last entry."""
         return msgspec.structs.replace(
             self._record,
@@ -254,7 +246,7 @@ class _Batch:
 
     def finish(self) -> None:
         self._flush()
-        self._writer.put_many([bookkeeping_pair(self.record())])
+        self._writer.put_many([metadata_pair(self.record())])
 
     def apply(self, entry: LogEntry) -> Outcome:
         term, index = self._applied
@@ -262,21 +254,21 @@ class _Batch:
         assert entry.term >= term, "terms never fall"
         self._applied = (entry.term, entry.index)
         if entry.kind == DATA:
-            return self._data(entry)
+            return self._apply_data(entry)
         if entry.kind == CONFIGURATION:
             payload = bytes(entry.payload)
             self._record = msgspec.structs.replace(
                 self._record, configuration=payload, configuration_id=self._applied
             )
-            return Configured(entry.index, entry.term, payload)
+            return ConfigurationApplied(entry.index, entry.term, payload)
         if entry.kind == NOOP:
-            return Nothing(entry.index)
+            return NoopApplied(entry.index)
         raise Malformed(f"entry {entry.index} is of unknown kind {entry.kind}")
 
-    def _data(self, entry: LogEntry) -> Outcome:
+    def _apply_data(self, entry: LogEntry) -> Outcome:
         index, payload = entry.index, decode_payload(entry.payload)
         if isinstance(payload, Transaction):
-            self._transaction(payload)
+            self._apply_transaction(payload)
             return Applied(index, payload)
         match payload:
             case RaiseCeiling(ceiling):
@@ -289,54 +281,54 @@ class _Batch:
                 return VersionsRemoved(index, len(pairs))
             case HashPoint():
                 return Hashed(index, self._state_hash())
-            case OpenForClients() | CloseForClients() | RaiseFeatureLevel():
-                return self._permission(index, payload)
+            case EnableWrites() | DisableWrites() | RaiseFeatureLevel():
+                return self._apply_setting(index, payload)
             case LeaseWorker(member, process):
                 self._record, worker = lease_worker(self._record, member, process)
-                return Leased(index, member, process, worker)
+                return WorkerLeased(index, member, process, worker)
             case _:
                 assert_never(payload)
 
-    def _permission(
-        self, index: int, payload: OpenForClients | CloseForClients | RaiseFeatureLevel
+    def _apply_setting(
+        self, index: int, payload: EnableWrites | DisableWrites | RaiseFeatureLevel
     ) -> Outcome:
         """Note what clients, or leaders, may do from here on."""
         if isinstance(payload, RaiseFeatureLevel):
             level = max(payload.level, self._record.feature_level)
             self._record = msgspec.structs.replace(self._record, feature_level=level)
-            return LevelRaised(index, level)
-        opens = isinstance(payload, OpenForClients)
-        self._record = msgspec.structs.replace(self._record, open_for_clients=opens)
-        return Opened(index) if opens else Closed(index)
+            return FeatureLevelRaised(index, level)
+        enabled = isinstance(payload, EnableWrites)
+        self._record = msgspec.structs.replace(self._record, open_for_clients=enabled)
+        return WritesEnabled(index) if enabled else WritesDisabled(index)
 
-    def _transaction(self, transaction: Transaction) -> None:
+    def _apply_transaction(self, transaction: Transaction) -> None:
         assert transaction.ts > self._last_ts, "the order of the log is the order of timestamps"
         self._last_ts = transaction.ts
         self._ceiling = max(self._ceiling, transaction.ceiling, transaction.ts)
-        end = keys.suffix(transaction.ts)
+        suffix = keys.suffix(transaction.ts)
         for key, raw in transaction.writes:
             if raw is None:
                 self._delete_key(key)
                 continue
-            if key[-keys.SUFFIX_BYTES :] != end or key[0] not in _VERSIONED:
+            if key[-keys.SUFFIX_BYTES :] != suffix or key[0] not in _VERSIONED:
                 raise Malformed("a transaction writes versions of its own time")
             self._puts.append((key, raw))
         if transaction.request is not None:
-            self._remember(transaction.request, transaction)
+            self._record_request(transaction.request, transaction)
         oldest = self.oldest_request
         if oldest is not None and oldest < transaction.ts - REQUEST_HORIZON_US - EVICTION_SLACK_US:
             self._flush()
-            self._delete(forgotten(self._writer, transaction.ts))
-            self.oldest_request = oldest_birth(self._writer)
+            self._delete(expired_requests(self._writer, transaction.ts))
+            self.oldest_request = oldest_request_us(self._writer)
 
-    def _remember(self, request: RequestId, transaction: Transaction) -> None:
+    def _record_request(self, request: RequestId, transaction: Transaction) -> None:
         key, raw = request_pair(request, transaction)
-        known = key in self._requests or self._writer.get(key) is not None
-        assert not known, "a request was applied twice"
+        is_duplicate = key in self._requests or self._writer.get(key) is not None
+        assert not is_duplicate, "a request was applied twice"
         self._requests.add(key)
         self._puts.append((key, raw))
-        if self.oldest_request is None or request.born_us < self.oldest_request:
-            self.oldest_request = request.born_us
+        if self.oldest_request is None or request.created_us < self.oldest_request:
+            self.oldest_request = request.created_us
 
     def _delete_key(self, key: bytes) -> None:
         self._flush()
@@ -345,7 +337,7 @@ class _Batch:
             self._delete([(key, raw)])
 
     def _delete(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
-        self._hash -= _hash_of(pairs)
+        self._hash -= _sum_hashes(pairs)
         self._writer.delete_many([key for key, _ in pairs])
 
     def _state_hash(self) -> bytes:
@@ -354,6 +346,6 @@ class _Batch:
 
     def _flush(self) -> None:
         if self._puts:
-            self._hash += _hash_of(self._puts)
+            self._hash += _sum_hashes(self._puts)
             self._writer.put_many(self._puts)
             self._puts = []

@@ -93,7 +93,7 @@ def decode_fields(data: bytes | memoryview) -> Fields:
 # ---------------------------------------------------------------- payloads of DATA entries
 
 
-class Answer(msgspec.Struct, frozen=True, gc=False, array_like=True):
+class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What a client is told: fragments of the response body, already JSON.
 
     `data` is the value under "data" (or, with `http_status` other than 200, the whole "error"
@@ -113,22 +113,22 @@ class Answer(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class RequestId(msgspec.Struct, frozen=True, array_like=True, order=True):
     """A client's name for one write, with the time it was drawn (SAFETY 5)."""
 
-    born_us: int
+    created_us: int
     nonce: bytes  # 16 bytes
 
 
 class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
     """One committed query: physical pairs to put (or, with None, to delete), all versioned.
 
-    `answer` is the whole answer up to 4 KiB, else None with its SHA-256 in `answer_digest`.
+    `response` is the whole answer up to 4 KiB, else None with its SHA-256 in `response_digest`.
     """
 
     ts: int
     ceiling: int
     writes: tuple[tuple[bytes, bytes | None], ...]
     request: RequestId | None = None
-    answer: Answer | None = None
-    answer_digest: bytes = b""
+    response: QueryResponse | None = None
+    response_digest: bytes = b""
 
 
 class RaiseCeiling(msgspec.Struct, frozen=True, tag=2, array_like=True):
@@ -154,7 +154,7 @@ class HashPoint(msgspec.Struct, frozen=True, tag=4, array_like=True):
     """Compare the state hash here: every member reports what it has at this entry."""
 
 
-class OpenForClients(msgspec.Struct, frozen=True, tag=5, array_like=True):
+class EnableWrites(msgspec.Struct, frozen=True, tag=5, array_like=True):
     """Client writes are welcome from here on (SAFETY 26): all voters are there."""
 
 
@@ -165,8 +165,8 @@ class LeaseWorker(msgspec.Struct, frozen=True, tag=6, array_like=True):
     process: bytes
 
 
-class CloseForClients(msgspec.Struct, frozen=True, tag=7, array_like=True):
-    """Client writes wait for the next `OpenForClients`: one disk holds everything again."""
+class DisableWrites(msgspec.Struct, frozen=True, tag=7, array_like=True):
+    """Client writes wait for the next `EnableWrites`: one disk holds everything again."""
 
 
 class RaiseFeatureLevel(msgspec.Struct, frozen=True, tag=8, array_like=True):
@@ -180,9 +180,9 @@ Payload = (
     | RaiseCeiling
     | RemoveVersions
     | HashPoint
-    | OpenForClients
+    | EnableWrites
     | LeaseWorker
-    | CloseForClients
+    | DisableWrites
     | RaiseFeatureLevel
 )
 _VERSION_BYTE = bytes((FORMAT_VERSION,))

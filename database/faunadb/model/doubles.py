@@ -23,9 +23,9 @@ def java_double(value: float) -> str:
     if value == 0 or 1e-3 <= magnitude < 1e7:
         return repr(value)  # Python changes to exponents only outside of this range
     mantissa, _, exponent = repr(magnitude).partition("e")
-    whole, _, fraction = mantissa.partition(".")
-    digits = whole + ("" if fraction == "0" else fraction)
-    power = len(whole) - 1 + int(exponent or 0)
+    integer_part, _, fraction = mantissa.partition(".")
+    digits = integer_part + ("" if fraction == "0" else fraction)
+    power = len(integer_part) - 1 + int(exponent or 0)
     stripped = digits.lstrip("0")
     power -= len(digits) - len(stripped)
     digits = stripped.rstrip("0") or "0"

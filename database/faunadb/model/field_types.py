@@ -1,6 +1,6 @@
 """Which stored values does a type admit, and which types does it contain?
 
-A `Kind` is a type as data: collections stand in it with their numbers, because it is kept with
+A `FieldType` is a type as data: collections stand in it with their numbers, because it is kept with
 the migrations that it decides about, long after names have changed.
 
 Trap: a missing field is null, and null fields of objects are never stored.
@@ -41,7 +41,7 @@ SCALARS: Mapping[str, Callable[[Any], bool]] = {
     "Doc": lambda value: type(value) is Ref,
     "Never": lambda _: False,
 }
-_WIDER: Mapping[str, frozenset[str]] = {
+_SUPERTYPES: Mapping[str, frozenset[str]] = {
     "Int": frozenset({"Long", "Number"}),
     "Long": frozenset({"Number"}),
     "Double": frozenset({"Float", "Number"}),
@@ -67,39 +67,39 @@ class ReferenceTo(msgspec.Struct, frozen=True, tag="reference"):
 
 
 class ArrayOf(msgspec.Struct, frozen=True, tag="array"):
-    item: "Kind"
+    item: "FieldType"
 
 
 class TupleOf(msgspec.Struct, frozen=True, tag="tuple"):
-    items: "tuple[Kind, ...]"
+    items: "tuple[FieldType, ...]"
 
 
 class ObjectOf(msgspec.Struct, frozen=True, tag="object"):
     """Fields by name; `rest` is what others may be, None when there are none."""
 
-    fields: "dict[str, Kind]"
-    rest: "Kind | None" = None
+    fields: "dict[str, FieldType]"
+    rest: "FieldType | None" = None
 
 
 class OneOf(msgspec.Struct, frozen=True, tag="one"):
-    members: "tuple[Kind, ...]"
+    members: "tuple[FieldType, ...]"
 
 
 class AllOf(msgspec.Struct, frozen=True, tag="all"):
-    members: "tuple[Kind, ...]"
+    members: "tuple[FieldType, ...]"
 
 
-Kind = Scalar | Exactly | ReferenceTo | ArrayOf | TupleOf | ObjectOf | OneOf | AllOf
+FieldType = Scalar | Exactly | ReferenceTo | ArrayOf | TupleOf | ObjectOf | OneOf | AllOf
 ANY, NULL = Scalar("Any"), Scalar("Null")
 
 
-def admits(kind: Kind, value: Value) -> bool:
+def admits(field_type: FieldType, value: Value) -> bool:
     """Return whether a stored value, None for a missing one, is of that type."""
-    match kind:
+    match field_type:
         case Scalar(name=name):
             return SCALARS[name](value)
-        case Exactly(value=wanted):
-            return type(wanted) is type(value) and wanted == value
+        case Exactly(value=expected):
+            return type(expected) is type(value) and expected == value
         case ReferenceTo(coll=coll):
             return isinstance(value, Ref) and value.coll == coll
         case ArrayOf(item=item):
@@ -120,21 +120,21 @@ def admits(kind: Kind, value: Value) -> bool:
             return all(admits(member, value) for member in members)
 
 
-def contains(wide: Kind, narrow: Kind) -> bool:
-    """Return whether every value of `narrow` is surely one of `wide`."""
-    if wide in (narrow, ANY):
+def contains(supertype: FieldType, subtype: FieldType) -> bool:
+    """Return whether every value of `subtype` is surely one of `supertype`."""
+    if supertype in (subtype, ANY):
         return True
-    match wide, narrow:
+    match supertype, subtype:
         case _, OneOf(members=members):
-            return all(contains(wide, member) for member in members)
+            return all(contains(supertype, member) for member in members)
         case AllOf(members=members), _:
-            return all(contains(member, narrow) for member in members)
+            return all(contains(member, subtype) for member in members)
         case OneOf(members=members), _:
-            return any(contains(member, narrow) for member in members)
+            return any(contains(member, subtype) for member in members)
         case _, AllOf(members=members):
-            return any(contains(wide, member) for member in members)
+            return any(contains(supertype, member) for member in members)
         case Scalar(name=name), Scalar(name=other):
-            return other == "Never" or name in _WIDER.get(other, ())
+            return other == "Never" or name in _SUPERTYPES.get(other, ())
         case Scalar(name=name), Exactly(value=value):
             return SCALARS[name](value)
         case Scalar(name="Doc"), ReferenceTo():
@@ -146,21 +146,21 @@ def contains(wide: Kind, narrow: Kind) -> bool:
         case TupleOf(items=items), TupleOf(items=others):
             return len(items) == len(others) and all(map(contains, items, others))
         case ObjectOf(), ObjectOf():
-            return _contains_object(wide, narrow)
+            return _contains_object(supertype, subtype)
     return False
 
 
-def _contains_object(wide: ObjectOf, narrow: ObjectOf) -> bool:
-    absent = NULL if narrow.rest is None else OneOf((narrow.rest, NULL))
-    for name, field in wide.fields.items():
-        if not contains(field, narrow.fields.get(name, absent)):
+def _contains_object(supertype: ObjectOf, subtype: ObjectOf) -> bool:
+    absent = NULL if subtype.rest is None else OneOf((subtype.rest, NULL))
+    for name, field in supertype.fields.items():
+        if not contains(field, subtype.fields.get(name, absent)):
             return False
-    beyond = [field for name, field in narrow.fields.items() if name not in wide.fields]
-    if narrow.rest is not None:
-        beyond.append(narrow.rest)
-    return all(_may_follow(wide.rest, field) for field in beyond)
+    extra = [field for name, field in subtype.fields.items() if name not in supertype.fields]
+    if subtype.rest is not None:
+        extra.append(subtype.rest)
+    return all(_wildcard_accepts(supertype.rest, field) for field in extra)
 
 
-def _may_follow(rest: Kind | None, field: Kind) -> bool:
+def _wildcard_accepts(rest: FieldType | None, field: FieldType) -> bool:
     """Return whether a wildcard takes what a field holds; its null is no value at all."""
     return contains(NULL if rest is None else OneOf((rest, NULL)), field)

@@ -15,35 +15,35 @@ from typing import Any
 
 import msgspec
 
-from faunadb.model.field_types import Kind, admits
+from faunadb.model.field_types import FieldType, admits
 from faunadb.model.values import Fields, Value
 
-Place = tuple[str, ...]
+FieldPath = tuple[str, ...]
 
 
 class Add(msgspec.Struct, frozen=True):
-    """Put `value` where there is none, or none of `kind`; None leaves it empty."""
+    """Put `value` where there is none, or none of `field_type`; None leaves it empty."""
 
-    path: Place
-    kind: Kind
+    path: FieldPath
+    field_type: FieldType
     value: Value = None
 
 
 class Drop(msgspec.Struct, frozen=True):
-    path: Place
+    path: FieldPath
 
 
 class Move(msgspec.Struct, frozen=True):
-    source: Place
-    target: Place
+    source: FieldPath
+    target: FieldPath
 
 
 class Split(msgspec.Struct, frozen=True):
-    """Leave what is of `kind` at `path` and take the rest to `spill`; the values fill the gaps."""
+    """Leave what is of `field_type` at `path` and take the rest to `spill`; the values fill the gaps."""
 
-    path: Place
-    spill: Place
-    kind: Kind
+    path: FieldPath
+    spill: FieldPath
+    field_type: FieldType
     value: Value = None
     spilled: Value = None
 
@@ -51,60 +51,60 @@ class Split(msgspec.Struct, frozen=True):
 class MoveConflicts(msgspec.Struct, frozen=True):
     """Put what earlier `Add`s found in their way into the object at `into`."""
 
-    into: Place
+    into: FieldPath
 
 
 class MoveWildcard(msgspec.Struct, frozen=True):
     """Put every field at the top that is not in `keep` into the object at `into`."""
 
-    into: Place
+    into: FieldPath
     keep: tuple[str, ...]
 
 
 Step = Add | Drop | Move | Split | MoveConflicts | MoveWildcard
 _STEPS: dict[str, type[Step]] = {
-    kind.__name__: kind for kind in (Add, Drop, Move, Split, MoveConflicts, MoveWildcard)
+    cls.__name__: cls for cls in (Add, Drop, Move, Split, MoveConflicts, MoveWildcard)
 }
 
 
-class Reshaping(msgspec.Struct, frozen=True):
+class StoredMigration(msgspec.Struct, frozen=True):
     """Steps for every version that was written before `before_us` (microseconds)."""
 
     before_us: int
     steps: tuple[Step, ...]
 
 
-def reshaped(data: Fields, steps: Iterable[Step]) -> Fields:
+def apply_steps(data: Fields, steps: Iterable[Step]) -> Fields:
     """Return a document's fields after the steps."""
     conflicts: Fields = {}
     for step in steps:
         match step:
             case Add():
-                data, conflicts = _added(data, step, conflicts)
+                data, conflicts = _add(data, step, conflicts)
             case Drop(path=path):
                 data = _without(data, path)
             case Move(source=source, target=target):
-                value = _at(data, source)
+                value = _get(data, source)
                 if value is not None:
                     data = _put(_without(data, source), target, value)
             case Split():
                 data = _split(data, step)
             case MoveConflicts(into=into):
-                data, conflicts = _gathered(data, into, conflicts), {}
+                data, conflicts = _merge_into(data, into, conflicts), {}
             case MoveWildcard(into=into, keep=keep):
-                loose = {name: value for name, value in data.items() if name not in keep}
+                extra = {name: value for name, value in data.items() if name not in keep}
                 kept = {name: value for name, value in data.items() if name in keep}
-                data = _gathered(kept, into, loose)
+                data = _merge_into(kept, into, extra)
     return data
 
 
-def _added(data: Fields, step: Add, conflicts: Fields) -> tuple[Fields, Fields]:
+def _add(data: Fields, step: Add, conflicts: Fields) -> tuple[Fields, Fields]:
     for depth in range(1, len(step.path)):
-        if _at(data, step.path[:depth]) is None:
+        if _get(data, step.path[:depth]) is None:
             data = _with(data, step.path[:depth], {})
-    before = _at(data, step.path)
+    before = _get(data, step.path)
     if before is not None:
-        if admits(step.kind, before):
+        if admits(step.field_type, before):
             return data, conflicts
         data = _without(data, step.path)
         conflicts = _with(conflicts, step.path, before)
@@ -112,9 +112,9 @@ def _added(data: Fields, step: Add, conflicts: Fields) -> tuple[Fields, Fields]:
 
 
 def _split(data: Fields, step: Split) -> Fields:
-    value = _at(data, step.path)
+    value = _get(data, step.path)
     spilled = step.spilled
-    if value is None or not admits(step.kind, value):
+    if value is None or not admits(step.field_type, value):
         spilled = step.spilled if value is None else value
         data = _without(data, step.path)
         if step.value is not None:
@@ -122,37 +122,37 @@ def _split(data: Fields, step: Split) -> Fields:
     return data if spilled is None else _put(data, step.spill, spilled)
 
 
-def _gathered(data: Fields, into: Place, loose: Fields) -> Fields:
+def _merge_into(data: Fields, into: FieldPath, extra: Fields) -> Fields:
     """Put fields into an object; a name that is taken gets `_` before it."""
-    if not loose:
+    if not extra:
         return data
-    found = _at(data, into)
+    found = _get(data, into)
     target = dict(found) if isinstance(found, dict) else {}
     names: dict[str, str] = {}
-    for name in sorted(loose, key=lambda name: len(name) - len(name.lstrip("_"))):
-        free = _free(name, {**target, **dict.fromkeys(names.values())})
+    for name in sorted(extra, key=lambda name: len(name) - len(name.lstrip("_"))):
+        free = _unused_name(name, {**target, **dict.fromkeys(names.values())})
         names[name] = free
-    target.update({names[name]: value for name, value in loose.items()})
+    target.update({names[name]: value for name, value in extra.items()})
     return _with(data, into, target)
 
 
-def _free(name: str, taken: Fields) -> str:
+def _unused_name(name: str, taken: Fields) -> str:
     while name in taken:
         name = f"_{name}"
     return name
 
 
-def _put(data: Fields, path: Place, value: Value) -> Fields:
+def _put(data: Fields, path: FieldPath, value: Value) -> Fields:
     """Put a value; what a wildcard had let in there steps aside."""
-    before = _at(data, path)
+    before = _get(data, path)
     if before is not None:
-        parent = _at(data, path[:-1])
+        parent = _get(data, path[:-1])
         assert isinstance(parent, dict)
-        data = _with(data, (*path[:-1], _free(path[-1], parent)), before)
+        data = _with(data, (*path[:-1], _unused_name(path[-1], parent)), before)
     return _with(data, path, value)
 
 
-def _at(data: Value, path: Place) -> Value:
+def _get(data: Value, path: FieldPath) -> Value:
     for name in path:
         if not isinstance(data, dict):
             return None
@@ -160,7 +160,7 @@ def _at(data: Value, path: Place) -> Value:
     return data
 
 
-def _with(data: Fields, path: Place, value: Value) -> Fields:
+def _with(data: Fields, path: FieldPath, value: Value) -> Fields:
     name, rest = path[0], path[1:]
     if rest:
         inner = data.get(name)
@@ -168,7 +168,7 @@ def _with(data: Fields, path: Place, value: Value) -> Fields:
     return {**data, name: value}
 
 
-def _without(data: Fields, path: Place) -> Fields:
+def _without(data: Fields, path: FieldPath) -> Fields:
     name, rest = path[0], path[1:]
     if name not in data:
         return data
@@ -181,20 +181,20 @@ def _without(data: Fields, path: Place) -> Fields:
 # ---------------------------------------------------------------- what an index asks
 
 
-def origin(path: Sequence[str | int], steps: Sequence[Step]) -> tuple[str | int, ...] | None:
+def source_path(path: Sequence[str | int], steps: Sequence[Step]) -> tuple[str | int, ...] | None:
     """Return where the value at `path` stood before the steps; None when they may change it."""
-    at = tuple(path)
+    current = tuple(path)
     for step in reversed(steps):
-        if isinstance(step, Move) and at[: len(step.target)] == step.target:
-            at = (*step.source, *at[len(step.target) :])
+        if isinstance(step, Move) and current[: len(step.target)] == step.target:
+            current = (*step.source, *current[len(step.target) :])
             continue
-        beyond = isinstance(step, MoveWildcard) and at[0] not in step.keep
-        if beyond or any(_meet(at, place) for place in _touched(step)):
+        in_wildcard = isinstance(step, MoveWildcard) and current[0] not in step.keep
+        if in_wildcard or any(_overlaps(current, step_path) for step_path in _affected_paths(step)):
             return None
-    return at
+    return current
 
 
-def _touched(step: Step) -> tuple[Place, ...]:
+def _affected_paths(step: Step) -> tuple[FieldPath, ...]:
     match step:
         case Add(path=path) | Drop(path=path):
             return (path,)
@@ -205,28 +205,30 @@ def _touched(step: Step) -> tuple[Place, ...]:
     return (step.into,)
 
 
-def _meet(one: Sequence[str | int], other: Place) -> bool:
+def _overlaps(one: Sequence[str | int], other: FieldPath) -> bool:
     """Return whether one place is in the other, or is where its former value steps aside."""
-    aside = len(one) >= len(other) and str(one[len(other) - 1]).lstrip("_") == other[-1]
+    displaced = len(one) >= len(other) and str(one[len(other) - 1]).lstrip("_") == other[-1]
     shorter = min(len(one), len(other))
     return tuple(one[:shorter]) == other[:shorter] or (
-        aside and tuple(one[: len(other) - 1]) == other[:-1]
+        displaced and tuple(one[: len(other) - 1]) == other[:-1]
     )
 
 
 # ---------------------------------------------------------------- as a stored value
 
 
-def stored_steps(steps: Iterable[Step]) -> list[Value]:
+def encode_steps(steps: Iterable[Step]) -> list[Value]:
     """Return steps as a value that can be kept."""
-    return [[type(step).__name__, [_plain(item) for item in _items(step)]] for step in steps]
+    return [
+        [type(step).__name__, [_to_value(item) for item in _field_values(step)]] for step in steps
+    ]
 
 
-def _items(step: Step) -> tuple[Any, ...]:
+def _field_values(step: Step) -> tuple[Any, ...]:
     return tuple(getattr(step, name) for name in step.__struct_fields__)
 
 
-def _plain(item: Any) -> Value:
+def _to_value(item: Any) -> Value:
     if isinstance(item, tuple):
         return list(item)
     if isinstance(item, msgspec.Struct):
@@ -235,29 +237,29 @@ def _plain(item: Any) -> Value:
     return found
 
 
-def steps_of(stored: Value) -> tuple[Step, ...]:
-    """Return the steps that `stored_steps` wrote."""
+def decode_steps(stored: Value) -> tuple[Step, ...]:
+    """Return the steps that `encode_steps` wrote."""
     assert isinstance(stored, list)
-    return tuple([_step(*one) for one in stored if isinstance(one, list)])
+    return tuple([_decode_step(*one) for one in stored if isinstance(one, list)])
 
 
-def _step(name: Any, items: Any) -> Step:
-    kind = _STEPS[name]
-    fields = dict(zip(kind.__struct_fields__, items, strict=True))
+def _decode_step(name: Any, items: Any) -> Step:
+    step_class = _STEPS[name]
+    fields = dict(zip(step_class.__struct_fields__, items, strict=True))
     for field, value in fields.items():
-        if field == "kind":
-            fields[field] = msgspec.convert(value, Kind)
+        if field == "field_type":
+            fields[field] = msgspec.convert(value, FieldType)
         elif field not in ("value", "spilled"):
             fields[field] = tuple(value)
-    return kind(**fields)
+    return step_class(**fields)
 
 
-def is_alike(one: Sequence[Step], other: Sequence[Step]) -> bool:
+def equal_except_defaults(one: Sequence[Step], other: Sequence[Step]) -> bool:
     """Return whether the steps differ at most in the values that fill gaps."""
-    return [_valueless(step) for step in one] == [_valueless(step) for step in other]
+    return [_without_defaults(step) for step in one] == [_without_defaults(step) for step in other]
 
 
-def _valueless(step: Step) -> Step:
+def _without_defaults(step: Step) -> Step:
     match step:
         case Add():
             return msgspec.structs.replace(step, value=None)

@@ -12,7 +12,7 @@ from enum import IntEnum, StrEnum
 
 import msgspec
 
-from faunadb.model.migration_steps import Reshaping
+from faunadb.model.migration_steps import StoredMigration
 from faunadb.model.values import Fields, Time, Value
 
 
@@ -101,7 +101,7 @@ class CollectionDefinition(msgspec.Struct, frozen=True):
     history_days: int | None = 0  # None keeps for ever
     ttl_days: int | None = None
     history_floor_us: int = 0  # versions before it are gone, however many days are kept
-    reshapings: tuple[Reshaping, ...] = ()  # how older versions are read, oldest first
+    migrations: tuple[StoredMigration, ...] = ()  # how older versions are read, oldest first
     staged: "CollectionDefinition | None" = None
 
     def index(self, name: str) -> IndexDefinition | None:
@@ -112,7 +112,7 @@ class CollectionDefinition(msgspec.Struct, frozen=True):
         return None
 
 
-def _found_by(
+def _indexed_system_collection(
     field: str, coll: SystemCollection, name: str, *, unique: bool
 ) -> CollectionDefinition:
     """Return a system collection whose documents are found by one of their fields."""
@@ -129,10 +129,14 @@ def _found_by(
     return CollectionDefinition(coll, name, indexes=(index,))
 
 
-TOKENS = _found_by("document", SystemCollection.TOKEN, "Token", unique=False)
-CREDENTIALS = _found_by("document", SystemCollection.CREDENTIAL, "Credential", unique=True)
-DATABASES = _found_by("name", SystemCollection.DATABASE, "Database", unique=True)
-KEYS = _found_by("database", SystemCollection.KEY, "Key", unique=False)  # those for a child
+TOKENS = _indexed_system_collection("document", SystemCollection.TOKEN, "Token", unique=False)
+CREDENTIALS = _indexed_system_collection(
+    "document", SystemCollection.CREDENTIAL, "Credential", unique=True
+)
+DATABASES = _indexed_system_collection("name", SystemCollection.DATABASE, "Database", unique=True)
+KEYS = _indexed_system_collection(
+    "database", SystemCollection.KEY, "Key", unique=False
+)  # those for a child
 SYSTEM_INDEXED: Mapping[int, CollectionDefinition] = {
     coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS)
 }

@@ -26,10 +26,10 @@ _TIME = re.compile(
 )
 
 
-def days_of(year: int, month: int, day: int) -> int:
+def date_to_days(year: int, month: int, day: int) -> int:
     """Return the days from 1970-01-01 to a date; the day of the month is not checked.
 
-    >>> days_of(1970, 1, 2), days_of(2000, 2, 29), days_of(-1, 12, 31)
+    >>> date_to_days(1970, 1, 2), date_to_days(2000, 2, 29), date_to_days(-1, 12, 31)
     (1, 11016, -719529)
     """
     year -= month <= 2
@@ -38,10 +38,10 @@ def days_of(year: int, month: int, day: int) -> int:
     return cycle * _CYCLE_DAYS + year * 365 + year // 4 - year // 100 + day_of_year - _EPOCH
 
 
-def date_of(days: int) -> tuple[int, int, int]:
-    """Undo `days_of`: (year, month, day).
+def days_to_date(days: int) -> tuple[int, int, int]:
+    """Undo `date_to_days`: (year, month, day).
 
-    >>> date_of(0), date_of(11016), date_of(-719529)
+    >>> days_to_date(0), days_to_date(11016), days_to_date(-719529)
     ((1970, 1, 1), (2000, 2, 29), (-1, 12, 31))
     """
     cycle, day = divmod(days + _EPOCH, _CYCLE_DAYS)
@@ -60,10 +60,10 @@ def month_days(year: int, month: int) -> int:
     return 30 if month in {4, 6, 9, 11} else 31
 
 
-TIME_MIN = Time(days_of(-YEAR_MAX, 1, 1) * _DAY_S * _NANOS)
-TIME_MAX = Time(days_of(YEAR_MAX + 1, 1, 1) * _DAY_S * _NANOS - 1)
-DATE_MIN = Date(days_of(-YEAR_MAX, 1, 1))
-DATE_MAX = Date(days_of(YEAR_MAX, 12, 31))
+TIME_MIN = Time(date_to_days(-YEAR_MAX, 1, 1) * _DAY_S * _NANOS)
+TIME_MAX = Time(date_to_days(YEAR_MAX + 1, 1, 1) * _DAY_S * _NANOS - 1)
+DATE_MIN = Date(date_to_days(-YEAR_MAX, 1, 1))
+DATE_MAX = Date(date_to_days(YEAR_MAX, 12, 31))
 
 
 def format_date(date: Date) -> str:
@@ -96,14 +96,14 @@ def format_time(time: Time) -> str:
 
 def parse_date(text: str) -> Date | None:
     """Read yyyy-mm-dd strictly; None for anything else."""
-    found = _DATE.fullmatch(text)
-    if found is None:
+    match = _DATE.fullmatch(text)
+    if match is None:
         return None
-    year = _year(found[1])
-    month, day = int(found[2]), int(found[3])
+    year = _year(match[1])
+    month, day = int(match[2]), int(match[3])
     if year is None or not 1 <= month <= 12 or not 1 <= day <= month_days(year, month):
         return None
-    return Date(days_of(year, month, day))
+    return Date(date_to_days(year, month, day))
 
 
 def parse_time(text: str) -> Time | None:
@@ -111,25 +111,25 @@ def parse_time(text: str) -> Time | None:
 
     Days 29 to 31 that the month lacks become its last one; 24:00 is the next day's 00:00.
     """
-    found = _TIME.fullmatch(text)
-    if found is None:
+    match = _TIME.fullmatch(text)
+    if match is None:
         return None
-    year = _year(found[1])
-    month, day = int(found[2]), int(found[3])
+    year = _year(match[1])
+    month, day = int(match[2]), int(match[3])
     if year is None or not 1 <= month <= 12 or not 1 <= day <= 31:
         return None
-    nanos = int((found[7] or "").ljust(9, "0"))
-    second = _second_of_day(int(found[4]), int(found[5]), int(found[6] or 0), nanos)
-    offset = 0 if found[8] else _offset_s(found[9], found[10], found[11], found[12])
+    nanos = int((match[7] or "").ljust(9, "0"))
+    second = _second_of_day(int(match[4]), int(match[5]), int(match[6] or 0), nanos)
+    offset = 0 if match[8] else _offset_s(match[9], match[10], match[11], match[12])
     if second is None or offset is None:
         return None
-    days = days_of(year, month, min(day, month_days(year, month)))
+    days = date_to_days(year, month, min(day, month_days(year, month)))
     time = Time((days * _DAY_S + second - offset) * _NANOS + nanos)
     return time if TIME_MIN <= time <= TIME_MAX else None
 
 
 def _format_days(days: int) -> str:
-    year, month, day = date_of(days)
+    year, month, day = days_to_date(days)
     if 0 <= year <= 9999:
         return f"{year:04}-{month:02}-{day:02}"
     sign = "-" if year < 0 else "+"

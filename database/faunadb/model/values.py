@@ -18,15 +18,15 @@ from typing import Any, Self
 
 INT_MIN, INT_MAX = -(2**31), 2**31 - 1
 LONG_MIN, LONG_MAX = -(2**63), 2**63 - 1
-_HALVES = re.compile("[\ud800-\udfff]")
+_SURROGATES = re.compile("[\ud800-\udfff]")
 
 
-def whole(text: str) -> str:
+def replace_surrogates(text: str) -> str:
     """Return a text that has bytes: half a surrogate pair becomes `?`, as in the original.
 
     Such halves come from `split("")`; they may live in a query, but not leave it.
     """
-    return text if text.isascii() else _HALVES.sub("?", text)
+    return text if text.isascii() else _SURROGATES.sub("?", text)
 
 
 class Long(int):
@@ -107,6 +107,12 @@ class Uuid(_Scalar):
     @property
     def raw(self) -> bytes:
         return bytes(self._key)
+
+    @property
+    def text(self) -> str:
+        """Return the canonical form: 32 lowercase hexadecimal digits in five groups."""
+        digits = self.raw.hex()
+        return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
 class Ref(_Scalar):

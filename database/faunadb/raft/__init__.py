@@ -3,7 +3,7 @@
 Begin with `core`: its docstring says in which order to read the rest.
 """
 
-from faunadb.raft.core import Core, found_cluster, restore
+from faunadb.raft.core import Core, bootstrap_cluster, restore
 from faunadb.raft.state import CoreConfig, Restored
 
-__all__ = ["Core", "CoreConfig", "Restored", "found_cluster", "restore"]
+__all__ = ["Core", "CoreConfig", "Restored", "bootstrap_cluster", "restore"]

@@ -19,7 +19,7 @@ from typing import Any, assert_never
 
 from faunadb.raft import election, follower, leader
 from faunadb.raft.entries import (
-    NOTHING,
+    NO_ENTRY,
     Configuration,
     Entry,
     EntryId,
@@ -34,21 +34,21 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import (
     Applied,
-    ChangeAsked,
+    ChangeRequested,
     DiskState,
     Event,
-    LogCut,
+    LogCompacted,
     LogRead,
     PeerLost,
     Persisted,
     Proposed,
-    ReadAsked,
+    ReadRequested,
     Received,
     Role,
     SnapshotPersisted,
     SnapshotSent,
     Tick,
-    TransferAsked,
+    TransferRequested,
     Update,
 )
 from faunadb.raft.membership import NONCE_BYTES
@@ -68,15 +68,15 @@ from faunadb.raft.messages import (
     VoteResponse,
 )
 from faunadb.raft.progress import ProgressView
-from faunadb.raft.state import CAMPAIGNING, NOBODY, CoreConfig, Restored, State
+from faunadb.raft.state import CAMPAIGNING_ROLES, NO_MEMBER, CoreConfig, Restored, State
 
 Handler = Callable[[State, Any], None]
 
-_EVERYBODY: dict[type[Message], Handler] = {
+_COMMON_HANDLERS: dict[type[Message], Handler] = {
     PreVoteRequest: election.on_pre_vote_request,
     VoteRequest: election.on_vote_request,
 }
-_FOLLOWING: dict[type[Message], Handler] = _EVERYBODY | {
+_FOLLOWER_HANDLERS: dict[type[Message], Handler] = _COMMON_HANDLERS | {
     AppendEntries: follower.on_append_entries,
     Heartbeat: follower.on_heartbeat,
     InstallSnapshot: follower.on_install_snapshot,
@@ -85,11 +85,11 @@ _FOLLOWING: dict[type[Message], Handler] = _EVERYBODY | {
     TimeoutNow: follower.on_timeout_now,
 }
 HANDLERS: dict[Role, dict[type[Message], Handler]] = {
-    Role.FOLLOWER: _FOLLOWING,
-    Role.LEARNER: _FOLLOWING,
-    Role.PRE_CANDIDATE: _FOLLOWING | {PreVoteResponse: election.on_pre_vote_response},
-    Role.CANDIDATE: _FOLLOWING | {VoteResponse: election.on_vote_response},
-    Role.LEADER: _EVERYBODY
+    Role.FOLLOWER: _FOLLOWER_HANDLERS,
+    Role.LEARNER: _FOLLOWER_HANDLERS,
+    Role.PRE_CANDIDATE: _FOLLOWER_HANDLERS | {PreVoteResponse: election.on_pre_vote_response},
+    Role.CANDIDATE: _FOLLOWER_HANDLERS | {VoteResponse: election.on_vote_response},
+    Role.LEADER: _COMMON_HANDLERS
     | {
         AppendEntries: follower.on_append_entries,  # these two assert that nobody else leads
         Heartbeat: follower.on_heartbeat,
@@ -104,37 +104,39 @@ _REGARDLESS_OF_TERM = (PreVoteRequest, PreVoteResponse, InstallSnapshot)
 
 
 class Core:
-    """One member. `nonce` is that of its data directory; `found` comes from `restore`."""
+    """One member. `nonce` is that of its data directory; `restored` comes from `restore`."""
 
-    def __init__(self, config: CoreConfig, member: MemberId, nonce: bytes, found: Restored) -> None:
+    def __init__(
+        self, config: CoreConfig, member: MemberId, nonce: bytes, restored: Restored
+    ) -> None:
         assert len(nonce) == NONCE_BYTES
-        assert member > NOBODY
-        self._s = State(config, member, nonce, found)
+        assert member > NO_MEMBER
+        self._s = State(config, member, nonce, restored)
 
     def step(self, event: Event) -> Update:
         """Take in what happened and return what is to be done about it."""
         s = self._s
         match event:
             case Tick():
-                _tick(s, event.draw)
+                _on_tick(s, event.random)
             case Received():
-                _received(s, event.message, event.nonce)
+                _on_message(s, event.message, event.nonce)
             case Persisted():
                 s.persisted(event.token)
-                _synced(s)
+                _on_synced(s)
             case Proposed():
-                _proposed(s, event)
+                _on_proposed(s, event)
             case Applied():
                 s.applied = event.index
-            case LogCut():
-                s.log.cut(min(event.index, s.applied))
-            case ReadAsked():
-                asked = leader if s.role is Role.LEADER else follower
-                asked.read_asked(s, event.token)
+            case LogCompacted():
+                s.log.compact(min(event.index, s.applied))
+            case ReadRequested():
+                handlers = leader if s.role is Role.LEADER else follower
+                handlers.request_read(s, event.token)
             case LogRead():
-                _log_read(s, event)
+                _on_log_read(s, event)
             case _:
-                _rare(s, event)
+                _on_rare_event(s, event)
         return s.take_update()
 
     # ------------------------------------------------------------ what the shell may ask
@@ -258,20 +260,20 @@ class Core:
             assert s.leader != s.me
             assert not s.peers
             assert s.change_token is None
-        if s.role in CAMPAIGNING:
-            assert s.leader == NOBODY
+        if s.role in CAMPAIGNING_ROLES:
+            assert s.leader == NO_MEMBER
             assert s.installing is None
 
 
 def _check_leader(s: State) -> None:
     assert s.leader == s.me == s.vote
     assert s.durable, "nobody leads in a term that it could forget"
-    assert s.peers.keys() == s.membership.everyone - {s.me}
-    unsettled_bytes = changes_count = 0
+    assert s.peers.keys() == s.membership.member_ids - {s.me}
+    uncommitted_bytes = changes_count = 0
     for entry in s.log.between(s.log.commit, s.log.last.index):
-        unsettled_bytes += len(entry.raw)
+        uncommitted_bytes += len(entry.raw)
         changes_count += entry.kind is EntryKind.CONFIGURATION and entry.term == s.term
-    assert s.uncommitted_bytes == unsettled_bytes
+    assert s.uncommitted_bytes == uncommitted_bytes
     assert changes_count <= 1, "two changes of membership at once"
     for peer in s.peers.values():
         assert peer.match < peer.next
@@ -281,15 +283,15 @@ def _check_leader(s: State) -> None:
 # ---------------------------------------------------------------- events
 
 
-def _tick(s: State, draw: float) -> None:
+def _on_tick(s: State, random: float) -> None:
     s.now += 1
     if s.role is Role.LEADER:
         leader.tick(s)
     else:
-        follower.tick(s, draw)
+        follower.tick(s, random)
 
 
-def _synced(s: State) -> None:
+def _on_synced(s: State) -> None:
     """Count our own disk, as a leader's or as a candidate's."""
     if s.role is Role.LEADER:
         leader.maybe_commit(s)
@@ -297,85 +299,90 @@ def _synced(s: State) -> None:
         election.own_vote_synced(s)
 
 
-def _log_read(s: State, read: LogRead) -> None:
+def _on_log_read(s: State, read: LogRead) -> None:
     if read.to == s.me:
         s.replay(read)
     elif s.role is Role.LEADER:
         leader.log_read(s, read)
 
 
-def _rare(
+def _on_rare_event(
     s: State,
-    event: SnapshotPersisted | SnapshotSent | ChangeAsked | TransferAsked | DiskState | PeerLost,
+    event: SnapshotPersisted
+    | SnapshotSent
+    | ChangeRequested
+    | TransferRequested
+    | DiskState
+    | PeerLost,
 ) -> None:
     match event:
         case SnapshotPersisted():
             follower.snapshot_persisted(s, event.meta)
         case SnapshotSent():
             leader.snapshot_sent(s, event.to, ok=event.ok)
-        case ChangeAsked():
-            _change_asked(s, event)
-        case TransferAsked():
+        case ChangeRequested():
+            _on_change_requested(s, event)
+        case TransferRequested():
             if s.role is Role.LEADER:
-                leader.transfer_asked(s, event.to)
+                leader.request_transfer(s, event.to)
         case DiskState():
             s.stall_ticks = event.stall_ticks  # space is the shell's to ration (SAFETY 21)
             if s.role is Role.LEADER:
                 leader.disk_stalled(s)
         case PeerLost():
             if s.role is not Role.LEADER:
-                follower.peer_lost(s, event.member, event.draw)
+                follower.peer_lost(s, event.member, event.random)
         case _:
             assert_never(event)
 
 
-def _proposed(s: State, event: Proposed) -> None:
+def _on_proposed(s: State, event: Proposed) -> None:
     if s.role is Role.LEADER:
         leader.propose(s, event.payloads)
     else:
-        s.refused = True
+        s.proposal_dropped = True
 
 
-def _change_asked(s: State, event: ChangeAsked) -> None:
+def _on_change_requested(s: State, event: ChangeRequested) -> None:
     if s.role is Role.LEADER:
-        leader.change_asked(s, event)
-    elif s.leader == NOBODY:
-        s.answer_change(event.token, "nobody is known to lead: ask again")
+        leader.request_change(s, event)
+    elif s.leader == NO_MEMBER:
+        s.complete_change(event.token, "nobody is known to lead: ask again")
     else:
-        s.answer_change(event.token, f"member {s.leader} leads: ask there")
+        s.complete_change(event.token, f"member {s.leader} leads: ask there")
 
 
 # ---------------------------------------------------------------- messages
 
 
-def _received(s: State, m: Message, nonce: bytes) -> None:
+def _on_message(s: State, m: Message, nonce: bytes) -> None:
     """Settle whose message it is and which term, then call the handler of (role, message)."""
-    if not _known_directory(s, m.sender, nonce):
+    if not _verify_nonce(s, m.sender, nonce):
         return
     if m.term > s.term and not isinstance(m, PreVoteRequest):
-        if _may_be_ignored(s, m):
+        if _ignores_higher_term(s, m):
             return
-        s.become_follower(m.term, m.sender if isinstance(m, _FROM_LEADER) else NOBODY)
+        s.become_follower(m.term, m.sender if isinstance(m, _FROM_LEADER) else NO_MEMBER)
     elif m.term < s.term and not isinstance(m, _REGARDLESS_OF_TERM):
-        _answer_stale(s, m)
+        _reject_stale_term(s, m)
         return
     handler = HANDLERS[s.role].get(type(m))
     if handler is not None:
         handler(s, m)
 
 
-def _known_directory(s: State, sender: MemberId, nonce: bytes) -> bool:
+def _verify_nonce(s: State, sender: MemberId, nonce: bytes) -> bool:
     """Refuse who speaks from another directory than the configuration names (SAFETY 22)."""
     expected = s.membership.nonces.get(sender)
     if sender == s.me:
         return False
     if expected == b"":
-        leader.admit(s, sender, nonce)
+        leader.bind_nonce(s, sender, nonce)
         return True
     return expected is None or expected == nonce
 
 
-def _may_be_ignored(s: State, m: Message) -> bool:
+def _ignores_higher_term(s: State, m: Message) -> bool:
     """Say whether a higher term is no reason to leave ours.
 
     A vote that is asked for while the leader is heard (dissertation 4.2.3), and what a member
@@ -386,7 +393,7 @@ def _may_be_ignored(s: State, m: Message) -> bool:
     return isinstance(m, AppendResponse | HeartbeatResponse) and m.sender not in s.peers
 
 
-def _answer_stale(s: State, m: Message) -> None:
+def _reject_stale_term(s: State, m: Message) -> None:
     """Tell a leader or candidate of an earlier term that its time is over."""
     match m:
         case AppendEntries() | Heartbeat():
@@ -402,7 +409,7 @@ def _answer_stale(s: State, m: Message) -> None:
 # ---------------------------------------------------------------- beginnings
 
 
-def found_cluster(peer: Peer) -> tuple[HardState, tuple[Entry, ...]]:
+def bootstrap_cluster(peer: Peer) -> tuple[HardState, tuple[Entry, ...]]:
     """Return what `init` writes: a cluster of one voter, committed by definition."""
     assert len(peer.nonce) == NONCE_BYTES
     configuration = Configuration(voters=(peer,), highest_member_id=peer.id)
@@ -411,7 +418,7 @@ def found_cluster(peer: Peer) -> tuple[HardState, tuple[Entry, ...]]:
     return HardState(Term(1), peer.id, Index(1)), (entry,)
 
 
-def recovered_cluster(
+def force_new_cluster(
     peer: Peer,
     hard_state: HardState,
     last: Index,
@@ -450,11 +457,11 @@ def restore(
 
     `entries` are consecutive; they may begin before the snapshot, and are void if they
     contradict it (a crash between its installation and the truncation of the log). The oldest
-    may be `Entry.hollow`: memory begins behind them.
+    may be `Entry.as_stub`: memory begins behind them.
     """
     if snapshot is None:
         assert not entries or entries[0].index == 1, "the log has no beginning"
-        base, kept, configurations = _in_memory(NOTHING, tuple(entries))
+        base, kept, configurations = _split_stubs(NO_ENTRY, tuple(entries))
         return Restored(
             hard_state=hard_state,
             base=base,
@@ -464,10 +471,10 @@ def restore(
             joined=joined,
         )
     assert snapshot.configuration_id.index > 0, "a snapshot names the entry of its configuration"
-    base, kept = _behind_snapshot(snapshot.id, entries)
+    base, kept = _entries_after_snapshot(snapshot.id, entries)
     stale = entries and not kept and entries[-1].index > snapshot.id.index
     assert applied >= base.index, "the state is older than the log"
-    base, kept, configurations = _in_memory(base, kept)
+    base, kept, configurations = _split_stubs(base, kept)
     return Restored(
         hard_state=hard_state,
         base=base,
@@ -478,16 +485,16 @@ def restore(
         configuration_at=snapshot.id.index,
         applied=applied,
         joined=True,
-        void_from=Index(snapshot.id.index + 1) if stale else None,
+        stale_from=Index(snapshot.id.index + 1) if stale else None,
     )
 
 
-def _in_memory(
+def _split_stubs(
     base: EntryId, entries: tuple[Entry, ...]
 ) -> tuple[EntryId, tuple[Entry, ...], tuple[Entry, ...]]:
     """Return the base and the entries behind the last hollow one, and configurations before it."""
     count = len(entries)
-    while count and not entries[count - 1].is_hollow:
+    while count and not entries[count - 1].is_stub:
         count -= 1
     if not count:
         return base, entries, ()
@@ -496,7 +503,7 @@ def _in_memory(
     return older[-1].id, entries[count:], tuple(configurations)
 
 
-def _behind_snapshot(
+def _entries_after_snapshot(
     snapshot: EntryId, entries: Sequence[Entry]
 ) -> tuple[EntryId, tuple[Entry, ...]]:
     """Return the base and the entries after it that agree with the snapshot."""
@@ -509,5 +516,5 @@ def _behind_snapshot(
     if entries[snapshot.index - first.index].id != snapshot:
         return snapshot, ()
     if first.index == 1:
-        return NOTHING, tuple(entries)
+        return NO_ENTRY, tuple(entries)
     return first.id, tuple(entries[1:])

@@ -17,7 +17,7 @@ from faunadb.raft.messages import (
     VoteResponse,
 )
 from faunadb.raft.quorum import Tally, joint_tally
-from faunadb.raft.state import NOBODY, State
+from faunadb.raft.state import NO_MEMBER, State
 
 
 def may_campaign(s: State) -> bool:
@@ -39,10 +39,10 @@ def may_campaign(s: State) -> bool:
 def pre_campaign(s: State) -> None:
     """Ask whether an election could be won, without disturbing anybody's term."""
     s.drop_reads()
-    s.role, s.leader = Role.PRE_CANDIDATE, NOBODY
+    s.role, s.leader = Role.PRE_CANDIDATE, NO_MEMBER
     s.votes = {s.me: True}
     s.restart_timer()
-    for member in _others(s):
+    for member in _other_voters(s):
         s.send(member, PreVoteRequest(s.me, s.term, s.log.last))
     _count_pre_votes(s)
 
@@ -50,10 +50,10 @@ def pre_campaign(s: State) -> None:
 def campaign(s: State, *, forced: bool = False) -> None:
     """Ask for votes in the next term; `forced` when the leader itself wants it."""
     s.enter_term(Term(s.term + 1))
-    s.role, s.leader, s.vote = Role.CANDIDATE, NOBODY, s.me
+    s.role, s.leader, s.vote = Role.CANDIDATE, NO_MEMBER, s.me
     s.votes = {}
     s.restart_timer()
-    for member in _others(s):
+    for member in _other_voters(s):
         s.send(member, VoteRequest(s.me, s.term, s.log.last, forced))
 
 
@@ -79,21 +79,21 @@ def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
         return
     if m.last < s.log.last:
         s.send(m.sender, PreVoteRequest(s.me, s.term, s.log.last))
-    elif granted and m.last == s.log.last and m.sender < s.me and s.gave_way_in != s.term:
-        s.gave_way_in = s.term
-        s.become_follower(s.term, NOBODY)
+    elif granted and m.last == s.log.last and m.sender < s.me and s.yielded_in_term != s.term:
+        s.yielded_in_term = s.term
+        s.become_follower(s.term, NO_MEMBER)
 
 
 def on_pre_vote_response(s: State, m: PreVoteResponse) -> None:
-    if m.asked_term == s.term:
+    if m.request_term == s.term:
         s.votes[m.sender] = m.granted
         _count_pre_votes(s)
 
 
 def on_vote_request(s: State, m: VoteRequest) -> None:
     """Vote at most once a term, for a log at least as new as ours."""
-    free = s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)
-    granted = free and s.joined and m.last >= s.log.last
+    can_vote = s.vote == m.sender or (s.vote == NO_MEMBER and s.leader == NO_MEMBER)
+    granted = can_vote and s.joined and m.last >= s.log.last
     if granted:
         s.vote = m.sender
         s.restart_timer()
@@ -110,7 +110,7 @@ def _count_pre_votes(s: State) -> None:
     if tally is Tally.WON:
         campaign(s)
     elif tally is Tally.LOST:
-        s.become_follower(s.term, NOBODY)
+        s.become_follower(s.term, NO_MEMBER)
 
 
 def _count_votes(s: State) -> None:
@@ -118,8 +118,8 @@ def _count_votes(s: State) -> None:
     if tally is Tally.WON:
         become_leader(s)
     elif tally is Tally.LOST:
-        s.become_follower(s.term, NOBODY)
+        s.become_follower(s.term, NO_MEMBER)
 
 
-def _others(s: State) -> list[MemberId]:
+def _other_voters(s: State) -> list[MemberId]:
     return sorted((s.membership.voters | s.membership.outgoing) - {s.me})

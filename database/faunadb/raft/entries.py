@@ -41,7 +41,7 @@ class EntryId(msgspec.Struct, frozen=True, gc=False, order=True, array_like=True
     index: Annotated[Index, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
-NOTHING = EntryId(Term(0), Index(0))
+NO_ENTRY = EntryId(Term(0), Index(0))
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
@@ -63,11 +63,11 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
         return EntryId(self.term, self.index)
 
     @property
-    def is_hollow(self) -> bool:
+    def is_stub(self) -> bool:
         """Say whether this only names an entry whose bytes are on disk."""
         return not self.raw
 
-    def hollow(self) -> "Entry":
+    def as_stub(self) -> "Entry":
         """Return the entry without its bytes."""
         return Entry(self.term, self.index, self.kind, b"")
 
@@ -85,23 +85,23 @@ def join_entries(entries: Iterable[Entry]) -> bytes:
 def split_entries(block: bytes | memoryview) -> tuple[Entry, ...]:
     """Undo `join_entries`. Raises `Malformed` for anything else; indexes must be consecutive."""
     view = memoryview(block)
-    found: list[Entry] = []
-    at, size, header, before = 0, len(view), ENTRY_HEADER.size, None
-    while at < size:
-        if at + header > size:
+    entries: list[Entry] = []
+    offset, size, header_bytes, previous_index = 0, len(view), ENTRY_HEADER.size, None
+    while offset < size:
+        if offset + header_bytes > size:
             raise Malformed("entry header is cut off")
-        length, kind, term, index = ENTRY_HEADER.unpack_from(view, at)
-        end = at + header + length
+        length, kind, term, index = ENTRY_HEADER.unpack_from(view, offset)
+        end = offset + header_bytes + length
         if length > ENTRY_BYTES_MAX or end > size:
             raise Malformed(f"entry {index} is cut off or too long")
-        known = KINDS.get(kind)
-        if known is None:
+        entry_kind = KINDS.get(kind)
+        if entry_kind is None:
             raise Malformed(f"entry {index} is of unknown kind {kind}")
-        if before is not None and index != before + 1:
-            raise Malformed(f"entry {index} follows {before}")
-        found.append(Entry(term, index, known, bytes(view[at:end])))
-        at, before = end, index
-    return tuple(found)
+        if previous_index is not None and index != previous_index + 1:
+            raise Malformed(f"entry {index} follows {previous_index}")
+        entries.append(Entry(term, index, entry_kind, bytes(view[offset:end])))
+        offset, previous_index = end, index
+    return tuple(entries)
 
 
 class Peer(msgspec.Struct, frozen=True, order=True, array_like=True):
@@ -127,8 +127,8 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
     def __post_init__(self) -> None:
         for group in (self.voters, self.voters_outgoing, self.learners):
             assert len({peer.id for peer in group}) == len(group), "an id stands twice"
-        learning = {peer.id for peer in self.learners}
-        assert not learning & {peer.id for peer in self.voters}, "voter and learner at once"
+        learner_ids = {peer.id for peer in self.learners}
+        assert not learner_ids & {peer.id for peer in self.voters}, "voter and learner at once"
 
     def peer(self, member: MemberId) -> Peer | None:
         """Return how the configuration names `member`, `None` when it does not."""
@@ -141,7 +141,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
     def is_voter(self, member: MemberId) -> bool:
         return any(p.id == member for p in self.voters + self.voters_outgoing)
 
-    def everyone(self) -> tuple[Peer, ...]:
+    def all_peers(self) -> tuple[Peer, ...]:
         """Return all peers once, in order of id."""
         by_id = {p.id: p for p in self.voters_outgoing + self.learners + self.voters}
         return tuple(by_id[i] for i in sorted(by_id))
@@ -156,8 +156,8 @@ def decode_configuration(payload: bytes | memoryview) -> Configuration:
     """Undo `encode_configuration`. Raises `Malformed` for anything else."""
     try:
         return msgspec.msgpack.decode(payload, type=Configuration)
-    except (msgspec.MsgspecError, AssertionError, UnicodeDecodeError, RecursionError) as problem:
-        raise Malformed(f"not a configuration: {problem}") from problem
+    except (msgspec.MsgspecError, AssertionError, UnicodeDecodeError, RecursionError) as error:
+        raise Malformed(f"not a configuration: {error}") from error
 
 
 class HardState(msgspec.Struct, frozen=True, gc=False, array_like=True):
@@ -178,4 +178,4 @@ class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
     id: EntryId
     configuration: Configuration
     digest: bytes  # SHA-256 of the manifest; names the transfer
-    configuration_id: EntryId = NOTHING  # the core refuses (assertion) a snapshot without it
+    configuration_id: EntryId = NO_ENTRY  # the core refuses (assertion) a snapshot without it

@@ -3,7 +3,7 @@
 Everything that can happen is the union `Event`, matched with `assert_never`.
 `Update` lists effects in the order in which they must be done; `node/effects.py` does them.
 
-House rules: no clock, no chance, no I/O. Time is `Tick`; chance comes in as `Tick.draw`.
+House rules: no clock, no chance, no I/O. Time is `Tick`; chance comes in as `Tick.random`.
 Trap: a `Persisted` may report a token of a superseded append; tokens carry the term (ABA).
 """
 
@@ -36,9 +36,9 @@ class Token(msgspec.Struct, frozen=True, gc=False, order=True, array_like=True):
 
 
 class Tick(msgspec.Struct, frozen=True, gc=False):
-    """One tick passed. `draw` in [0, 1) is used when an election timeout must be drawn anew."""
+    """One tick passed. `random` in [0, 1) is used when an election timeout must be drawn anew."""
 
-    draw: float
+    random: float
 
 
 class Received(msgspec.Struct, frozen=True, gc=False):
@@ -53,7 +53,7 @@ class Proposed(msgspec.Struct, frozen=True, gc=False):
 
     The caller has evaluated them at the tip of exactly this log in this turn: indexes are
     `last + 1 ..`. A core that is not leader (or is transferring) drops them and says so in
-    `Update.refused`.
+    `Update.proposal_dropped`.
     """
 
     payloads: Sequence[bytes]
@@ -91,7 +91,7 @@ class Applied(msgspec.Struct, frozen=True, gc=False):
     index: Index
 
 
-class LogCut(msgspec.Struct, frozen=True, gc=False):
+class LogCompacted(msgspec.Struct, frozen=True, gc=False):
     """Entries up to `index` may leave memory; who needs them gets them from the disk."""
 
     index: Index
@@ -110,7 +110,7 @@ class LogRead(msgspec.Struct, frozen=True, gc=False):
     entries: tuple[Entry, ...]
 
 
-class ReadAsked(msgspec.Struct, frozen=True, gc=False):
+class ReadRequested(msgspec.Struct, frozen=True, gc=False):
     """Somebody wants a linearizable read (dissertation 6.4). Answered by `Update.reads_ready`.
 
     Tokens are the caller's; each gets exactly one answer while the process lives. Without a
@@ -129,7 +129,7 @@ class ChangeOp(Enum):
     SWAP = "swap"  # `member` (a learner) in, `outgoing` out, in one joint change
 
 
-class ChangeAsked(msgspec.Struct, frozen=True):
+class ChangeRequested(msgspec.Struct, frozen=True):
     """Change the membership if the committed configuration is still the one at `expected`."""
 
     token: int
@@ -139,7 +139,7 @@ class ChangeAsked(msgspec.Struct, frozen=True):
     outgoing: MemberId = MemberId(0)
 
 
-class TransferAsked(msgspec.Struct, frozen=True, gc=False):
+class TransferRequested(msgspec.Struct, frozen=True, gc=False):
     """Hand leadership to `to`, or to the most caught-up voter when 0.
 
     Only a leader does, and only to a voter; then proposals are refused until it is deposed, or
@@ -162,10 +162,10 @@ class DiskState(msgspec.Struct, frozen=True, gc=False):
 
 
 class PeerLost(msgspec.Struct, frozen=True, gc=False):
-    """The connection to `member` was reset and a new one refused. `draw` as in `Tick`."""
+    """The connection to `member` was reset and a new one refused. `random` as in `Tick`."""
 
     member: MemberId
-    draw: float
+    random: float
 
 
 Event = (
@@ -176,11 +176,11 @@ Event = (
     | SnapshotPersisted
     | SnapshotSent
     | Applied
-    | LogCut
+    | LogCompacted
     | LogRead
-    | ReadAsked
-    | ChangeAsked
-    | TransferAsked
+    | ReadRequested
+    | ChangeRequested
+    | TransferRequested
     | DiskState
     | PeerLost
 )
@@ -215,14 +215,14 @@ class ReadReady(msgspec.Struct, frozen=True, gc=False):
     index: Index | None
 
 
-class ChangeAnswer(msgspec.Struct, frozen=True):
-    """What became of a `ChangeAsked`: `refused` is "" once its entry has committed.
+class ChangeResult(msgspec.Struct, frozen=True):
+    """What became of a `ChangeRequested`: `error` is "" once its entry has committed.
 
     Else a sentence that says why. `at` and `configuration` are the committed ones now.
     """
 
     token: int
-    refused: str
+    error: str
     at: EntryId
     configuration: Configuration
 
@@ -278,8 +278,8 @@ class Update(msgspec.Struct, frozen=True):
     read_log: tuple[ReadLog, ...] = ()
     role: RoleChange | None = None
     configuration: tuple[EntryId, Configuration] | None = None  # in force, committed or not
-    changes: tuple[ChangeAnswer, ...] = ()
-    refused: bool = False  # a `Proposed` was dropped; nothing of it was appended
+    changes: tuple[ChangeResult, ...] = ()
+    proposal_dropped: bool = False  # a `Proposed` was dropped; nothing of it was appended
 
 
 EMPTY = Update()

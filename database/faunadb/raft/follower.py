@@ -21,53 +21,53 @@ from faunadb.raft.messages import (
     ReadResponse,
     TimeoutNow,
 )
-from faunadb.raft.reads import Waiting
-from faunadb.raft.state import CAMPAIGNING, NOBODY, RESTING, State
+from faunadb.raft.reads import QueuedRead
+from faunadb.raft.state import CAMPAIGNING_ROLES, NO_MEMBER, PASSIVE_ROLES, State
 
 
-def tick(s: State, draw: float) -> None:
+def tick(s: State, random: float) -> None:
     """Campaign when no leader was heard for a whole timeout; repeat unanswered questions."""
     if s.now == 1:
-        s.reads.count_from(draw)
+        s.reads.randomize_round(random)
     if s.timeout == 0:
-        s.timeout = _draw_timeout(s, draw)
-    if s.now - s.elapsed_at >= s.timeout:
+        s.timeout = _random_timeout(s, random)
+    if s.now - s.timer_reset_at >= s.timeout:
         if election.may_campaign(s):
             election.pre_campaign(s)
         else:
-            _lose_leader(s)
+            _forget_leader(s)
     if s.now % s.config.heartbeat_ticks == 0 and (s.reads.running or s.reads.waiting):
         for read in s.reads.expire(s.now - s.config.election_ticks):
-            s.answer_read(read, None)
-        _ask_leader(s)
+            s.complete_read(read, None)
+        _send_read_request(s)
 
 
-def _draw_timeout(s: State, draw: float) -> int:
+def _random_timeout(s: State, random: float) -> int:
     """Return election_ticks .. 2 * election_ticks - 1; a sole voter waits for its disk only."""
     sole = s.membership.voters == {s.me} and not s.membership.outgoing
     if sole and s.role is not Role.CANDIDATE:
         return 1
-    return s.config.election_ticks + int(draw * s.config.election_ticks)
+    return s.config.election_ticks + int(random * s.config.election_ticks)
 
 
-def _lose_leader(s: State) -> None:
+def _forget_leader(s: State) -> None:
     """Stop believing in a leader that is silent, without a right to succeed it."""
-    s.become_follower(s.term, NOBODY)
+    s.become_follower(s.term, NO_MEMBER)
 
 
-def peer_lost(s: State, member: MemberId, draw: float) -> None:
+def peer_lost(s: State, member: MemberId, random: float) -> None:
     """End the lease of a leader whose host refuses connections; ask for votes soon (SAFETY 5)."""
     if member == s.leader:
-        s.become_follower(s.term, NOBODY)
-        s.timeout = 1 + int(draw * s.config.peer_lost_ticks)
+        s.become_follower(s.term, NO_MEMBER)
+        s.timeout = 1 + int(random * s.config.peer_lost_ticks)
 
 
 def _follow(s: State, leader: MemberId) -> None:
     """Note that the leader of our term was heard."""
-    if s.leader != leader or s.role not in RESTING:
+    if s.leader != leader or s.role not in PASSIVE_ROLES:
         assert s.role is not Role.LEADER, f"{leader} and {s.me} both lead term {s.term}"
         s.become_follower(s.term, leader)
-    s.contact_at = s.elapsed_at = s.now
+    s.contact_at = s.timer_reset_at = s.now
 
 
 def on_heartbeat(s: State, m: Heartbeat) -> None:
@@ -95,8 +95,8 @@ def on_append_entries(s: State, m: AppendEntries) -> None:
     elif s.log.has(m.prev):
         _accept(s, m, entries)
     else:
-        hint = s.log.newest_fitting(m.prev)
-        s.send(m.sender, AppendResponse(s.me, s.term, m.prev.index, refused=True, hint=hint))
+        hint = s.log.find_conflict_by_term(m.prev)
+        s.send(m.sender, AppendResponse(s.me, s.term, m.prev.index, rejected=True, hint=hint))
 
 
 def _skip_committed(s: State, m: AppendEntries, entries: tuple[Entry, ...]) -> None:
@@ -107,20 +107,20 @@ def _skip_committed(s: State, m: AppendEntries, entries: tuple[Entry, ...]) -> N
 def _accept(s: State, m: AppendEntries, entries: tuple[Entry, ...]) -> None:
     """Append what is new. `entries` follow an entry that we share with the leader."""
     through = entries[-1].index if entries else max(m.prev.index, s.log.commit)
-    fresh = _drop_known(s, entries)
-    if fresh:
-        if fresh[0].index <= s.log.last.index:
-            s.truncate(fresh[0].index)
-        s.append(fresh)
+    new_entries = _skip_existing(s, entries)
+    if new_entries:
+        if new_entries[0].index <= s.log.last.index:
+            s.truncate(new_entries[0].index)
+        s.append(new_entries)
     if m.commit > s.log.commit:
         s.commit_to(Index(min(m.commit, through)))
     s.send_synced(m.sender, AppendResponse(s.me, s.term, through))
 
 
-def _drop_known(s: State, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
-    for at, entry in enumerate(entries):
+def _skip_existing(s: State, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
+    for offset, entry in enumerate(entries):
         if s.log.term_at(entry.index) != entry.term:
-            return entries[at:]
+            return entries[offset:]
     return ()
 
 
@@ -133,17 +133,17 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
     A snapshot of an earlier term is as good: what it holds was committed. It took long to
     come, so it says nothing about who leads now.
     """
-    wanted = m.meta.id
+    snapshot_id = m.meta.id
     assert m.meta.configuration_id.index > 0, "a snapshot names the entry of its configuration"
     if s.installing is not None:
         return
-    if s.log.has(wanted):
-        s.commit_to(wanted.index)
-    if wanted.index > s.log.commit:
-        if s.role in CAMPAIGNING:
-            s.become_follower(s.term, NOBODY)
+    if s.log.has(snapshot_id):
+        s.commit_to(snapshot_id.index)
+    if snapshot_id.index > s.log.commit:
+        if s.role in CAMPAIGNING_ROLES:
+            s.become_follower(s.term, NO_MEMBER)
         s.installing = s.install_snapshot = m.meta
-    elif s.leader != NOBODY:
+    elif s.leader != NO_MEMBER:
         s.send_synced(s.leader, AppendResponse(s.me, s.term, s.log.commit))
 
 
@@ -151,27 +151,27 @@ def snapshot_persisted(s: State, meta: SnapshotMeta) -> None:
     """Go on from a snapshot that is durable and swapped in."""
     assert s.installing == meta, "only what was asked for is installed"
     s.installing = None
-    s.start_over(meta)
-    if s.leader != NOBODY:
+    s.reset_to_snapshot(meta)
+    if s.leader != NO_MEMBER:
         s.send_synced(s.leader, AppendResponse(s.me, s.term, meta.id.index))
 
 
 # ---------------------------------------------------------------- reads and transfer
 
 
-def read_asked(s: State, token: int) -> None:
+def request_read(s: State, token: int) -> None:
     """Ask the leader for a read index, or say at once that nobody is known to lead."""
-    read = Waiting(NOBODY, token, s.now)
-    if s.leader == NOBODY:
-        s.answer_read(read, None)
+    read = QueuedRead(NO_MEMBER, token, s.now)
+    if s.leader == NO_MEMBER:
+        s.complete_read(read, None)
         return
-    s.reads.ask(read)
+    s.reads.add(read)
     if not s.reads.running:
-        _ask_leader(s)
+        _send_read_request(s)
 
 
-def _ask_leader(s: State) -> None:
-    if s.now and s.leader != NOBODY and (s.reads.running or s.reads.waiting):
+def _send_read_request(s: State) -> None:
+    if s.now and s.leader != NO_MEMBER and (s.reads.running or s.reads.waiting):
         s.send(s.leader, ReadRequest(s.me, s.term, s.reads.begin()))
 
 
@@ -183,9 +183,9 @@ def on_read_response(s: State, m: ReadResponse) -> None:
     if m.sender != s.leader:
         return
     for read in s.reads.confirm(m.round):
-        s.answer_read(read, m.index)
+        s.complete_read(read, m.index)
     if s.reads.waiting and not s.reads.running:
-        _ask_leader(s)
+        _send_read_request(s)
 
 
 def on_timeout_now(s: State, m: TimeoutNow) -> None:

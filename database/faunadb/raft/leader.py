@@ -20,7 +20,7 @@ from faunadb.raft.entries import (
     encode_configuration,
     join_entries,
 )
-from faunadb.raft.events import ChangeAsked, ChangeOp, LogRead, ReadLog, Role, SendSnapshot
+from faunadb.raft.events import ChangeOp, ChangeRequested, LogRead, ReadLog, Role, SendSnapshot
 from faunadb.raft.membership import add_learner, leave_joint, promote, remove, swap
 from faunadb.raft.messages import (
     AppendEntries,
@@ -31,10 +31,10 @@ from faunadb.raft.messages import (
     ReadResponse,
     TimeoutNow,
 )
-from faunadb.raft.progress import Flow, Progress
+from faunadb.raft.progress import Progress, ProgressState
 from faunadb.raft.quorum import joint_value
-from faunadb.raft.reads import Waiting
-from faunadb.raft.state import NOBODY, State
+from faunadb.raft.reads import QueuedRead
+from faunadb.raft.state import NO_MEMBER, State
 
 # ---------------------------------------------------------------- taking office
 
@@ -44,11 +44,11 @@ def become_leader(s: State) -> None:
     s.drop_reads()
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
     s.peers = {}
-    s.transfer_to = NOBODY
-    s.uncommitted_bytes = sum(len(e.raw) for e in s.log.from_(s.log.commit + 1))
-    s.own_start = s.log.last.index + 1
+    s.transfer_to = NO_MEMBER
+    s.uncommitted_bytes = sum(len(e.raw) for e in s.log.iter_from(s.log.commit + 1))
+    s.term_start_index = s.log.last.index + 1
     s.heartbeat_at = s.now
-    _meet_peers(s)
+    _update_peers(s)
     _append(s, EntryKind.NOOP, [b""])
 
 
@@ -57,46 +57,46 @@ def tick(s: State) -> None:
     if s.now - s.heartbeat_at < s.config.heartbeat_ticks:
         return
     s.heartbeat_at = s.now
-    if s.now - _last_contact(s) > s.config.election_ticks:
-        s.become_follower(s.term, NOBODY)  # CheckQuorum (dissertation 6.2)
+    if s.now - _last_quorum_contact(s) > s.config.election_ticks:
+        s.become_follower(s.term, NO_MEMBER)  # CheckQuorum (dissertation 6.2)
         return
-    if s.transfer_to != NOBODY:
-        _push_transfer(s)
+    if s.transfer_to != NO_MEMBER:
+        _advance_transfer(s)
     for read in s.reads.expire(s.now - s.config.election_ticks):
-        s.answer_read(read, None)
-    _heartbeat(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
+        s.complete_read(read, None)
+    _send_heartbeats(s, s.reads.begin(cover=s.own_term_committed), tuple(s.peers))
 
 
-def _last_contact(s: State) -> int:
+def _last_quorum_contact(s: State) -> int:
     """Return the tick since when a quorum has not been heard."""
-    heard = {member: peer.heard_at for member, peer in s.peers.items()}
-    heard[s.me] = s.now
-    return joint_value(s.membership.voters, s.membership.outgoing, heard)
+    contact_at = {member: peer.last_contact_at for member, peer in s.peers.items()}
+    contact_at[s.me] = s.now
+    return joint_value(s.membership.voters, s.membership.outgoing, contact_at)
 
 
-def _heartbeat(s: State, round_: int, to: Sequence[MemberId]) -> None:
+def _send_heartbeats(s: State, round_: int, to: Sequence[MemberId]) -> None:
     for member in to:
         peer = s.peers.get(member)
         if peer is not None:
             commit = min(s.log.commit, peer.match)
-            peer.commit_told = max(peer.commit_told, commit)
+            peer.commit_sent = max(peer.commit_sent, commit)
             s.send(member, Heartbeat(s.me, s.term, commit, round_, s.stall_ticks))
 
 
-def _meet_peers(s: State) -> None:
+def _update_peers(s: State) -> None:
     """Keep progress for exactly the others in the configuration, each with its directory."""
     peers: dict[MemberId, Progress] = {}
-    for peer in s.membership.current.everyone():
+    for peer in s.membership.current.all_peers():
         if peer.id == s.me:
             continue
-        known = s.peers.get(peer.id)
-        if known is None or peer.nonce not in {b"", known.nonce}:
-            known = Progress(peer.id, peer.nonce, last=s.log.last.index, now=s.now)
-        peers[peer.id] = known
+        progress = s.peers.get(peer.id)
+        if progress is None or peer.nonce not in {b"", progress.nonce}:
+            progress = Progress(peer.id, peer.nonce, last=s.log.last.index, now=s.now)
+        peers[peer.id] = progress
     s.peers = peers
 
 
-def admit(s: State, member: MemberId, nonce: bytes) -> None:
+def bind_nonce(s: State, member: MemberId, nonce: bytes) -> None:
     """Key the progress of a learner to the directory that it speaks from (SAFETY 22).
 
     Only a learner that was added without a nonce may come with a new one; it starts at zero.
@@ -113,8 +113,8 @@ def propose(s: State, payloads: Sequence[bytes]) -> None:
     """Append the machine's payloads, or refuse them all."""
     size = sum(len(payload) for payload in payloads)
     full = s.uncommitted_bytes and s.uncommitted_bytes + size > s.config.uncommitted_bytes_max
-    if full or s.transfer_to != NOBODY:
-        s.refused = True
+    if full or s.transfer_to != NO_MEMBER:
+        s.proposal_dropped = True
     elif payloads:
         _append(s, EntryKind.DATA, payloads)
 
@@ -129,7 +129,7 @@ def _append(s: State, kind: EntryKind, payloads: Sequence[bytes]) -> EntryId:
     s.uncommitted_bytes += sum(len(entry.raw) for entry in entries)
     s.append(entries)
     if kind is EntryKind.CONFIGURATION:
-        _meet_peers(s)
+        _update_peers(s)
         _confirm_reads(s)  # who left may have been the one that a round waited for
     for peer in s.peers.values():
         send_entries(s, peer)
@@ -139,42 +139,42 @@ def _append(s: State, kind: EntryKind, payloads: Sequence[bytes]) -> EntryId:
 def send_entries(s: State, peer: Progress) -> bool:
     """Send what the peer lacks, as far as its window allows; say whether anything left."""
     config, sent = s.config, False
-    while peer.next <= s.log.last.index or peer.flow is Flow.PROBE:
+    while peer.next <= s.log.last.index or peer.state is ProgressState.PROBE:
         if not peer.may_send(config.inflight_messages_max, config.inflight_bytes_max):
             break
         prev = peer.next - 1
         term = s.log.term_at(prev)
         if term is None:
-            _bring_closer(s, peer)
+            _fetch_compacted(s, peer)
             break
-        block, last = _block(s, peer.next)
+        block, last = _encode_block(s, peer.next)
         _send_append(s, peer, EntryId(term, Index(prev)), block, last)
-        if block or peer.flow is Flow.PROBE:
-            peer.sent(last, len(block))
+        if block or peer.state is ProgressState.PROBE:
+            peer.on_sent(last, len(block))
         sent = True
     return sent
 
 
-def _bring_closer(s: State, peer: Progress) -> None:
+def _fetch_compacted(s: State, peer: Progress) -> None:
     """Have read from the disk what a peer lacks and memory does not hold.
 
     An empty directory gets a snapshot: the state is no larger than all of the log.
     """
     if peer.next == 1:
-        _ask_for_snapshot(s, peer)
+        _request_snapshot(s, peer)
     else:
-        peer.reading = True
+        peer.reading_disk = True
         s.read_log.append(ReadLog(peer.member, Index(peer.next - 1)))
 
 
-def _ask_for_snapshot(s: State, peer: Progress) -> None:
-    peer.awaits_snapshot()
+def _request_snapshot(s: State, peer: Progress) -> None:
+    peer.become_snapshot()
     s.send_snapshot.append(SendSnapshot(peer.member, Index(peer.next)))
 
 
 def _send_append(s: State, peer: Progress, prev: EntryId, block: bytes, last: int) -> None:
     commit = s.log.commit
-    peer.commit_told = max(peer.commit_told, min(commit, last))
+    peer.commit_sent = max(peer.commit_sent, min(commit, last))
     s.send(peer.member, AppendEntries(s.me, s.term, prev, commit, block))
 
 
@@ -184,90 +184,90 @@ def log_read(s: State, read: LogRead) -> None:
     Until the logs are known to agree only the question is sent; the entries are asked for again.
     """
     peer = s.peers.get(read.to)
-    if peer is None or not peer.reading:
+    if peer is None or not peer.reading_disk:
         return
-    peer.reading = False
+    peer.reading_disk = False
     if read.after == peer.next - 1:
         if read.prev is None:
-            _ask_for_snapshot(s, peer)
-        elif peer.flow is Flow.PROBE:
+            _request_snapshot(s, peer)
+        elif peer.state is ProgressState.PROBE:
             _send_append(s, peer, read.prev, b"", read.after)
-            peer.sent(read.after, 0)
+            peer.on_sent(read.after, 0)
         else:
             block, last = join_entries(read.entries), read.entries[-1].id
             _send_append(s, peer, read.prev, block, last.index)
-            peer.sent_stored(last, len(block))
+            peer.on_sent_from_disk(last, len(block))
     send_entries(s, peer)
 
 
-def _ask_whether_it_arrived(s: State, peer: Progress) -> None:
+def _send_empty_append(s: State, peer: Progress) -> None:
     """Send an empty append behind the last one: accepted, or refused when something was lost."""
     prev = peer.next - 1
     term = s.log.term_at(prev)
-    if term is None and peer.stored.index == prev:
-        term = peer.stored.term
+    if term is None and peer.last_from_disk.index == prev:
+        term = peer.last_from_disk.term
     if term is not None:
         _send_append(s, peer, EntryId(term, Index(prev)), b"", prev)
-    elif not peer.reading:
-        peer.probe_again()
+    elif not peer.reading_disk:
+        peer.become_probe()
         send_entries(s, peer)
 
 
-def _block(s: State, start: int) -> tuple[bytes, int]:
+def _encode_block(s: State, start: int) -> tuple[bytes, int]:
     """Return the bytes of the entries from `start` on and the last index in them.
 
     Made once per step: peers that are equally far get the same bytes.
     """
     if start > s.log.last.index:
         return b"", start - 1
-    found = s.blocks.get(start)
-    if found is None:
+    cached = s.blocks.get(start)
+    if cached is None:
         last = s.log.batch_end(start, s.config.append_bytes_max)
-        found = s.blocks[start] = (join_entries(s.log.between(start - 1, last)), last)
-    return found
+        cached = s.blocks[start] = (join_entries(s.log.between(start - 1, last)), last)
+    return cached
 
 
 def on_append_response(s: State, m: AppendResponse) -> None:
     peer = s.peers.get(m.sender)
     if peer is None:
         return
-    peer.heard_at = s.now
-    if m.refused:
-        if peer.refused(m.index, s.log.newest_fitting(m.hint).index):
+    peer.last_contact_at = s.now
+    if m.rejected:
+        if peer.on_rejected(m.index, s.log.find_conflict_by_term(m.hint).index):
             send_entries(s, peer)
         return
     assert m.index <= s.log.last.index, "nobody has more of a term than its leader"
-    news = peer.accepted(m.index)
-    peer.measure_round(s.log.last.index, s.now)
-    if news:
+    advanced = peer.on_accepted(m.index)
+    peer.update_catch_up(s.log.last.index, s.now)
+    if advanced:
         maybe_commit(s)
         if s.transfer_to == m.sender:
-            _push_transfer(s)
+            _advance_transfer(s)
     if s.peers.get(m.sender) is peer and not send_entries(s, peer):
-        _tell_commit(s, peer)  # it is gone if the commit removed it, or us
+        _send_commit(s, peer)  # it is gone if the commit removed it, or us
 
 
 def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     peer = s.peers.get(m.sender)
     if peer is None:
         return
-    peer.heard_at, peer.stall_ticks, peer.paused = s.now, m.stall_ticks, False
+    peer.last_contact_at, peer.stall_ticks, peer.paused = s.now, m.stall_ticks, False
     if m.round > peer.round_acked:
         peer.round_acked = m.round
         if s.reads.running:
             _confirm_reads(s)
-    peer.measure_round(s.log.last.index, s.now)
-    if peer.match == s.log.last.index or peer.flow is Flow.SNAPSHOT:
+    peer.update_catch_up(s.log.last.index, s.now)
+    if peer.match == s.log.last.index or peer.state is ProgressState.SNAPSHOT:
         return
-    if not send_entries(s, peer) and peer.flow is Flow.REPLICATE:
-        _ask_whether_it_arrived(s, peer)  # nothing new to send, yet something is unanswered
+    if not send_entries(s, peer) and peer.state is ProgressState.REPLICATE:
+        _send_empty_append(s, peer)  # nothing new to send, yet something is unanswered
 
 
 def snapshot_sent(s: State, to: MemberId, *, ok: bool) -> None:
     """Go on with entries after a transfer, or try again after the next heartbeat."""
     peer = s.peers.get(to)
     if peer is not None:
-        peer.snapshot_ended(s.log.last.index, ok=ok)
+        peer.on_snapshot_finished(s.log.last.index, ok=ok)
 
 
 # ---------------------------------------------------------------- commit
@@ -285,17 +285,17 @@ def maybe_commit(s: State) -> None:
     pending = s.membership.pending
     s.commit_to(Index(index))
     for peer in s.peers.values():
-        _tell_commit(s, peer)
+        _send_commit(s, peer)
     if s.reads.waiting and not s.reads.running:
         _begin_round(s)
-    if (pending and not s.membership.pending) or before < s.own_start:
+    if (pending and not s.membership.pending) or before < s.term_start_index:
         _configuration_committed(s)
 
 
-def _tell_commit(s: State, peer: Progress) -> None:
+def _send_commit(s: State, peer: Progress) -> None:
     """Tell a peer that has everything and gets nothing more that it may commit."""
-    if peer.match == s.log.last.index and peer.commit_told < s.log.commit:
-        peer.commit_told = s.log.commit
+    if peer.match == s.log.last.index and peer.commit_sent < s.log.commit:
+        peer.commit_sent = s.log.commit
         s.send(peer.member, Heartbeat(s.me, s.term, s.log.commit, 0, s.stall_ticks))
 
 
@@ -308,26 +308,26 @@ def _configuration_committed(s: State) -> None:
         _append_configuration(s, leave_joint(configuration))
         return
     if s.change_token is not None:
-        s.answer_change(s.change_token, "")
+        s.complete_change(s.change_token, "")
         s.change_token = None
     if not s.membership.is_voter(s.me):
-        abdicate(s)
+        step_down(s)
 
 
 # ---------------------------------------------------------------- reads
 
 
-def read_asked(s: State, token: int) -> None:
+def request_read(s: State, token: int) -> None:
     """Queue a read of our own."""
-    _queue_read(s, Waiting(NOBODY, token, s.now))
+    _queue_read(s, QueuedRead(NO_MEMBER, token, s.now))
 
 
 def on_read_request(s: State, m: ReadRequest) -> None:
-    _queue_read(s, Waiting(m.sender, m.round, s.now))
+    _queue_read(s, QueuedRead(m.sender, m.round, s.now))
 
 
-def _queue_read(s: State, read: Waiting) -> None:
-    s.reads.ask(read)
+def _queue_read(s: State, read: QueuedRead) -> None:
+    s.reads.add(read)
     if not s.reads.running and s.own_term_committed:
         _begin_round(s)
 
@@ -337,7 +337,7 @@ def _begin_round(s: State) -> None:
     if not s.own_term_committed:
         return
     round_ = s.reads.begin()
-    _heartbeat(s, round_, sorted(s.membership.voters | s.membership.outgoing))
+    _send_heartbeats(s, round_, sorted(s.membership.voters | s.membership.outgoing))
     _confirm_reads(s)
 
 
@@ -347,11 +347,11 @@ def _confirm_reads(s: State) -> None:
     reached[s.me] = s.reads.round
     round_ = joint_value(s.membership.voters, s.membership.outgoing, reached)
     for read in s.reads.confirm(round_):
-        if read.origin == NOBODY:
-            s.answer_read(read, s.log.commit)
+        if read.origin == NO_MEMBER:
+            s.complete_read(read, s.log.commit)
         else:
-            answer = ReadResponse(s.me, s.term, read.token, s.log.commit)
-            s.send(read.origin, answer)
+            response = ReadResponse(s.me, s.term, read.token, s.log.commit)
+            s.send(read.origin, response)
     if s.reads.waiting and not s.reads.running:
         _begin_round(s)
 
@@ -359,64 +359,66 @@ def _confirm_reads(s: State) -> None:
 # ---------------------------------------------------------------- membership
 
 
-def change_asked(s: State, asked: ChangeAsked) -> None:
+def request_change(s: State, request: ChangeRequested) -> None:
     """Append the next configuration, or refuse with a sentence."""
-    planned = _not_now(s, asked) or _plan(s, asked)
+    planned = _check_preconditions(s, request) or _next_configuration(s, request)
     if not isinstance(planned, str):
-        planned = _too_few_left(s, planned) or planned
+        planned = _check_active_quorum(s, planned) or planned
     if isinstance(planned, str):
-        s.answer_change(asked.token, planned)
+        s.complete_change(request.token, planned)
     else:
-        s.change_token = asked.token
+        s.change_token = request.token
         _append_configuration(s, planned)
 
 
-def _not_now(s: State, asked: ChangeAsked) -> str:
+def _check_preconditions(s: State, request: ChangeRequested) -> str:
     """Say why no change may be made now; "" if one may."""
-    at, configuration = s.membership.committed
+    committed_id, configuration = s.membership.committed
     if not s.own_term_committed:  # the known single-server bug: Ongaro, raft-dev, July 2015
         return "the leader is new and has not committed anything in its term yet: ask again"
     if s.membership.pending or configuration.voters_outgoing:
         return "another change has not committed yet: one at a time"
-    if s.transfer_to != NOBODY:
+    if s.transfer_to != NO_MEMBER:
         return f"leadership is being handed to member {s.transfer_to}"
-    if asked.expected != at:
+    if request.expected != committed_id:
         return (
-            f"the configuration is not the expected one {_name(asked.expected)}: "
-            f"it is {_name(at)} now"
+            f"the configuration is not the expected one {_format_id(request.expected)}: "
+            f"it is {_format_id(committed_id)} now"
         )
     return ""
 
 
-def _plan(s: State, asked: ChangeAsked) -> Configuration | str:
-    now = s.membership.current
-    match asked.op:
+def _next_configuration(s: State, request: ChangeRequested) -> Configuration | str:
+    current = s.membership.current
+    match request.op:
         case ChangeOp.ADD_LEARNER:
-            return add_learner(now, asked.member)
+            return add_learner(current, request.member)
         case ChangeOp.REMOVE:
-            return remove(now, asked.member.id)
+            return remove(current, request.member.id)
         case ChangeOp.PROMOTE:
-            planned = promote(now, asked.member)
+            planned = promote(current, request.member)
         case ChangeOp.SWAP:
-            planned = swap(now, asked.member, asked.outgoing)
-    return planned if isinstance(planned, str) else _not_ready(s, asked.member) or planned
+            planned = swap(current, request.member, request.outgoing)
+    return planned if isinstance(planned, str) else _check_caught_up(s, request.member) or planned
 
 
-def _too_few_left(s: State, planned: Configuration) -> str:
+def _check_active_quorum(s: State, planned: Configuration) -> str:
     """Say why the cluster would stop when these voters are appended; "" when it would not."""
     for voters in (planned.voters, planned.voters_outgoing):
-        silent = [peer.id for peer in voters if not _is_heard(s, peer.id)]
-        if len(silent) * 2 >= len(voters) > 0:
-            return f"{len(silent)} of the {len(voters)} voters are not heard: {silent}"
+        inactive = [peer.id for peer in voters if not _is_active(s, peer.id)]
+        if len(inactive) * 2 >= len(voters) > 0:
+            return f"{len(inactive)} of the {len(voters)} voters are not heard: {inactive}"
     return ""
 
 
-def _is_heard(s: State, member: MemberId) -> bool:
+def _is_active(s: State, member: MemberId) -> bool:
     peer = s.peers.get(member)
-    return member == s.me or (peer is not None and s.now - peer.heard_at < s.config.election_ticks)
+    return member == s.me or (
+        peer is not None and s.now - peer.last_contact_at < s.config.election_ticks
+    )
 
 
-def _not_ready(s: State, learner: Peer) -> str:
+def _check_caught_up(s: State, learner: Peer) -> str:
     """Say why the named directory is not within one round of our log now (SAFETY 22)."""
     peer = s.peers[learner.id]
     if peer.nonce != learner.nonce:
@@ -431,57 +433,59 @@ def _append_configuration(s: State, configuration: Configuration) -> None:
     _append(s, EntryKind.CONFIGURATION, [encode_configuration(configuration)])
 
 
-def _name(id_: EntryId) -> str:
+def _format_id(id_: EntryId) -> str:
     return f"({id_.term}, {id_.index})"
 
 
 # ---------------------------------------------------------------- handing over
 
 
-def transfer_asked(s: State, to: MemberId) -> None:
+def request_transfer(s: State, to: MemberId) -> None:
     """Begin to hand leadership to `to` (0: the most caught-up voter); no voter, no transfer.
 
     Proposals are refused meanwhile; after an election timeout we lead on.
     """
-    target = to if to != NOBODY else _successor(s)
+    target = to if to != NO_MEMBER else _transfer_target(s)
     if target in s.peers and target in s.membership.voters:
         s.transfer_to = target
         s.transfer_until = s.now + s.config.election_ticks
-        _push_transfer(s)
+        _advance_transfer(s)
 
 
-def _push_transfer(s: State) -> None:
+def _advance_transfer(s: State) -> None:
     """Tell the successor to campaign once it has everything; give up in the end."""
     peer = s.peers.get(s.transfer_to)
     if peer is None or s.now >= s.transfer_until:
-        s.transfer_to = NOBODY
+        s.transfer_to = NO_MEMBER
     elif peer.match == s.log.last.index:
         s.send(peer.member, TimeoutNow(s.me, s.term))
 
 
-def _successor(s: State) -> MemberId:
+def _transfer_target(s: State) -> MemberId:
     """Return the voter that was heard and has most of the log, 0 if there is none."""
     limit = s.config.election_ticks
-    able = [
+    eligible = [
         peer
         for member, peer in s.peers.items()
         if member in s.membership.voters
-        and s.now - peer.heard_at < limit
+        and s.now - peer.last_contact_at < limit
         and peer.stall_ticks < limit
     ]
-    best = max(able, key=lambda peer: (peer.match, -peer.stall_ticks, -peer.member), default=None)
-    return best.member if best else NOBODY
+    best = max(
+        eligible, key=lambda peer: (peer.match, -peer.stall_ticks, -peer.member), default=None
+    )
+    return best.member if best else NO_MEMBER
 
 
-def abdicate(s: State) -> None:
+def step_down(s: State) -> None:
     """Stop leading at once: our disk hangs, or we are no member any more."""
-    successor = _successor(s)
-    if successor != NOBODY:
-        s.send(successor, TimeoutNow(s.me, s.term))
-    s.become_follower(s.term, NOBODY)
+    target = _transfer_target(s)
+    if target != NO_MEMBER:
+        s.send(target, TimeoutNow(s.me, s.term))
+    s.become_follower(s.term, NO_MEMBER)
 
 
 def disk_stalled(s: State) -> None:
     """Abdicate if our disk hangs for an election timeout and somebody else could lead."""
     if s.stall_ticks >= s.config.election_ticks and (s.membership.voters - {s.me}):
-        abdicate(s)
+        step_down(s)

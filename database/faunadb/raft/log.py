@@ -70,13 +70,13 @@ class RaftLog:
         start = self.base.index
         return self._entries[after - start : through - start]
 
-    def from_(self, index: int) -> Iterator[Entry]:
+    def iter_from(self, index: int) -> Iterator[Entry]:
         """Yield the entries from `index` on."""
         assert index > self.base.index, f"{index} was cut"
         for offset in range(index - self.base.index - 1, len(self._entries)):
             yield self._entries[offset]
 
-    def newest_fitting(self, hint: EntryId) -> EntryId:
+    def find_conflict_by_term(self, hint: EntryId) -> EntryId:
         """Return our newest entry at or before `hint.index` whose term is not above its term.
 
         Entries of a higher term cannot be in the other log at that place, so a whole term of
@@ -93,7 +93,7 @@ class RaftLog:
     def batch_end(self, start: int, bytes_max: int) -> int:
         """Return the last index of a message that starts at `start`: at least one entry."""
         size = 0
-        for entry in self.from_(start):
+        for entry in self.iter_from(start):
             size += len(entry.raw)
             if size > bytes_max and entry.index > start:
                 return entry.index - 1
@@ -112,9 +112,9 @@ class RaftLog:
         assert from_index > self.commit, f"{from_index} is committed"
         del self._entries[from_index - self.base.index - 1 :]
         self.last = self._entries[-1].id if self._entries else self.base
-        self._lower(from_index - 1)
+        self._limit_synced(from_index - 1)
 
-    def cut(self, through: int) -> None:
+    def compact(self, through: int) -> None:
         """Let the entries up to `through` leave memory; only what the machine holds."""
         through = min(through, self.emitted)
         if through <= self.base.index:
@@ -130,21 +130,21 @@ class RaftLog:
         self._entries.clear()
         self._replayed = ()
         self.base = self.last = base
-        self._lower(0)
+        self._limit_synced(0)
         self.commit = self.synced = self.emitted = base.index
 
-    def _lower(self, covered: int) -> None:
+    def _limit_synced(self, covered: int) -> None:
         self.synced = min(self.synced, Index(covered))
         for write in self._writes:
             write[1] = min(write[1], covered)
 
     # ------------------------------------------------------------ the disk
 
-    def writing(self, sequence: int) -> None:
+    def start_write(self, sequence: int) -> None:
         """Remember that a write which covers the log to its present end was handed out."""
         self._writes.append([sequence, self.last.index])
 
-    def wrote(self, sequence: int) -> None:
+    def finish_write(self, sequence: int) -> None:
         """Count what the write `sequence`, and all before it, put on disk."""
         while self._writes and self._writes[0][0] <= sequence:
             _, covered = self._writes.popleft()
@@ -152,7 +152,7 @@ class RaftLog:
                 self.synced = Index(covered)
 
     @property
-    def lacks_entries(self) -> bool:
+    def needs_replay(self) -> bool:
         """Say whether the machine needs entries that are only on disk."""
         return self.emitted < self.base.index
 
@@ -160,14 +160,14 @@ class RaftLog:
     def is_far_behind(self) -> bool:
         """Say whether the machine lacks more than it is given at once."""
         behind = min(self.commit, self.synced) - self.emitted
-        return self.lacks_entries or behind > READY_ENTRIES_MAX
+        return self.needs_replay or behind > READY_ENTRIES_MAX
 
     def replay(self, entries: tuple[Entry, ...]) -> None:
         """Take committed entries, read from the disk, that the machine gets next.
 
         Trap: what is newer than `base` may have been read before it was synced (SAFETY 15).
         """
-        assert self.lacks_entries
+        assert self.needs_replay
         assert entries[0].index == self.emitted + 1, "the machine gets everything, in order"
         self._replayed = entries[: self.base.index - self.emitted]
 
@@ -178,7 +178,7 @@ class RaftLog:
         through = min(self.commit, self.synced)
         if through <= self.emitted:
             return ()
-        if self.lacks_entries:
+        if self.needs_replay:
             return self._take_replayed()
         ready = self.between(self.emitted, min(through, self.emitted + READY_ENTRIES_MAX))
         size = 0

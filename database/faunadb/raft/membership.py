@@ -14,7 +14,7 @@ Trap: ids are never used again. `highest_member_id` only grows, also when the me
 """
 
 from faunadb.raft.entries import (
-    NOTHING,
+    NO_ENTRY,
     Configuration,
     EntryId,
     Index,
@@ -34,15 +34,15 @@ class Membership:
 
     def __init__(self, id_: EntryId, configuration: Configuration) -> None:
         self._history: list[tuple[EntryId, Configuration]] = [(id_, configuration)]
-        self._remember()
+        self._refresh()
 
-    def _remember(self) -> None:
+    def _refresh(self) -> None:
         """Keep what is asked at every message beside the configuration in force."""
         self.id, self.current = self._history[-1]
         self.voters = frozenset(peer.id for peer in self.current.voters)
         self.outgoing = frozenset(peer.id for peer in self.current.voters_outgoing)
-        self.nonces = {peer.id: peer.nonce for peer in self.current.everyone()}
-        self.everyone = frozenset(self.nonces)
+        self.nonces = {peer.id: peer.nonce for peer in self.current.all_peers()}
+        self.member_ids = frozenset(self.nonces)
 
     @property
     def committed(self) -> tuple[EntryId, Configuration]:
@@ -67,9 +67,9 @@ class Membership:
 
     def append(self, id_: EntryId, configuration: Configuration) -> None:
         """Put a configuration in force, because its entry was appended."""
-        assert id_.index > self.id.index or self.id == NOTHING
+        assert id_.index > self.id.index or self.id == NO_ENTRY
         self._history.append((id_, configuration))
-        self._remember()
+        self._refresh()
 
     def truncate(self, from_index: int) -> bool:
         """Go back behind entries that were truncated; say whether that changed anything."""
@@ -78,7 +78,7 @@ class Membership:
         changed = len(kept) < len(self._history)
         if changed:
             self._history = kept
-            self._remember()
+            self._refresh()
         return changed
 
     def commit(self, index: Index) -> bool:
@@ -86,7 +86,8 @@ class Membership:
         if not self.pending:
             return False
         newest = max(
-            (at for at, item in enumerate(self._history) if item[0].index <= index), default=0
+            (position for position, item in enumerate(self._history) if item[0].index <= index),
+            default=0,
         )
         del self._history[:newest]
         return newest > 0
@@ -94,7 +95,7 @@ class Membership:
     def reset(self, id_: EntryId, configuration: Configuration) -> None:
         """Start over from a snapshot."""
         self._history = [(id_, configuration)]
-        self._remember()
+        self._refresh()
 
 
 # ---------------------------------------------------------------- changes
@@ -109,7 +110,7 @@ def add_learner(configuration: Configuration, peer: Peer) -> Configuration | str
             f"member {peer.id} cannot join: ids up to {configuration.highest_member_id} "
             "were given out, and an id is never used again"
         )
-    if len(configuration.everyone()) >= MEMBERS_MAX:
+    if len(configuration.all_peers()) >= MEMBERS_MAX:
         return f"a cluster has at most {MEMBERS_MAX} members"
     return Configuration(
         voters=configuration.voters,
@@ -120,13 +121,13 @@ def add_learner(configuration: Configuration, peer: Peer) -> Configuration | str
 
 def promote(configuration: Configuration, peer: Peer) -> Configuration | str:
     """Give a learner its vote; `peer.nonce` names the directory that votes from now on."""
-    refusal = _cannot_promote(configuration, peer)
-    if refusal:
-        return refusal
+    error = _check_promotion(configuration, peer)
+    if error:
+        return error
     if len(configuration.voters) >= VOTERS_MAX:
         return f"a cluster has at most {VOTERS_MAX} voters"
     return Configuration(
-        voters=(*configuration.voters, _named(configuration, peer)),
+        voters=(*configuration.voters, _with_nonce(configuration, peer)),
         learners=tuple(p for p in configuration.learners if p.id != peer.id),
         highest_member_id=configuration.highest_member_id,
     )
@@ -148,14 +149,14 @@ def remove(configuration: Configuration, member: MemberId) -> Configuration | st
 
 def swap(configuration: Configuration, peer: Peer, outgoing: MemberId) -> Configuration | str:
     """Give a learner its vote and take one from `outgoing`, in one joint change."""
-    refusal = _cannot_promote(configuration, peer)
-    if refusal:
-        return refusal
+    error = _check_promotion(configuration, peer)
+    if error:
+        return error
     if outgoing not in {p.id for p in configuration.voters}:
         return f"member {outgoing} is not a voter"
-    staying = tuple(p for p in configuration.voters if p.id != outgoing)
+    remaining = tuple(p for p in configuration.voters if p.id != outgoing)
     return Configuration(
-        voters=(*staying, _named(configuration, peer)),
+        voters=(*remaining, _with_nonce(configuration, peer)),
         voters_outgoing=configuration.voters,
         learners=tuple(p for p in configuration.learners if p.id != peer.id),
         highest_member_id=configuration.highest_member_id,
@@ -172,7 +173,7 @@ def leave_joint(configuration: Configuration) -> Configuration:
     )
 
 
-def _cannot_promote(configuration: Configuration, peer: Peer) -> str:
+def _check_promotion(configuration: Configuration, peer: Peer) -> str:
     known = next((p for p in configuration.learners if p.id == peer.id), None)
     if known is None:
         return f"member {peer.id} is not a learner"
@@ -183,7 +184,7 @@ def _cannot_promote(configuration: Configuration, peer: Peer) -> str:
     return ""
 
 
-def _named(configuration: Configuration, peer: Peer) -> Peer:
+def _with_nonce(configuration: Configuration, peer: Peer) -> Peer:
     known = configuration.peer(peer.id)
     assert known is not None
     return Peer(known.id, known.name, peer.nonce)

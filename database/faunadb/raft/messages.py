@@ -51,11 +51,11 @@ class PreVoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class PreVoteResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
-    """The answer to a pre-vote of `asked_term`; a refusal tells the asker a higher term."""
+    """The answer to a pre-vote of `request_term`; a refusal tells the asker a higher term."""
 
     sender: _Sender
     term: _Term
-    asked_term: _Term
+    request_term: _Term
     granted: bool
 
 
@@ -94,7 +94,7 @@ class AppendResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
     sender: _Sender
     term: _Term
     index: _Index
-    refused: bool = False
+    rejected: bool = False
     hint: EntryId = EntryId(Term(0), Index(0))
 
 
@@ -185,8 +185,8 @@ def decode_message(data: bytes | memoryview) -> Message:
         raise Malformed(f"a message of {len(data)} bytes")
     try:
         message = _decoder.decode(data)
-    except (msgspec.MsgspecError, AssertionError, RecursionError, UnicodeDecodeError) as problem:
-        raise Malformed(f"not a message: {problem}") from problem
+    except (msgspec.MsgspecError, AssertionError, RecursionError, UnicodeDecodeError) as error:
+        raise Malformed(f"not a message: {error}") from error
     if isinstance(message, AppendEntries):
         _check_block(message)
     return message
@@ -196,18 +196,18 @@ def _check_block(message: AppendEntries) -> None:
     """Walk the headers only; `split_entries` will not refuse what passed here."""
     block = memoryview(message.block)
     term, index = message.prev.term, message.prev.index
-    at, size = 0, len(block)
-    while at < size:
-        if at + ENTRY_HEADER.size > size:
+    offset, size = 0, len(block)
+    while offset < size:
+        if offset + ENTRY_HEADER.size > size:
             raise Malformed("entry header is cut off")
-        length, kind, entry_term, entry_index = ENTRY_HEADER.unpack_from(block, at)
-        at += ENTRY_HEADER.size + length
-        if length > ENTRY_BYTES_MAX or at > size:
+        length, kind, entry_term, entry_index = ENTRY_HEADER.unpack_from(block, offset)
+        offset += ENTRY_HEADER.size + length
+        if length > ENTRY_BYTES_MAX or offset > size:
             raise Malformed(f"entry {entry_index} is cut off or too long")
         if kind not in KINDS:
             raise Malformed(f"entry {entry_index} is of unknown kind {kind}")
         if entry_index != index + 1 or not term <= entry_term <= message.term:
             raise Malformed(f"entry {entry_term}/{entry_index} cannot follow {term}/{index}")
         if kind == EntryKind.CONFIGURATION:
-            decode_configuration(block[at - length : at])
+            decode_configuration(block[offset - length : offset])
         term, index = entry_term, entry_index

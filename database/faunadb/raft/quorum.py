@@ -57,10 +57,10 @@ def majority_tally(voters: Collection[MemberId], votes: Mapping[MemberId, bool])
     assert voters, "an empty quorum would elect anybody"
     needed_count = len(voters) // 2 + 1
     granted_count = sum(1 for voter in voters if votes.get(voter) is True)
-    refused_count = sum(1 for voter in voters if votes.get(voter) is False)
+    rejected_count = sum(1 for voter in voters if votes.get(voter) is False)
     if granted_count >= needed_count:
         return Tally.WON
-    if len(voters) - refused_count < needed_count:
+    if len(voters) - rejected_count < needed_count:
         return Tally.LOST
     return Tally.PENDING
 

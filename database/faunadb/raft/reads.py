@@ -16,15 +16,15 @@ import msgspec
 
 from faunadb.raft.entries import MemberId
 
-ROUNDS = 2**52  # all that a float between 0 and 1 can tell apart
+START_ROUND_MAX = 2**52  # all that a float between 0 and 1 can tell apart
 
 
-class Waiting(msgspec.Struct, frozen=True, gc=False):
+class QueuedRead(msgspec.Struct, frozen=True, gc=False):
     """A read: whose it is (0: of this member itself), its token there, when it came."""
 
     origin: MemberId
     token: int
-    asked_at: int  # ticks
+    queued_at: int  # ticks
 
 
 class ReadQueue:
@@ -32,15 +32,15 @@ class ReadQueue:
 
     def __init__(self) -> None:
         self.round = 0  # the newest attempt
-        self.waiting: list[Waiting] = []  # no attempt covers them yet
-        self._batches: deque[tuple[int, list[Waiting]]] = deque()
+        self.waiting: list[QueuedRead] = []  # no attempt covers them yet
+        self._batches: deque[tuple[int, list[QueuedRead]]] = deque()
 
-    def count_from(self, draw: float) -> None:
-        """Begin to number attempts at a place of 2**52; `draw` in [0, 1)."""
+    def randomize_round(self, random: float) -> None:
+        """Begin to number attempts at a place of 2**52; `random` in [0, 1)."""
         assert not self.running, "only before the first attempt"
-        self.round = int(draw * ROUNDS)
+        self.round = int(random * START_ROUND_MAX)
 
-    def ask(self, read: Waiting) -> None:
+    def add(self, read: QueuedRead) -> None:
         self.waiting.append(read)
 
     def begin(self, *, cover: bool = True) -> int:
@@ -56,26 +56,26 @@ class ReadQueue:
         """Say whether reads stand behind an attempt that was not answered."""
         return bool(self._batches)
 
-    def confirm(self, round_: int) -> list[Waiting]:
+    def confirm(self, round_: int) -> list[QueuedRead]:
         """Return the reads that an answer to attempt `round_` serves."""
-        served: list[Waiting] = []
+        served: list[QueuedRead] = []
         if round_ > self.round:
             return served  # not a number of ours
         while self._batches and self._batches[0][0] <= round_:
             served.extend(self._batches.popleft()[1])
         return served
 
-    def drop(self) -> list[Waiting]:
+    def drop(self) -> list[QueuedRead]:
         """Return all reads and forget them: nobody can serve them any more."""
         dropped = self.confirm(self.round) + self.waiting
         self.waiting = []
         return dropped
 
-    def expire(self, asked_before: int) -> list[Waiting]:
+    def expire(self, queued_before: int) -> list[QueuedRead]:
         """Return the reads that came before this tick and forget them."""
-        expired: list[Waiting] = []
+        expired: list[QueuedRead] = []
         for batch in [*(batch for _, batch in self._batches), self.waiting]:
-            late_count = sum(1 for read in batch if read.asked_at < asked_before)
+            late_count = sum(1 for read in batch if read.queued_at < queued_before)
             expired.extend(batch[:late_count])
             del batch[:late_count]
             if batch:

@@ -16,7 +16,7 @@ from crc32c import crc32c
 from faunadb.errors import Malformed
 from faunadb.raft.entries import ENTRY_BYTES_MAX, Entry, EntryKind, Index, Term
 
-_HEAD = struct.Struct("<QQBI")
+_HEADER = struct.Struct("<QQBI")
 _CRC = struct.Struct("<I")
 _INTEGER_MAX = (1 << 63) - 1
 
@@ -26,8 +26,8 @@ def encode_records(entries: Iterable[Entry]) -> bytes:
     parts: list[bytes | memoryview] = []
     for entry in entries:
         payload = entry.payload
-        head = _HEAD.pack(entry.term, entry.index, entry.kind, len(payload))
-        parts += (head, payload, _CRC.pack(crc32c(payload, crc32c(head))))
+        header = _HEADER.pack(entry.term, entry.index, entry.kind, len(payload))
+        parts += (header, payload, _CRC.pack(crc32c(payload, crc32c(header))))
     return b"".join(parts)
 
 
@@ -35,36 +35,36 @@ class RecordReader:
     """Takes records apart that come in pieces; their indexes must be consecutive."""
 
     def __init__(self) -> None:
-        self._held = b""
+        self._pending = b""
         self._last: Entry | None = None
 
     @property
     def is_between_records(self) -> bool:
         """Say whether nothing of a record is held that is not whole yet."""
-        return not self._held
+        return not self._pending
 
     def feed(self, data: bytes | memoryview) -> list[Entry]:
         """Return the entries that `data` completes. Raises `Malformed`."""
-        held = self._held + data
-        found: list[Entry] = []
-        at, size = 0, len(held)
-        while at + _HEAD.size <= size:
-            term, index, kind, length = _HEAD.unpack_from(held, at)
+        buffer = self._pending + data
+        entries: list[Entry] = []
+        offset, size = 0, len(buffer)
+        while offset + _HEADER.size <= size:
+            term, index, kind, length = _HEADER.unpack_from(buffer, offset)
             if length > ENTRY_BYTES_MAX or max(term, index) > _INTEGER_MAX:
                 raise Malformed(f"a record of {length} bytes for entry {index}")
-            start = at + _HEAD.size
+            start = offset + _HEADER.size
             end = start + length
             if end + _CRC.size > size:
                 break
-            (crc,) = _CRC.unpack_from(held, end)
-            if kind not in EntryKind._value2member_map_ or crc != crc32c(held[at:end]):
+            (crc,) = _CRC.unpack_from(buffer, end)
+            if kind not in EntryKind._value2member_map_ or crc != crc32c(buffer[offset:end]):
                 raise Malformed(f"the record of entry {index} does not match its checksum")
-            found.append(self._follow(term, index, kind, held[start:end]))
-            at = end + _CRC.size
-        self._held = held[at:]
-        return found
+            entries.append(self._next_entry(term, index, kind, buffer[start:end]))
+            offset = end + _CRC.size
+        self._pending = buffer[offset:]
+        return entries
 
-    def _follow(self, term: int, index: int, kind: int, payload: bytes) -> Entry:
+    def _next_entry(self, term: int, index: int, kind: int, payload: bytes) -> Entry:
         entry = Entry.make(Term(term), Index(index), EntryKind(kind), payload)
         last = self._last
         if last is not None and (index != last.index + 1 or term < last.term):

@@ -32,23 +32,27 @@ class _Span:
         self.start, self.end = start, end
 
 
-Seen = tuple[set[bytes], list[_Span], int | None]  # points, ranges, first expiry
+ReadState = tuple[set[bytes], list[_Span], int | None]  # points, ranges, first expiry
 
 
 class Buffer:
     """One query's snapshot at `ts` microseconds in database `scope`."""
 
-    def __init__(self, reader: Reader, scope: int, ts: int, seen: Seen | None = None) -> None:
+    def __init__(
+        self, reader: Reader, scope: int, ts: int, read_state: ReadState | None = None
+    ) -> None:
         self.reader = reader
         self.scope = scope
         self.ts = ts
         self.own: dict[bytes, Entry] = {}  # in the order of writing
-        self._points, self._spans, self.valid_before = seen or (set(), [], None)
+        self._points, self._spans, self.valid_before = read_state or (set(), [], None)
         self._points.add(keys.schema_prefix(scope))
         self._order: SortedList[bytes] | None = None  # own prefixes, from the first scan on
         self.bytes_written = 0
+        self.schema_changed = False  # True if the transaction must create a new schema version.
+        self.is_staging = False  # True while definitions are being written for a staged schema.
 
-    def elsewhere(self, scope: int) -> "Buffer":
+    def for_database(self, scope: int) -> "Buffer":
         """Return the same snapshot of another database, before anything is written.
 
         What was read stays read; but what the schema of this one says matters to nobody there.
@@ -68,7 +72,7 @@ class Buffer:
     def visible(self, prefix: bytes) -> Version | None:
         """Return the version that the query sees."""
         found = self.current(prefix)
-        return found if found is not None and self._sees(found) else None
+        return found if found is not None and self._check_visible(found) else None
 
     def live(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Version]:
         """Yield the versions that the query sees in [start, end).
@@ -80,24 +84,24 @@ class Buffer:
             return
         span = _Span(end, end) if reverse else _Span(start, start)
         self._spans.append(span)
-        is_whole = False
+        covers_whole_range = False
         for found in self._merged(start, end, reverse=reverse):
-            if is_whole or self._is_provisional(found):
-                span.start, span.end, is_whole = start, end, True
+            if covers_whole_range or self._is_provisional(found):
+                span.start, span.end, covers_whole_range = start, end, True
             elif reverse:
                 span.start = found.prefix
             else:
                 span.end = keys.after(found.prefix)
-            if self._sees(found):
+            if self._check_visible(found):
                 yield found
         span.start, span.end = start, end
 
-    def depend(self, start: bytes, end: bytes) -> None:
+    def record_range_read(self, start: bytes, end: bytes) -> None:
         """Remember [start, end) as read; somebody else reads it."""
         if start < end:
             self._spans.append(_Span(start, end))
 
-    def is_untouched(self, start: bytes, end: bytes) -> bool:
+    def is_never_written(self, start: bytes, end: bytes) -> bool:
         """Return whether no version at all, however old, lies in [start, end)."""
         if self.reader.first(start, end) is not None:
             return False  # needs no record: what was written once stays written
@@ -122,7 +126,7 @@ class Buffer:
                 f"limit {TRANSACTION_BYTES_MAX} bytes",
             )
 
-    def take_back(self, prefixes: Iterable[bytes]) -> None:
+    def discard_writes(self, prefixes: Iterable[bytes]) -> None:
         """Forget own versions."""
         for prefix in prefixes:
             self.bytes_written -= len(prefix) + len(self.own.pop(prefix).raw)
@@ -138,7 +142,7 @@ class Buffer:
 
     def _is_provisional(self, found: Version) -> bool:
         own = self.own.get(found.prefix) if found.ts is None else None
-        return own is not None and own.late is not None
+        return own is not None and own.deferred is not None
 
     def _merged(self, start: bytes, end: bytes, *, reverse: bool) -> Iterator[Version]:
         stored = mvcc.scan_newest(self.reader, start, end, self.ts, reverse=reverse)
@@ -147,8 +151,8 @@ class Buffer:
             return stored
         if reverse:
             own.reverse()
-        mine = [Version(prefix, None, self.own[prefix].raw) for prefix in own]
-        return _merge(stored, mine, reverse=reverse)
+        own_versions = [Version(prefix, None, self.own[prefix].raw) for prefix in own]
+        return _merge(stored, own_versions, reverse=reverse)
 
     def _own_between(self, start: bytes, end: bytes) -> list[bytes]:
         if not self.own:
@@ -157,8 +161,8 @@ class Buffer:
             self._order = SortedList(self.own)
         return list(self._order.irange(start, end, (True, False)))
 
-    def _sees(self, found: Version) -> bool:
-        ttl = mvcc.ttl_of(found.raw)
+    def _check_visible(self, found: Version) -> bool:
+        ttl = mvcc.decode_ttl(found.raw)
         if ttl is None:
             return found.raw != mvcc.DELETED
         if not found.live_at(self.ts):
@@ -172,18 +176,18 @@ def _merge(
     stored: Iterator[Version], own: Sequence[Version], *, reverse: bool
 ) -> Iterator[Version]:
     """Yield both in order; of one prefix the own version only."""
-    waiting = iter(own)
-    mine = next(waiting, None)
+    remaining = iter(own)
+    own_version = next(remaining, None)
     for found in stored:
-        while mine is not None and (
-            mine.prefix > found.prefix if reverse else mine.prefix < found.prefix
+        while own_version is not None and (
+            own_version.prefix > found.prefix if reverse else own_version.prefix < found.prefix
         ):
-            yield mine
-            mine = next(waiting, None)
-        if mine is not None and mine.prefix == found.prefix:
-            yield mine
-            mine = next(waiting, None)
+            yield own_version
+            own_version = next(remaining, None)
+        if own_version is not None and own_version.prefix == found.prefix:
+            yield own_version
+            own_version = next(remaining, None)
         else:
             yield found
-    if mine is not None:
-        yield from chain((mine,), waiting)
+    if own_version is not None:
+        yield from chain((own_version,), remaining)

@@ -1,7 +1,7 @@
 """What hangs on a definition when it changes? Numbers, indexes, history, the schema version.
 
 A collection that is written gives every new shape of index a number, and builds it at once
-when it has at most `BUILT_AT_ONCE_MAX` documents; else the index is `building` and the leader
+when it has at most `SYNC_BUILD_DOCUMENTS_MAX` documents; else the index is `building` and the leader
 fills it later (`backfill`). A number is free only when nothing of its former owner is left.
 
 Trap: every definition but keys, tokens and credentials makes a new schema version, and whoever
@@ -25,12 +25,18 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields
 from faunadb.store.buffer import Buffer
-from faunadb.store.databases import next_number
-from faunadb.store.documents import document_of
-from faunadb.store.horizon import floor_of
-from faunadb.store.index_builds import remember_place
-from faunadb.store.index_entries import Compute, Entry, Site, entries_of
-from faunadb.store.index_reuse import Backing, Kept, backing_of, staged_of, with_steps
+from faunadb.store.databases import allocate_database_number
+from faunadb.store.documents import decode_document
+from faunadb.store.horizon import history_floor
+from faunadb.store.index_builds import save_build_position
+from faunadb.store.index_entries import Compute, Entry, IndexContext, compute_entries
+from faunadb.store.index_reuse import (
+    Backing,
+    ReusableIndexes,
+    backing_indexes,
+    staged_definition,
+    with_steps,
+)
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import (
     BACKING,
@@ -42,16 +48,16 @@ from faunadb.store.schema import (
     shapes,
 )
 
-BUILT_AT_ONCE_MAX = 128
+SYNC_BUILD_DOCUMENTS_MAX = 128
 
 
-def mark_schema(buffer: Buffer) -> None:
+def bump_schema_version(buffer: Buffer) -> None:
     """Make a new schema version: its marker is what every query has read."""
     marker = Entry(mvcc.encode_version(None, None), None)
     buffer.write([(keys.schema_prefix(buffer.scope), marker)])
 
 
-def prepared_collection(
+def prepare_collection(
     buffer: Buffer,
     compute: Compute,
     doc_id: int,
@@ -65,41 +71,41 @@ def prepared_collection(
     `steps` are how the documents that are there become those of the new definition.
     """
     before = stored_collection(buffer, doc_id)
-    old = Kept(before, data, steps)
-    few = _count(buffer, doc_id) <= BUILT_AT_ONCE_MAX
-    kept: dict[bytes, Backing] = {}
-    new: set[int] = set()
+    reusable = ReusableIndexes(before, data, steps)
+    is_small = _count_documents(buffer, doc_id) <= SYNC_BUILD_DOCUMENTS_MAX
+    backing: dict[bytes, Backing] = {}
+    new_ids: set[int] = set()
     for shape in shapes(data):
-        if shape.key in kept:
+        if shape.key in backing:
             continue
-        found = old.find(shape)
+        found = reusable.find(shape)
         if found is not None:
-            kept[shape.key] = found
+            backing[shape.key] = found
             continue
-        number = free_index_id(buffer, new)
-        new.add(number)
-        status = IndexStatus.COMPLETE if few else IndexStatus.BUILDING
-        kept[shape.key] = new_backing(shape, number, status)
-        if not few:
-            remember_place(buffer, number, 0)
-    if old.steps and not staging:
-        old.check_protection(shapes(data), kept)
-    prepared: Fields = {**data, BACKING: list(kept.values())}
-    all_steps = with_steps(before, old.steps)
+        number = free_index_id(buffer, new_ids)
+        new_ids.add(number)
+        status = IndexStatus.COMPLETE if is_small else IndexStatus.BUILDING
+        backing[shape.key] = new_backing(shape, number, status)
+        if not is_small:
+            save_build_position(buffer, number, 0)
+    if reusable.steps and not staging:
+        reusable.check_unique_constraints(shapes(data), backing)
+    prepared: Fields = {**data, BACKING: list(backing.values())}
+    all_steps = with_steps(before, reusable.steps)
     if all_steps:
         prepared[STEPS] = all_steps
     floor = _new_floor(doc_id, before, prepared, buffer.ts)
     if floor:
         prepared[FLOOR] = floor
-    if few and new:
-        _build(buffer, compute, collection_definition(doc_id, prepared), new)
+    if is_small and new_ids:
+        _build(buffer, compute, collection_definition(doc_id, prepared), new_ids)
     return prepared
 
 
 def free_definition_id(buffer: Buffer, coll: int) -> int:
     """Return the lowest number that no definition of that kind has or has had."""
     if coll == SystemCollection.DATABASE:
-        return next_number(buffer)
+        return allocate_database_number(buffer)
     if not bumps_schema(coll):
         raise AssertionError("secrets have drawn ids")
     first = USER_COLLECTION_MIN if coll == SystemCollection.COLLECTION else 1
@@ -107,10 +113,10 @@ def free_definition_id(buffer: Buffer, coll: int) -> int:
         if number > USER_COLLECTION_MAX:
             raise QueryError("invalid_request", "No collection number is left.")
         own = keys.document_prefix(buffer.scope, coll, number)
-        if not buffer.is_untouched(own, keys.after(own)):
+        if not buffer.is_never_written(own, keys.after(own)):
             continue
         documents = keys.collection_prefix(buffer.scope, number)
-        if coll != SystemCollection.COLLECTION or buffer.is_untouched(
+        if coll != SystemCollection.COLLECTION or buffer.is_never_written(
             documents, keys.successor(documents)
         ):
             return number
@@ -121,23 +127,23 @@ def free_index_id(buffer: Buffer, taken: Collection[int]) -> int:
     """Return the lowest number that no index has and of whose entries nothing is left."""
     used = {
         item["id"]
-        for _, data in collections_of(buffer)
-        for item in (*backing_of(data), *backing_of(staged_of(data)))
+        for _, data in stored_collections(buffer)
+        for item in (*backing_indexes(data), *backing_indexes(staged_definition(data)))
     }
     for number in count(INDEX_MIN):
         if number in used or number in taken:
             continue
         entries = keys.index_prefix(buffer.scope, number)
-        if buffer.is_untouched(entries, keys.successor(entries)):
+        if buffer.is_never_written(entries, keys.successor(entries)):
             return number
     raise AssertionError("numbers do not end")
 
 
-def collections_of(buffer: Buffer) -> Iterator[tuple[int, Fields]]:
+def stored_collections(buffer: Buffer) -> Iterator[tuple[int, Fields]]:
     """Yield number and fields, the store's own included, of the database's collections."""
     start = keys.collection_prefix(buffer.scope, SystemCollection.COLLECTION)
     for found in buffer.live(start, keys.successor(start)):
-        yield keys.entry_doc_id(found.prefix), mvcc.fields_of(found.raw, found.ts)
+        yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
 
 
 def build_entries(
@@ -148,21 +154,21 @@ def build_entries(
     document: Document,
 ) -> None:
     """Write the entries of one document that the index has not got yet."""
-    entries = entries_of(Site(buffer.scope, coll, compute, buffer.ts), index, document)
+    entries = compute_entries(IndexContext(buffer.scope, coll, compute, buffer.ts), index, document)
     missing = []
-    for place, entry in entries.items():
-        present = buffer.current(place)
+    for prefix, entry in entries.items():
+        present = buffer.current(prefix)
         if present is None or present.raw != entry.raw:
-            missing.append((place, entry))
+            missing.append((prefix, entry))
     buffer.write(missing)
 
 
-def _build(buffer: Buffer, compute: Compute, coll: CollectionDefinition, new: set[int]) -> None:
-    wanted = {index.id: index for index in coll.indexes if index.id in new}
+def _build(buffer: Buffer, compute: Compute, coll: CollectionDefinition, new_ids: set[int]) -> None:
+    indexes = {index.id: index for index in coll.indexes if index.id in new_ids}
     start = keys.collection_prefix(buffer.scope, coll.id)
     for found in list(buffer.live(start, keys.successor(start))):
-        document = document_of(found, coll)
-        for index in wanted.values():
+        document = decode_document(found, coll)
+        for index in indexes.values():
             build_entries(buffer, compute, coll, index, document)
 
 
@@ -170,12 +176,12 @@ def stored_collection(buffer: Buffer, doc_id: int) -> Fields:
     """Return a collection's fields, the store's own included; {} when there is none."""
     prefix = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, doc_id)
     found = buffer.visible(prefix)
-    return {} if found is None else mvcc.fields_of(found.raw, found.ts)
+    return {} if found is None else mvcc.decode_fields(found.raw, found.ts)
 
 
-def _count(buffer: Buffer, coll: int) -> int:
+def _count_documents(buffer: Buffer, coll: int) -> int:
     start = keys.collection_prefix(buffer.scope, coll)
-    some = islice(buffer.live(start, keys.successor(start)), BUILT_AT_ONCE_MAX + 1)
+    some = islice(buffer.live(start, keys.successor(start)), SYNC_BUILD_DOCUMENTS_MAX + 1)
     return sum(1 for _ in some)
 
 
@@ -183,4 +189,6 @@ def _new_floor(doc_id: int, before: Fields, after: Fields, now_us: int) -> int:
     if not before:
         return 0
     old, new = collection_definition(doc_id, before), collection_definition(doc_id, after)
-    return old.history_floor_us if old.history_days == new.history_days else floor_of(old, now_us)
+    return (
+        old.history_floor_us if old.history_days == new.history_days else history_floor(old, now_us)
+    )

@@ -14,68 +14,70 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from operator import itemgetter
 
-from faunadb.store.changes import ORDINAL_MAX, Change, Place, Stretch, numbered
+from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange, assign_ordinals
 
 KEYS_MAX = 100_000  # about 12 MB
-AT_ONCE_MAX = 100  # keys that one look brings, or one transaction: a page of a feed is small
-UNASKED_MAX = 100_000  # transactions after which nobody seems to ask any more
+BATCH_KEYS_MAX = 100  # keys that one look brings, or one transaction: a page of a feed is small
+IDLE_TRANSACTIONS_MAX = 100_000  # transactions after which nobody seems to ask any more
 
 
-class Recent:
+class ChangeCache:
     """Keys of transactions, oldest first; everything behind `_since` is here."""
 
     def __init__(self) -> None:
         self._written: deque[tuple[int, list[bytes]]] = deque()
-        self._keys = self._unasked = 0
+        self._key_count = self._idle_transactions = 0
         self._since: int | None = None
 
     def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
         """Remember the transaction at `ts` microseconds, if anybody wants to know."""
         if self._since is None:
             return
-        self._unasked += 1
-        if self._unasked > UNASKED_MAX:
+        self._idle_transactions += 1
+        if self._idle_transactions > IDLE_TRANSACTIONS_MAX:
             self.forget()
             return
         keys = [key for key, raw in writes if raw is not None]
         self._written.append((ts, keys))
-        self._keys += len(keys)
-        while self._keys > KEYS_MAX:
-            self._since, gone = self._written.popleft()
-            self._keys -= len(gone)
+        self._key_count += len(keys)
+        while self._key_count > KEYS_MAX:
+            self._since, evicted = self._written.popleft()
+            self._key_count -= len(evicted)
 
     def changes(
         self,
-        stretch: Stretch,
-        after: Place,
+        key_range: KeyRange,
+        after: EventPosition,
         last_ts: int,
         through_ts: int,
-        tick: Callable[[int], None],
+        charge: Callable[[int], None],
     ) -> tuple[list[Change], bool] | None:
         """Return what was written behind `after` up to `through_ts`, and whether that is all of it.
 
         None when it is not known. The work is that of what is returned, however old `after` is.
         `last_ts` is the last transaction that was applied: from there on all will be known.
         """
-        self._unasked = 0
+        self._idle_transactions = 0
         if self._since is None:
             self._since = last_ts
         if after < (self._since, ORDINAL_MAX):
             return None
         found: list[tuple[int, bytes]] = []
-        behind = 0  # keys of later transactions: those of `after` itself may all be told already
+        later_keys = (
+            0  # keys of later transactions: those of `after` itself may all be told already
+        )
         first = bisect_left(self._written, after.ts, key=itemgetter(0))
         for ts, keys in islice(self._written, first, None):
-            if ts > through_ts or behind >= AT_ONCE_MAX:
-                return numbered(found, after), ts > through_ts
-            tick(1 + len(keys))
-            inside = sorted((ts, key) for key in keys if stretch.start <= key < stretch.end)
-            found += inside
-            behind += len(inside) if ts > after.ts else 0
-        return numbered(found, after), True
+            if ts > through_ts or later_keys >= BATCH_KEYS_MAX:
+                return assign_ordinals(found, after), ts > through_ts
+            charge(1 + len(keys))
+            in_range = sorted((ts, key) for key in keys if key_range.start <= key < key_range.end)
+            found += in_range
+            later_keys += len(in_range) if ts > after.ts else 0
+        return assign_ordinals(found, after), True
 
     def forget(self) -> None:
         """Nobody asks, or the state was replaced: begin anew with the next question."""
         self._written.clear()
-        self._keys = self._unasked = 0
+        self._key_count = self._idle_transactions = 0
         self._since = None

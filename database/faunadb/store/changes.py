@@ -21,10 +21,10 @@ import msgspec
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 
-CHANGES_AT_ONCE_MAX = 20_000  # keys that one look into history keeps in memory
+SCAN_BATCH_MAX = 20_000  # keys that one look into history keeps in memory
 
 
-class Place(NamedTuple):
+class EventPosition(NamedTuple):
     """How far a reader of events has come: `ts` in microseconds, and in that transaction."""
 
     ts: int
@@ -32,7 +32,7 @@ class Place(NamedTuple):
 
 
 ORDINAL_MAX = 2**63 - 1
-BEGINNING = Place(0, 0)
+BEGINNING = EventPosition(0, 0)
 
 
 class Change(NamedTuple):
@@ -43,11 +43,11 @@ class Change(NamedTuple):
     doc_id: int
 
     @property
-    def place(self) -> Place:
-        return Place(self.ts, self.ordinal)
+    def position(self) -> EventPosition:
+        return EventPosition(self.ts, self.ordinal)
 
 
-class Stretch(msgspec.Struct, frozen=True):
+class KeyRange(msgspec.Struct, frozen=True):
     """The keys from `start` to `end` that a source watches, all in one collection or index."""
 
     start: bytes
@@ -59,65 +59,72 @@ class Stretch(msgspec.Struct, frozen=True):
         return self.start[: keys.HEAD_BYTES]
 
 
-def stretch_of_collection(scope: int, coll: int) -> Stretch:
+def collection_key_range(scope: int, coll: int) -> KeyRange:
     start = keys.collection_prefix(scope, coll)
-    return Stretch(start, keys.successor(start))
+    return KeyRange(start, keys.successor(start))
 
 
-def stretch_of_document(scope: int, coll: int, doc_id: int) -> Stretch:
+def document_key_range(scope: int, coll: int, doc_id: int) -> KeyRange:
     start = keys.document_prefix(scope, coll, doc_id)
-    return Stretch(start, keys.after(start))
+    return KeyRange(start, keys.after(start))
 
 
-def stretch_of_terms(head: bytes) -> Stretch:
+def terms_key_range(head: bytes) -> KeyRange:
     """Return the entries of an index that begin with `head` (`keys.terms_prefix`)."""
-    return Stretch(head, keys.successor(head))
+    return KeyRange(head, keys.successor(head))
 
 
 def changes_since(
-    reader: Reader, stretch: Stretch, after: Place, through_ts: int, tick: Callable[[int], None]
+    reader: Reader,
+    key_range: KeyRange,
+    after: EventPosition,
+    through_ts: int,
+    charge: Callable[[int], None],
 ) -> tuple[list[Change], bool]:
     """Return what was written behind `after` up to `through_ts`, and whether that is all of it.
 
-    Looks at every version of the stretch: `tick` pays one step for each.
+    Looks at every version of the stretch: `charge` pays one step for each.
     """
-    done = after.ordinal == ORDINAL_MAX  # with its own transaction
-    first, last = keys.suffix(through_ts), keys.suffix(after.ts + 1 if done else after.ts)
+    is_transaction_done = after.ordinal == ORDINAL_MAX  # with its own transaction
+    first, last = (
+        keys.suffix(through_ts),
+        keys.suffix(after.ts + 1 if is_transaction_done else after.ts),
+    )
 
     def written() -> Iterable[tuple[int, bytes]]:
-        for key, _ in reader.scan(stretch.start, stretch.end):
-            tick(1)
+        for key, _ in reader.scan(key_range.start, key_range.end):
+            charge(1)
             if first <= key[-keys.SUFFIX_BYTES :] <= last:
-                yield keys.ts_of(key), key
+                yield keys.key_ts(key), key
 
-    found = nsmallest(CHANGES_AT_ONCE_MAX + 1, written())
-    if len(found) <= CHANGES_AT_ONCE_MAX:
-        return numbered(found, after), True
+    found = nsmallest(SCAN_BATCH_MAX + 1, written())
+    if len(found) <= SCAN_BATCH_MAX:
+        return assign_ordinals(found, after), True
     ts = found[-1][0]  # all of a transaction or nothing: its ordinals are counted together
-    changes = numbered([pair for pair in found if pair[0] < ts], after)
-    changes = changes or numbered(sorted(pair for pair in written() if pair[0] == ts), after)
+    changes = assign_ordinals([pair for pair in found if pair[0] < ts], after)
+    changes = changes or assign_ordinals(sorted(pair for pair in written() if pair[0] == ts), after)
     if changes:
         return changes, False
-    return changes_since(reader, stretch, Place(ts, ORDINAL_MAX), through_ts, tick)
+    return changes_since(reader, key_range, EventPosition(ts, ORDINAL_MAX), through_ts, charge)
 
 
 def changes_in(
-    ts: int, written: Iterable[bytes], stretch: Stretch, after: Place = BEGINNING
+    ts: int, written: Iterable[bytes], key_range: KeyRange, after: EventPosition = BEGINNING
 ) -> list[Change]:
     """Return what the transaction at `ts` wrote in the stretch, of all the keys that it wrote."""
-    inside = [(ts, key) for key in written if stretch.start <= key < stretch.end]
-    inside.sort()
-    return numbered(inside, after)
+    in_range = [(ts, key) for key in written if key_range.start <= key < key_range.end]
+    in_range.sort()
+    return assign_ordinals(in_range, after)
 
 
-def numbered(found: Iterable[tuple[int, bytes]], after: Place) -> list[Change]:
+def assign_ordinals(found: Iterable[tuple[int, bytes]], after: EventPosition) -> list[Change]:
     """Number the keys of each transaction; they come in order of time and key."""
     changes: list[Change] = []
-    now, ordinal = -1, 0
+    current_ts, ordinal = -1, 0
     seen: set[int] = set()
     for ts, key in found:
-        if ts != now:
-            now, ordinal, seen = ts, 0, set()
+        if ts != current_ts:
+            current_ts, ordinal, seen = ts, 0, set()
         doc_id = keys.entry_doc_id(key[: -keys.SUFFIX_BYTES])
         if doc_id not in seen:
             seen.add(doc_id)

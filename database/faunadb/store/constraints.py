@@ -25,7 +25,10 @@ def check_unique(
     failures: list[ConstraintFailure] = [
         (tuple(path.parts for path in index.terms), "Failed unique constraint")
         for index, entries in prefixes
-        if any(_taken(head, doc_id, live_entries) for head in _heads(entries))
+        if any(
+            _is_taken(terms_prefix, doc_id, live_entries)
+            for terms_prefix in _terms_prefixes(entries)
+        )
     ]
     if failures:
         raise QueryError(
@@ -33,12 +36,12 @@ def check_unique(
         )
 
 
-def _heads(entries: Iterable[bytes]) -> set[bytes]:
+def _terms_prefixes(entries: Iterable[bytes]) -> set[bytes]:
     return {prefix[: keys.TERMS_HEAD_BYTES] for prefix in entries}
 
 
-def _taken(head: bytes, doc_id: int, live_entries: Scan) -> bool:
+def _is_taken(terms_prefix: bytes, doc_id: int, live_entries: Scan) -> bool:
     return any(
         keys.entry_doc_id(found.prefix) != doc_id
-        for found in live_entries(head, keys.successor(head))
+        for found in live_entries(terms_prefix, keys.successor(terms_prefix))
     )

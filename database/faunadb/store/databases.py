@@ -25,71 +25,77 @@ from faunadb.store.keyspace.ports import Reader
 
 NUMBER_MAX = 2**32 - 1  # what a key has room for
 _HIGHEST = 0  # in the root: {"highest": the last number that was given}
-_HOME = 1  # in every other database
+_ANCESTORS = 1  # in every other database
 
 
-def next_number(buffer: Buffer) -> int:
+def allocate_database_number(buffer: Buffer) -> int:
     """Return a number that no database has or has had."""
     prefix = keys.document_prefix(ROOT, INTERNAL, _HIGHEST)
     found = buffer.visible(prefix)
-    highest = 0 if found is None else mvcc.fields_of(found.raw, found.ts).get("highest", 0)
+    highest = 0 if found is None else mvcc.decode_fields(found.raw, found.ts).get("highest", 0)
     assert isinstance(highest, int)
     assert highest < NUMBER_MAX, "four thousand million databases were made"
     buffer.write([(prefix, _entry({"highest": highest + 1}))])
     return highest + 1
 
 
-def settle(buffer: Buffer, number: int, above: list[int]) -> None:
+def record_ancestors(buffer: Buffer, number: int, ancestors: list[int]) -> None:
     """Let a new database remember the way to itself."""
-    buffer.write([(_home(number), _entry({"above": [*above]}))])
+    buffer.write([(_ancestors_prefix(number), _entry({"above": [*ancestors]}))])
 
 
-def definitions_on_the_way(buffer: Buffer, number: int) -> list[Version] | None:
+def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:
     """Return the definitions from the top down to that of `number`; None when one is gone."""
-    home = buffer.visible(_home(number))
-    if home is None:
+    record = buffer.visible(_ancestors_prefix(number))
+    if record is None:
         return None
-    found = [buffer.visible(prefix) for prefix in _way(home, number)]
+    found = [buffer.visible(prefix) for prefix in _definition_prefixes(record, number)]
     known = [version for version in found if version is not None]
     return known if len(known) == len(found) else None
 
 
-def gone_since(reader: Reader, number: int) -> int | None:
+def deleted_at(reader: Reader, number: int) -> int | None:
     """Return when a database went, in microseconds (0: long ago), None while it exists."""
-    home = mvcc.newest(reader, _home(number), keys.TS_MAX)
-    if home is None:
+    record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
+    if record is None:
         return 0
-    found = [mvcc.newest(reader, prefix, keys.TS_MAX) for prefix in _way(home, number)]
-    ends = [0 if one is None else one.ts or 0 for one in found if one is None or one.deleted]
-    return min(ends, default=None)
+    found = [
+        mvcc.newest(reader, prefix, keys.TS_MAX) for prefix in _definition_prefixes(record, number)
+    ]
+    deletion_times = [
+        0 if version is None else version.ts or 0
+        for version in found
+        if version is None or version.deleted
+    ]
+    return min(deletion_times, default=None)
 
 
-def every_database(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
+def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
     """Yield number and path of the databases in a snapshot: "" for the root, "shop/orders/"."""
-    waiting = [(ROOT, "")]
-    while waiting:
-        number, path = waiting.pop()
+    pending = [(ROOT, "")]
+    while pending:
+        number, path = pending.pop()
         yield number, path
         start = keys.collection_prefix(number, SystemCollection.DATABASE)
         for found in mvcc.scan_newest(reader, start, keys.successor(start), ts):
             if found.live_at(ts):
-                name = str(mvcc.fields_of(found.raw, found.ts)["name"])
-                waiting.append((keys.entry_doc_id(found.prefix), f"{path}{name}/"))
+                name = str(mvcc.decode_fields(found.raw, found.ts)["name"])
+                pending.append((keys.entry_doc_id(found.prefix), f"{path}{name}/"))
 
 
-def _way(home: Version, number: int) -> list[bytes]:
+def _definition_prefixes(record: Version, number: int) -> list[bytes]:
     """Return where the definitions lie that lead to a database."""
-    above = mvcc.fields_of(home.raw, home.ts)["above"]
-    assert isinstance(above, list)
-    scopes = [ROOT, *(one for one in above if isinstance(one, int))]
+    ancestors = mvcc.decode_fields(record.raw, record.ts)["above"]
+    assert isinstance(ancestors, list)
+    scopes = [ROOT, *(item for item in ancestors if isinstance(item, int))]
     return [
-        keys.document_prefix(scope, SystemCollection.DATABASE, below)
-        for scope, below in zip(scopes, [*scopes[1:], number], strict=True)
+        keys.document_prefix(scope, SystemCollection.DATABASE, child)
+        for scope, child in zip(scopes, [*scopes[1:], number], strict=True)
     ]
 
 
-def _home(number: int) -> bytes:
-    return keys.document_prefix(number, INTERNAL, _HOME)
+def _ancestors_prefix(number: int) -> bytes:
+    return keys.document_prefix(number, INTERNAL, _ANCESTORS)
 
 
 def _entry(data: Fields) -> Entry:

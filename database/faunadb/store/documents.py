@@ -8,31 +8,31 @@ Trap: a query cannot change a collection and its documents, so what it writes it
 
 import msgspec
 
-from faunadb.model.migration_steps import reshaped
+from faunadb.model.migration_steps import apply_steps
 from faunadb.model.schema import CollectionDefinition, Document
 from faunadb.model.values import Fields
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import Version
-from faunadb.store.schema import STILL_TO_COME, visible
+from faunadb.store.schema import UNCOMMITTED_US, visible
 
 
-def document_of(found: Version, coll: CollectionDefinition | None) -> Document:
+def decode_document(found: Version, coll: CollectionDefinition | None) -> Document:
     """Return a live version; `coll` is None for a system collection. Raises `Malformed`."""
-    _, number, doc_id = keys.document_of(found.prefix)
-    data = visible(mvcc.fields_of(found.raw, found.ts))
-    if coll is not None and coll.reshapings:
-        data = _of_today(coll, data, found.ts)
-    return Document(number, doc_id, found.ts, data, mvcc.ttl_of(found.raw))
+    _, number, doc_id = keys.parse_document_prefix(found.prefix)
+    data = visible(mvcc.decode_fields(found.raw, found.ts))
+    if coll is not None and coll.migrations:
+        data = _migrate(coll, data, found.ts)
+    return Document(number, doc_id, found.ts, data, mvcc.decode_ttl(found.raw))
 
 
 def as_staged(staged: CollectionDefinition, document: Document) -> Document:
     """Return a document of today as it will be when the staged schema is committed."""
-    return msgspec.structs.replace(document, data=_of_today(staged, document.data, None))
+    return msgspec.structs.replace(document, data=_migrate(staged, document.data, None))
 
 
-def _of_today(coll: CollectionDefinition, data: Fields, ts: int | None) -> Fields:
-    written = STILL_TO_COME - 1 if ts is None else ts
-    for reshaping in coll.reshapings:
-        if written < reshaping.before_us:
-            data = reshaped(data, reshaping.steps)
+def _migrate(coll: CollectionDefinition, data: Fields, ts: int | None) -> Fields:
+    written = UNCOMMITTED_US - 1 if ts is None else ts
+    for migration in coll.migrations:
+        if written < migration.before_us:
+            data = apply_steps(data, migration.steps)
     return data

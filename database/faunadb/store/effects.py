@@ -13,7 +13,7 @@ from itertools import accumulate
 
 import msgspec
 
-from faunadb.store.index_entries import Late
+from faunadb.store.index_entries import DeferredKey
 from faunadb.store.keyspace.keys import SCHEMA, suffix
 from faunadb.store.keyspace.mvcc import DELETED
 
@@ -34,7 +34,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
 
     `base` is (term, index) of the last entry in the view, `leader_term` the term in which it
     was evaluated: another term means evaluate again. `writes` are (prefix, version);
-    `late` ones get their prefix from the timestamp, which must lie below `valid_before`.
+    `deferred` ones get their prefix from the timestamp, which must lie below `valid_before`.
     """
 
     base: tuple[int, int]
@@ -42,29 +42,29 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     snapshot_ts: int
     reads: ReadSet
     writes: tuple[tuple[bytes, bytes], ...] = ()
-    late: tuple[tuple[Late, bytes], ...] = ()
+    deferred: tuple[tuple[DeferredKey, bytes], ...] = ()
     schema_changed: bool = False
     valid_before: int | None = None
 
     @property
     def read_only(self) -> bool:
-        return not self.writes and not self.late
+        return not self.writes and not self.deferred
 
     @property
     def only_deletes(self) -> bool:
         """Return whether nothing but the history grows by it (SAFETY 21)."""
-        return all(raw == DELETED for _, raw in (*self.writes, *self.late))
+        return all(raw == DELETED for _, raw in (*self.writes, *self.deferred))
 
 
 def seal(effects: Effects, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
     """Return the physical pairs of a transaction at `ts`; each key once."""
     assert effects.valid_before is None or ts < effects.valid_before, "something seen has expired"
     end = suffix(ts)
-    if not effects.late:
+    if not effects.deferred:
         return tuple([(prefix + end, raw) for prefix, raw in effects.writes])
     pairs = {prefix + end: raw for prefix, raw in effects.writes}
-    for late, raw in effects.late:
-        pairs[late.prefix_at(ts) + end] = raw
+    for deferred, raw in effects.deferred:
+        pairs[deferred.prefix_at(ts) + end] = raw
     return tuple(pairs.items())
 
 

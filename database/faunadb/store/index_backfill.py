@@ -1,7 +1,7 @@
 """How does an index over many documents come to be? In steps, each an ordinary transaction.
 
-The leader calls `fill` with a view of the tip until no build is listed (`builds`). A step reads
-`DOCUMENTS_A_STEP` documents in order of id, writes the entries that are missing, up to some size,
+The leader calls `backfill_step` with a view of the tip until no build is listed (`builds`). A step reads
+`STEP_DOCUMENTS_MAX` documents in order of id, writes the entries that are missing, up to some size,
 because the leader does nothing else meanwhile, and remembers
 in the state where the next one begins, so that another leader continues (SAFETY 13). Queries
 that write meanwhile maintain the index as if it were complete; the last step says that it is.
@@ -21,51 +21,51 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import TRANSACTION_TIME, Fields, Value
 from faunadb.store.buffer import Buffer
-from faunadb.store.catalog_writes import build_entries, mark_schema, stored_collection
-from faunadb.store.documents import document_of
-from faunadb.store.index_builds import end_build, place_of, remember_place
+from faunadb.store.catalog_writes import build_entries, bump_schema_version, stored_collection
+from faunadb.store.documents import decode_document
+from faunadb.store.index_builds import build_position, end_build, save_build_position
 from faunadb.store.index_entries import Compute, Entry
-from faunadb.store.index_reuse import backing_of, staged_of
+from faunadb.store.index_reuse import backing_indexes, staged_definition
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import BACKING, STAGED
 
-DOCUMENTS_A_STEP = 100
-BYTES_A_STEP = 256 * 1024  # read, or written, or one larger document
+STEP_DOCUMENTS_MAX = 100
+STEP_BYTES_MAX = 256 * 1024  # read, or written, or one larger document
 
 
-def fill(buffer: Buffer, schema: Schema, compute: Compute, number: int) -> None:
+def backfill_step(buffer: Buffer, schema: Schema, compute: Compute, number: int) -> None:
     """Do one step for the index with this number of the buffer's database."""
     for coll in schema.collections.values():
-        for site in (coll, coll.staged) if coll.staged else (coll,):
-            for index in site.indexes:
+        for definition in (coll, coll.staged) if coll.staged else (coll,):
+            for index in definition.indexes:
                 if index.id == number and index.status is IndexStatus.BUILDING:
-                    _step(buffer, compute, site, index)
+                    _index_batch(buffer, compute, definition, index)
                     return
     end_build(buffer, schema.scope, number)  # its definition went meanwhile
 
 
-def _step(
+def _index_batch(
     buffer: Buffer, compute: Compute, coll: CollectionDefinition, index: IndexDefinition
 ) -> None:
-    first = keys.document_prefix(buffer.scope, coll.id, place_of(buffer, index.id))
+    first = keys.document_prefix(buffer.scope, coll.id, build_position(buffer, index.id))
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
-    found, is_whole = _next_documents(buffer.live(first, end))
+    found, is_complete = _next_documents(buffer.live(first, end))
     last: mvcc.Version | None = None
     try:
         for version in found:
-            if last is not None and buffer.bytes_written >= BYTES_A_STEP:
-                is_whole = False
+            if last is not None and buffer.bytes_written >= STEP_BYTES_MAX:
+                is_complete = False
                 break
-            build_entries(buffer, compute, coll, index, document_of(version, coll))
+            build_entries(buffer, compute, coll, index, decode_document(version, coll))
             last = version
     except (QueryError, RecursionError):  # of a document that cannot be in it
-        buffer.take_back(tuple(buffer.own))  # there may be too much to add a word
+        buffer.discard_writes(tuple(buffer.own))  # there may be too much to add a word
         _finish(buffer, coll.id, index.id, IndexStatus.FAILED)
         return
-    if is_whole or last is None:
+    if is_complete or last is None:
         _finish(buffer, coll.id, index.id, IndexStatus.COMPLETE)
     else:
-        remember_place(buffer, index.id, keys.entry_doc_id(last.prefix) + 1)
+        save_build_position(buffer, index.id, keys.entry_doc_id(last.prefix) + 1)
 
 
 def _next_documents(documents: Iterable[mvcc.Version]) -> tuple[list[mvcc.Version], bool]:
@@ -75,25 +75,25 @@ def _next_documents(documents: Iterable[mvcc.Version]) -> tuple[list[mvcc.Versio
     for version in documents:
         found.append(version)
         size += len(version.raw)
-        if len(found) == DOCUMENTS_A_STEP or size >= BYTES_A_STEP:
+        if len(found) == STEP_DOCUMENTS_MAX or size >= STEP_BYTES_MAX:
             return found, False
     return found, True
 
 
 def _finish(buffer: Buffer, coll: int, index: int, status: IndexStatus) -> None:
     data = _with_status(stored_collection(buffer, coll), index, status)
-    if staged := staged_of(data):
+    if staged := staged_definition(data):
         data[STAGED] = _with_status(staged, index, status)
     definition = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, coll)
     buffer.write([(definition, Entry(mvcc.encode_version(data, None), None))])
     end_build(buffer, buffer.scope, index)
-    mark_schema(buffer)
+    bump_schema_version(buffer)
 
 
 def _with_status(data: Fields, index: int, status: IndexStatus) -> Fields:
     """Say it of an index wherever it stands: active and staged definitions share some."""
     items: list[Value] = [
         {**item, "status": status.value, "since": TRANSACTION_TIME} if item["id"] == index else item
-        for item in backing_of(data)
+        for item in backing_indexes(data)
     ]
     return {**data, BACKING: items}

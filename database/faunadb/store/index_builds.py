@@ -24,24 +24,24 @@ def next_build(buffer: Buffer) -> tuple[int, int] | None:
     return None
 
 
-def place_of(buffer: Buffer, index: int) -> int:
+def build_position(buffer: Buffer, index: int) -> int:
     """Return with which document the next step begins; `index` is of the buffer's database."""
-    found = buffer.visible(_build(buffer.scope, index))
-    place = 0 if found is None else mvcc.fields_of(found.raw, found.ts)["place"]
-    assert isinstance(place, int)
-    return place
+    found = buffer.visible(_build_prefix(buffer.scope, index))
+    position = 0 if found is None else mvcc.decode_fields(found.raw, found.ts)["place"]
+    assert isinstance(position, int)
+    return position
 
 
-def remember_place(buffer: Buffer, index: int, doc_id: int) -> None:
+def save_build_position(buffer: Buffer, index: int, doc_id: int) -> None:
     """Note with which document the next step begins."""
     raw = mvcc.encode_version({"place": doc_id}, None)
-    buffer.write([(_build(buffer.scope, index), Entry(raw, None))])
+    buffer.write([(_build_prefix(buffer.scope, index), Entry(raw, None))])
 
 
 def end_build(buffer: Buffer, database: int, index: int) -> None:
     """Take a build from the list: it is done, or nobody wants it any more."""
-    buffer.write([(_build(database, index), Entry(mvcc.DELETED, None))])
+    buffer.write([(_build_prefix(database, index), Entry(mvcc.DELETED, None))])
 
 
-def _build(database: int, index: int) -> bytes:
+def _build_prefix(database: int, index: int) -> bytes:
     return keys.document_prefix(ROOT, INTERNAL, database << _INDEX_BITS | index)

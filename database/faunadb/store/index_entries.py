@@ -5,7 +5,7 @@ Every combination of its terms and values, distinct, except those in which every
 
 A TransactionTime among terms or values has no place before the time is known: such an entry
 stands at a provisional place (the snapshot's time) for the query that makes it, and carries
-what it takes to compute its real key when the time is issued (`Late`).
+what it takes to compute its real key when the time is issued (`DeferredKey`).
 
 Trap: computed fields may be terms. The `Compute` callback is pure and gives None on failure. It
 gets the snapshot's time, in microseconds, for a version that has none before its commit.
@@ -22,7 +22,7 @@ from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Path
 from faunadb.model.values import TRANSACTION_TIME, Ref, Time, Value, resolved
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.key_encoding import waits_for_time
+from faunadb.store.keyspace.key_encoding import has_transaction_time
 from faunadb.store.keyspace.mvcc import encode_version
 
 Compute = Callable[[CollectionDefinition, str, Document, int], Value]
@@ -31,7 +31,7 @@ INDEX_KEY_BYTES_MAX = 64_000
 ENTRIES_PER_VERSION_MAX = 10_000  # combinations of one document in one index
 
 
-class Late(msgspec.Struct, frozen=True, array_like=True):
+class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
     """An entry whose key contains the time of its transaction; values are encoded."""
 
     scope: int
@@ -50,10 +50,10 @@ class Late(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
-    """What stands in the map for one combination; `late` when its prefix is provisional."""
+    """What stands in the map for one combination; `deferred` when its prefix is provisional."""
 
     raw: bytes
-    late: Late | None
+    deferred: DeferredKey | None
 
 
 def _resolved(encoded: bytes, time: Time) -> list[Value]:
@@ -63,7 +63,7 @@ def _resolved(encoded: bytes, time: Time) -> list[Value]:
     return value
 
 
-class Site(msgspec.Struct, frozen=True, gc=False):
+class IndexContext(msgspec.Struct, frozen=True, gc=False):
     """Where entries are computed: database, collection, computed fields, snapshot (µs)."""
 
     scope: int
@@ -72,12 +72,14 @@ class Site(msgspec.Struct, frozen=True, gc=False):
     now_us: int
 
 
-def entries_of(site: Site, index: IndexDefinition, document: Document) -> dict[bytes, Entry]:
+def compute_entries(
+    context: IndexContext, index: IndexDefinition, document: Document
+) -> dict[bytes, Entry]:
     """Return a version's entries by prefix. Refuses keys that are too many or too long."""
-    columns = [_column(site, path, document) for path in index.terms]
+    columns = [_column(context, path, document) for path in index.terms]
     descending = []
     for item in index.values:
-        columns.append(_column(site, item.path, document))
+        columns.append(_column(context, item.path, document))
         descending.append(item.descending)
     _check_count(index, document, columns)
     term_count = len(index.terms)
@@ -89,16 +91,18 @@ def entries_of(site: Site, index: IndexDefinition, document: Document) -> dict[b
         for value in product(*columns[term_count:]):
             raw = encode_version(list(value), document.ttl)
             _check_size(raw)
-            late = None
-            if any(map(waits_for_time, term + value)):
+            deferred = None
+            if any(map(has_transaction_time, term + value)):
                 encoded = encode_value(list(term)), encode_value(list(value))
-                late = Late(site.scope, index.id, *encoded, tuple(descending), document.id)
-                prefix = late.prefix_at(site.now_us)
+                deferred = DeferredKey(
+                    context.scope, index.id, *encoded, tuple(descending), document.id
+                )
+                prefix = deferred.prefix_at(context.now_us)
             else:
-                head = head or _head(site.scope, index, term)
+                head = head or _head(context.scope, index, term)
                 position = keys.values_key(value, descending) if value else b""
                 prefix = keys.entry_prefix(head, position, document.id)
-            found.setdefault(prefix, Entry(raw, late))
+            found.setdefault(prefix, Entry(raw, deferred))
     return found
 
 
@@ -129,9 +133,9 @@ def _check_size(key: bytes) -> None:
         )
 
 
-def _column(site: Site, path: Path, document: Document) -> list[Value]:
+def _column(context: IndexContext, path: Path, document: Document) -> list[Value]:
     """Return what stands at `path`: one value, or with `mva` the elements of an array."""
-    value = _value_at(site, path.parts, document)
+    value = _value_at(context, path.parts, document)
     if path.mva and isinstance(value, list):
         return _distinct(value) or [None]
     return [value]
@@ -141,16 +145,18 @@ def _distinct(values: list[Value]) -> list[Value]:
     return list({encode_value(keys.canonical(value)): value for value in values}.values())
 
 
-def _value_at(site: Site, path: tuple[str | int, ...], document: Document) -> Value:
+def _value_at(context: IndexContext, path: tuple[str | int, ...], document: Document) -> Value:
     first, rest = path[0], path[1:]
     if first in _META:
         return None if rest else _META[first](document)
     if first == "data" and rest:
-        return _inside(document.data, rest)
-    for field in site.coll.computed_fields:
+        return _get_path(document.data, rest)
+    for field in context.coll.computed_fields:
         if field.name == first:
-            return _inside(site.compute(site.coll, field.name, document, site.now_us), rest)
-    return _inside(document.data, path)
+            return _get_path(
+                context.compute(context.coll, field.name, document, context.now_us), rest
+            )
+    return _get_path(document.data, path)
 
 
 _META: dict[str | int, Callable[[Document], Value]] = {
@@ -162,7 +168,7 @@ _META: dict[str | int, Callable[[Document], Value]] = {
 }
 
 
-def _inside(value: Value, path: Sequence[str | int]) -> Value:
+def _get_path(value: Value, path: Sequence[str | int]) -> Value:
     for part in path:
         if isinstance(value, dict):
             value = value.get(str(part))

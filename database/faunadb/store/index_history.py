@@ -10,8 +10,8 @@ from itertools import islice
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import CollectionDefinition, IndexDefinition
-from faunadb.store.documents import document_of
-from faunadb.store.index_entries import Site, entries_of
+from faunadb.store.documents import decode_document
+from faunadb.store.index_entries import IndexContext, compute_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.keyspace.ports import Reader
@@ -19,30 +19,32 @@ from faunadb.store.keyspace.ports import Reader
 VERSIONS_MAX = 1000  # looked at between two steps of a query: under 20 ms
 
 
-def entries_before(
-    reader: Reader, site: Site, index: IndexDefinition, start: bytes, end: bytes
+def historical_entries(
+    reader: Reader, context: IndexContext, index: IndexDefinition, start: bytes, end: bytes
 ) -> list[Version]:
-    """Return the entries in [start, end) at `site.now_us`, in order of the index.
+    """Return the entries in [start, end) at `context.now_us`, in order of the index.
 
     Raises `invalid_request` when the collection has too many versions.
     """
-    first = keys.collection_prefix(site.scope, site.coll.id)
+    first = keys.collection_prefix(context.scope, context.coll.id)
     last = keys.successor(first)
     if sum(1 for _ in islice(reader.scan(first, last), VERSIONS_MAX + 1)) > VERSIONS_MAX:
-        raise _unknown(site.coll, index)
-    versions = mvcc.scan_newest(reader, first, last, site.now_us)
-    return sorted(one for one in _entries(site, index, versions) if start <= one.prefix < end)
+        raise _history_unavailable(context.coll, index)
+    versions = mvcc.scan_newest(reader, first, last, context.now_us)
+    return sorted(one for one in _entries(context, index, versions) if start <= one.prefix < end)
 
 
-def _entries(site: Site, index: IndexDefinition, versions: Iterator[Version]) -> Iterator[Version]:
+def _entries(
+    context: IndexContext, index: IndexDefinition, versions: Iterator[Version]
+) -> Iterator[Version]:
     for version in versions:
-        if version.live_at(site.now_us):
-            entries = entries_of(site, index, document_of(version, site.coll))
+        if version.live_at(context.now_us):
+            entries = compute_entries(context, index, decode_document(version, context.coll))
             for prefix, entry in entries.items():
                 yield Version(prefix, version.ts, entry.raw)
 
 
-def _unknown(coll: CollectionDefinition, index: IndexDefinition) -> QueryError:
+def _history_unavailable(coll: CollectionDefinition, index: IndexDefinition) -> QueryError:
     return QueryError(
         "invalid_request",
         f"The index `{index.name}` of `{coll.name}` knows nothing before {index.since_us} "

@@ -14,7 +14,13 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.model.migration_steps import Step, is_alike, origin, steps_of, stored_steps
+from faunadb.model.migration_steps import (
+    Step,
+    decode_steps,
+    encode_steps,
+    equal_except_defaults,
+    source_path,
+)
 from faunadb.model.schema import IndexStatus, IndexValue, Path
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
@@ -22,28 +28,28 @@ from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shape
 Backing = dict[str, Any]  # an item of $backing
 
 
-def backing_of(data: Fields) -> list[Backing]:
+def backing_indexes(data: Fields) -> list[Backing]:
     """Return the indexes of a collection's definition."""
     items = data.get(BACKING)
     return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
 
 
-def staged_of(data: Fields) -> Fields:
+def staged_definition(data: Fields) -> Fields:
     """Return the staged definition, {} when there is none."""
     staged = data.get(STAGED)
     return staged if isinstance(staged, dict) else {}
 
 
-class Kept:
+class ReusableIndexes:
     """What a changed definition may take over from the one before."""
 
     def __init__(self, before: Fields, after: Fields, steps: Sequence[Step]) -> None:
-        staged = staged_of(before)
+        staged = staged_definition(before)
         pending = _pending(staged)
-        self.is_staged = bool(staged) and is_alike(pending, steps)
+        self.is_staged = bool(staged) and equal_except_defaults(pending, steps)
         self.steps = pending if self.is_staged else tuple(steps)
-        self._staged = _by_shape(backing_of(staged)) if self.is_staged else {}
-        self._before = _by_shape(backing_of(before))
+        self._staged = _by_shape(backing_indexes(staged)) if self.is_staged else {}
+        self._before = _by_shape(backing_indexes(before))
         self._former_definition = before
         computed = after.get("computed_fields")
         self._computed = computed if isinstance(computed, dict) else {}
@@ -56,12 +62,14 @@ class Kept:
             found = None if key is None else self._before.get(key)
         return None if found is None else {**found, "shape": shape.key}
 
-    def check_protection(self, wanted: Sequence[Shape], kept: Mapping[bytes, Backing]) -> None:
+    def check_unique_constraints(
+        self, new_shapes: Sequence[Shape], backing: Mapping[bytes, Backing]
+    ) -> None:
         """Refuse a migration that leaves a unique constraint to an index that is still to be built.
 
-        `kept` are the indexes of the new definition by the keys of the shapes that it wants.
+        `backing` are the indexes of the new definition by the keys of the shapes that it wants.
         """
-        numbers = {item["id"] for item in kept.values()}
+        numbers = {item["id"] for item in backing.values()}
         lost = any(
             shape.unique
             and (item := self._before.get(shape.key)) is not None
@@ -69,8 +77,8 @@ class Kept:
             and item["id"] not in numbers
             for shape in shapes(self._former_definition)
         )
-        for shape in wanted:
-            if lost and shape.unique and kept[shape.key]["status"] == IndexStatus.BUILDING:
+        for shape in new_shapes:
+            if lost and shape.unique and backing[shape.key]["status"] == IndexStatus.BUILDING:
                 paths = ", ".join("." + ".".join(map(str, path.parts)) for path in shape.terms)
                 raise QueryError(
                     "invalid_schema",
@@ -101,7 +109,7 @@ class Kept:
         if first in ("id", "ts", "ttl", "coll"):
             return path
         head, parts = (path.parts[:1], path.parts[1:]) if first == "data" else ((), path.parts)
-        found = origin(parts, self.steps) if parts else None
+        found = source_path(parts, self.steps) if parts else None
         return None if found is None else msgspec.structs.replace(path, parts=(*head, *found))
 
 
@@ -114,14 +122,14 @@ def _pending(staged: Fields) -> tuple[Step, ...]:
     items = staged.get(STEPS)
     last = items[-1] if isinstance(items, list) and items else None
     if isinstance(last, dict) and not isinstance(last["before"], Time):
-        return steps_of(last["steps"])
+        return decode_steps(last["steps"])
     return ()
 
 
 def with_steps(before: Fields, steps: Sequence[Step]) -> list[Value]:
     """Return `$steps` after a change; new steps count from this transaction on."""
     known = before.get(STEPS)
-    kept = known if isinstance(known, list) else []
+    backing = known if isinstance(known, list) else []
     if not steps:
-        return kept
-    return [*kept, {"before": TRANSACTION_TIME, "steps": stored_steps(steps)}]
+        return backing
+    return [*backing, {"before": TRANSACTION_TIME, "steps": encode_steps(steps)}]

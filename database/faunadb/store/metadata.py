@@ -27,7 +27,7 @@ class Lease(msgspec.Struct, frozen=True, array_like=True):
     worker: int
 
 
-class Bookkeeping(msgspec.Struct, frozen=True, array_like=True):
+class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     """One record. Pairs are (term, index); times are microseconds."""
 
     applied: tuple[int, int] = (0, 0)
@@ -41,7 +41,7 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True):
     next_worker: int = 0
     feature_level: int = 1  # that all members understand
 
-    def after_all(self, ts: int) -> int:
+    def write_snapshot_ts(self, ts: int) -> int:
         """Return when a write that was asked for at `ts` sees this state: after all of it.
 
         Otherwise it would miss what was applied between the two, and nobody would notice: what
@@ -50,25 +50,25 @@ class Bookkeeping(msgspec.Struct, frozen=True, array_like=True):
         return max(ts, self.last_ts + 1)
 
 
-def read_bookkeeping(reader: Reader) -> Bookkeeping:
+def read_metadata(reader: Reader) -> StateMetadata:
     """Return the record, an empty one for an empty state; raises `Malformed`."""
     raw = reader.get(_KEY)
     if raw is None:
-        return Bookkeeping()
+        return StateMetadata()
     if not raw or raw[0] != _FORMAT:
         raise Malformed("bookkeeping of an unknown format version")
     try:
-        return msgspec.msgpack.decode(raw[1:], type=Bookkeeping)
+        return msgspec.msgpack.decode(raw[1:], type=StateMetadata)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Malformed(f"not bookkeeping: {error}") from error
 
 
-def bookkeeping_pair(record: Bookkeeping) -> tuple[bytes, bytes]:
+def metadata_pair(record: StateMetadata) -> tuple[bytes, bytes]:
     """Return the pair that keeps the record."""
     return _KEY, bytes((_FORMAT,)) + msgspec.msgpack.encode(record)
 
 
-def lease_worker(record: Bookkeeping, member: int, process: bytes) -> tuple[Bookkeeping, int]:
+def lease_worker(record: StateMetadata, member: int, process: bytes) -> tuple[StateMetadata, int]:
     """Give (member, process) a worker number; the same one if it has one already.
 
     A new process of a member takes the place of the old one under a fresh number. Beyond

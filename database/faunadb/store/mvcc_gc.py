@@ -14,52 +14,56 @@ from typing import NamedTuple
 
 from faunadb.model.codec import RemoveVersions
 from faunadb.model.schema import ROOT, USER_COLLECTION_MIN, CollectionDefinition, Schema
-from faunadb.store.databases import gone_since
-from faunadb.store.horizon import HISTORY_MIN_US, horizon_of, system_horizon
+from faunadb.store.databases import deleted_at
+from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_horizon
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 
-VISITED_AT_ONCE_MAX = 1000  # keys that one command may look at: under 5 ms of apply
+VISITED_KEYS_MAX = 1000  # keys that one command may look at: under 5 ms of apply
 VISITED_BYTES_MAX = 1024 * 1024  # or so much of large documents; it may all come from the disk
 QUERY_US_MAX = 600_000_000  # what was readable when a query began stays until it ends
-REST_US = 60_000_000  # after each round: whoever has little memory needs it for queries
+SWEEP_PAUSE_US = 60_000_000  # after each round: whoever has little memory needs it for queries
 
 SchemaAt = Callable[[Reader, int, int], Schema]  # of a database, at a time in microseconds
 
 
 def removed_pairs(reader: Reader, command: RemoveVersions) -> list[tuple[bytes, bytes]]:
     """Return the pairs that the command removes; it looks at `keys_max` keys at most."""
-    return _judge(reader, command).go
+    return _scan_slice(reader, command).removable
 
 
-class _Judgement(NamedTuple):
-    go: list[tuple[bytes, bytes]]
+class _SliceResult(NamedTuple):
+    removable: list[tuple[bytes, bytes]]
     visited: int
     last_key: bytes
 
 
-def _judge(reader: Reader, command: RemoveVersions) -> _Judgement:
+def _scan_slice(reader: Reader, command: RemoveVersions) -> _SliceResult:
     """Look at a slice. A deletion goes only together with everything that it hides."""
-    go: list[tuple[bytes, bytes]] = []
-    hiding: tuple[bytes, bytes] | None = None
-    visited, kept, last_key = 0, b"", command.start
+    removable: list[tuple[bytes, bytes]] = []
+    tombstone: tuple[bytes, bytes] | None = None
+    visited, current_prefix, last_key = 0, b"", command.start
     for key, raw in islice(reader.scan(command.start, command.end), command.keys_max):
         visited, last_key = visited + 1, key
         prefix = key[: -keys.SUFFIX_BYTES]
-        if hiding is not None and prefix != kept:
-            go.append(hiding)
-            hiding = None
-        if keys.ts_of(key) > command.horizon_us:
+        if tombstone is not None and prefix != current_prefix:
+            removable.append(tombstone)
+            tombstone = None
+        if keys.key_ts(key) > command.horizon_us:
             continue
-        if command.everything or prefix == kept:
-            go.append((key, raw))
+        if command.everything or prefix == current_prefix:
+            removable.append((key, raw))
             continue
-        kept = prefix
+        current_prefix = prefix
         if not mvcc.is_live(raw, command.horizon_us):
-            hiding = (key, raw)
-    if hiding is not None and visited < command.keys_max and not command.end.startswith(kept):
-        go.append(hiding)
-    return _Judgement(go, visited, last_key)
+            tombstone = (key, raw)
+    if (
+        tombstone is not None
+        and visited < command.keys_max
+        and not command.end.startswith(current_prefix)
+    ):
+        removable.append(tombstone)
+    return _SliceResult(removable, visited, last_key)
 
 
 def _keys_max(reader: Reader, start: bytes, end: bytes, is_late: Callable[[], bool]) -> int:
@@ -68,14 +72,14 @@ def _keys_max(reader: Reader, start: bytes, end: bytes, is_late: Callable[[], bo
     At least two, so that the walk goes on behind the first.
     """
     size = 0
-    for count, (_, raw) in enumerate(islice(reader.scan(start, end), VISITED_AT_ONCE_MAX), 1):
+    for count, (_, raw) in enumerate(islice(reader.scan(start, end), VISITED_KEYS_MAX), 1):
         size += len(raw)
         if count > 1 and (size >= VISITED_BYTES_MAX or is_late()):
             return count
-    return VISITED_AT_ONCE_MAX
+    return VISITED_KEYS_MAX
 
 
-class _Stretch(NamedTuple):
+class _GcRange(NamedTuple):
     """Keys of one collection or index, or of a database that is gone, and what may go of them."""
 
     start: bytes
@@ -93,8 +97,8 @@ class RemovalPlanner:
 
     def __init__(self, schema_at: SchemaAt) -> None:
         self._schema_at = schema_at
-        self._place = keys.DOCUMENTS
-        self._rests_until_us = 0
+        self._position = keys.DOCUMENTS
+        self._paused_until_us = 0
 
     def next(
         self, reader: Reader, now_us: int, is_late: Callable[[], bool] = lambda: False
@@ -103,59 +107,63 @@ class RemovalPlanner:
 
         The slice ends where `is_late` says so; the command names that end, for all replicas.
         """
-        if now_us < self._rests_until_us:
+        if now_us < self._paused_until_us:
             return None
-        in_schemas = self._place >= keys.SCHEMA
+        in_schemas = self._position >= keys.SCHEMA
         end = keys.successor(keys.SCHEMA if in_schemas else keys.INDEXES)
-        first = reader.first(self._place, end)
+        first = reader.first(self._position, end)
         if first is None:
-            self._place = keys.DOCUMENTS if in_schemas else keys.SCHEMA
-            self._rests_until_us = now_us + REST_US if in_schemas else 0
+            self._position = keys.DOCUMENTS if in_schemas else keys.SCHEMA
+            self._paused_until_us = now_us + SWEEP_PAUSE_US if in_schemas else 0
             return None
-        stretch = self._stretch(reader, first[0], now_us)
-        if not stretch.horizon_us:
-            self._place = stretch.end
+        gc_range = self._gc_range(reader, first[0], now_us)
+        if not gc_range.horizon_us:
+            self._position = gc_range.end
             return None
-        start = max(self._place, stretch.start)
+        start = max(self._position, gc_range.start)
         command = RemoveVersions(
             start,
-            stretch.end,
-            stretch.horizon_us,
-            _keys_max(reader, start, stretch.end, is_late),
-            everything=stretch.everything,
+            gc_range.end,
+            gc_range.horizon_us,
+            _keys_max(reader, start, gc_range.end, is_late),
+            everything=gc_range.everything,
         )
-        judged = _judge(reader, command)
-        if judged.visited < command.keys_max:
-            self._place = stretch.end
+        result = _scan_slice(reader, command)
+        if result.visited < command.keys_max:
+            self._position = gc_range.end
         else:
             # begin again at the thing whose versions were cut apart, if that is progress
-            prefix = judged.last_key[: -keys.SUFFIX_BYTES]
-            self._place = prefix if prefix > command.start else judged.last_key
-        return command if judged.go else None
+            prefix = result.last_key[: -keys.SUFFIX_BYTES]
+            self._position = prefix if prefix > command.start else result.last_key
+        return command if result.removable else None
 
-    def _stretch(self, reader: Reader, key: bytes, now_us: int) -> _Stretch:
-        scope, number = keys.owner_of(key)
-        began_us = max(now_us - QUERY_US_MAX, 0)  # the longest query that may still read
-        recent = max(began_us - HISTORY_MIN_US, 0)
-        gone = None if scope == ROOT else gone_since(reader, scope)
-        if gone is not None or key.startswith(keys.SCHEMA):
+    def _gc_range(self, reader: Reader, key: bytes, now_us: int) -> _GcRange:
+        scope, number = keys.key_owner(key)
+        oldest_query_us = max(now_us - QUERY_US_MAX, 0)  # the longest query that may still read
+        oldest_readable_us = max(oldest_query_us - HISTORY_MIN_US, 0)
+        deleted_us = None if scope == ROOT else deleted_at(reader, scope)
+        if deleted_us is not None or key.startswith(keys.SCHEMA):
             # all of it at once, and only when no query can be left that began before the end
             start = key[: keys.SCOPE_HEAD_BYTES]
-            horizon = recent if gone is not None and gone <= recent else 0
-            return _Stretch(start, keys.successor(start), horizon, everything=True)
+            horizon = (
+                oldest_readable_us
+                if deleted_us is not None and deleted_us <= oldest_readable_us
+                else 0
+            )
+            return _GcRange(start, keys.successor(start), horizon, everything=True)
         # what was dropped lately is still read by queries that began before
-        owner = self._owner(reader, key, now_us) or self._owner(reader, key, recent)
+        owner = self._owner(reader, key, now_us) or self._owner(reader, key, oldest_readable_us)
         if owner is not None:
-            horizon, everything = horizon_of(owner, began_us), False
+            horizon, everything = collection_horizon(owner, oldest_query_us), False
         elif number < USER_COLLECTION_MIN:  # the index of a system collection has its number
-            horizon, everything = system_horizon(number, began_us), False
+            horizon, everything = system_horizon(number, oldest_query_us), False
         else:
-            horizon, everything = recent, True
+            horizon, everything = oldest_readable_us, True
         start = key[: keys.HEAD_BYTES]
-        return _Stretch(start, keys.successor(start), horizon, everything)
+        return _GcRange(start, keys.successor(start), horizon, everything)
 
     def _owner(self, reader: Reader, key: bytes, ts: int) -> CollectionDefinition | None:
-        scope, number = keys.owner_of(key)
+        scope, number = keys.key_owner(key)
         collections = self._schema_at(reader, scope, ts).collections
         if key.startswith(keys.INDEXES):
             return _collection_with(collections.values(), number)

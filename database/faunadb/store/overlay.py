@@ -9,7 +9,7 @@ House rules: exists only while the member leads; a new leader loads its inherite
 it evaluates or issues a timestamp. Removal of history is not in it: nobody who may read misses
 what goes.
 
-Trap: `Window` forgets by bytes. Effects whose base lies below it are evaluated again, not
+Trap: `ConflictWindow` forgets by bytes. Effects whose base lies below it are evaluated again, not
 validated (SAFETY 3).
 """
 
@@ -20,18 +20,18 @@ from itertools import chain, takewhile
 from sortedcontainers import SortedList
 
 from faunadb.model.codec import (
-    CloseForClients,
-    OpenForClients,
+    DisableWrites,
+    EnableWrites,
     Payload,
     RaiseCeiling,
     RequestId,
     Transaction,
 )
 from faunadb.store.effects import ReadSet, conflicts
-from faunadb.store.idempotency import Remembered, find_request, remembered
+from faunadb.store.idempotency import IdempotencyRecord, find_request, idempotency_record
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.keyspace.ports import Reader
-from faunadb.store.metadata import Bookkeeping
+from faunadb.store.metadata import StateMetadata
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
 _PREFIX_OVERHEAD_BYTES = 150  # at most: the object, and its share of what holds it
@@ -42,12 +42,12 @@ _Pairs = dict[bytes, tuple[int, bytes | None]]  # by key: the index of its entry
 class Overlay:
     """The log's tail of a leader. Pairs are (term, index), times microseconds."""
 
-    def __init__(self, applied: Bookkeeping) -> None:
+    def __init__(self, applied: StateMetadata) -> None:
         self.last = applied.applied
         self.last_ts = applied.last_ts
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
-        self.window = Window(applied.applied[1])
+        self.window = ConflictWindow(applied.applied[1])
         self._pairs: _Pairs = {}
         self._keys: SortedList[bytes] = SortedList()  # those of `_pairs`
         self._requests: dict[RequestId, Transaction] = {}
@@ -57,7 +57,7 @@ class Overlay:
         """Take in an inherited tail; `None` stands for entries that are no payloads."""
         for entry, payload in tail:
             self.append(entry, payload)
-        self.window = Window(self.last[1])
+        self.window = ConflictWindow(self.last[1])
 
     def append(self, entry: tuple[int, int], payload: Payload | None) -> None:
         """Take in the entry that was appended to the log; consecutive (assertion)."""
@@ -69,9 +69,9 @@ class Overlay:
                 self._append_transaction(entry[1], payload)
             case RaiseCeiling(ceiling):
                 self.ceiling = max(self.ceiling, ceiling)
-            case OpenForClients():
+            case EnableWrites():
                 self.open_for_clients = True
-            case CloseForClients():
+            case DisableWrites():
                 self.open_for_clients = False
 
     def _append_transaction(self, index: int, transaction: Transaction) -> None:
@@ -89,35 +89,35 @@ class Overlay:
             assert transaction.request not in self._requests, "a request is appended once"
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
-        self.window.note(index, prefixes)
+        self.window.record(index, prefixes)
 
     def prune(self, through: int) -> None:
         """Forget entries up to index `through`: every open view's state has applied them."""
-        pairs, entries, gone = self._pairs, self._entries, []
+        pairs, entries, removed = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
             index, transaction = entries.popleft()
             for key, _ in transaction.writes:
                 kept = pairs.get(key)
                 if kept is not None and kept[0] == index:
                     del pairs[key]
-                    gone.append(key)
+                    removed.append(key)
             if transaction.request is not None:
                 del self._requests[transaction.request]
-        if len(pairs) < 4 * len(gone):  # to sort a key again costs a fraction of removing one
+        if len(pairs) < 4 * len(removed):  # to sort a key again costs a fraction of removing one
             self._keys.clear()
             self._keys.update(pairs)
         else:
-            for key in gone:
+            for key in removed:
                 self._keys.remove(key)
 
     def over(self, reader: Reader) -> "TipReader":
         """Return a reader of the tip; a scan of it is valid until the next `append` or `prune`."""
         return TipReader(reader, self._pairs, self._keys)
 
-    def find_request(self, reader: Reader, request: RequestId) -> Remembered | None:
+    def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
         """Return how a request was answered, in the tail or in the state (SAFETY 5)."""
         found = self._requests.get(request)
-        return remembered(found) if found is not None else find_request(reader, request)
+        return idempotency_record(found) if found is not None else find_request(reader, request)
 
     def __len__(self) -> int:
         """Return how many transactions it holds."""
@@ -144,38 +144,38 @@ class TipReader:
     ) -> Iterator[tuple[bytes, bytes]]:
         """Yield pairs with start <= key < end, descending if `reverse`."""
         stored = self._base.scan(start, end, reverse=reverse)
-        above = self._keys.irange(start, end, (True, False), reverse)
-        first = next(above, None)
+        overlay_keys = self._keys.irange(start, end, (True, False), reverse)
+        first = next(overlay_keys, None)
         if first is None:
             return stored
-        return self._merged(stored, first, above, reverse=reverse)
+        return self._merged(stored, first, overlay_keys, reverse=reverse)
 
     def _merged(
         self,
         stored: Iterator[tuple[bytes, bytes]],
         first: bytes,
-        above: Iterator[bytes],
+        overlay_keys: Iterator[bytes],
         *,
         reverse: bool,
     ) -> Iterator[tuple[bytes, bytes]]:
-        mine: bytes | None = first
+        overlay_key: bytes | None = first
         for pair in stored:
             key = pair[0]
-            while mine is not None and (mine > key if reverse else mine < key):
-                raw = self._pairs[mine][1]
+            while overlay_key is not None and (overlay_key > key if reverse else overlay_key < key):
+                raw = self._pairs[overlay_key][1]
                 if raw is not None:
-                    yield mine, raw
-                mine = next(above, None)
-            if mine != key:
+                    yield overlay_key, raw
+                overlay_key = next(overlay_keys, None)
+            if overlay_key != key:
                 yield pair
-        while mine is not None:
-            raw = self._pairs[mine][1]
+        while overlay_key is not None:
+            raw = self._pairs[overlay_key][1]
             if raw is not None:
-                yield mine, raw
-            mine = next(above, None)
+                yield overlay_key, raw
+            overlay_key = next(overlay_keys, None)
 
 
-class Window:
+class ConflictWindow:
     """What was written lately, by prefix: covers the entries in (`start`, last]."""
 
     def __init__(self, start: int, bytes_max: int = WINDOW_BYTES_MAX) -> None:
@@ -185,7 +185,7 @@ class Window:
         # Tuples of bytes: the collector looks at them once, and at lists each time.
         self._entries: deque[tuple[int, tuple[bytes, ...], int]] = deque()
 
-    def note(self, index: int, prefixes: Sequence[bytes]) -> None:
+    def record(self, index: int, prefixes: Sequence[bytes]) -> None:
         """Remember what the entry at `index` wrote; forget the oldest beyond the limit."""
         size = sum(map(len, prefixes)) + _PREFIX_OVERHEAD_BYTES * len(prefixes)
         if size:

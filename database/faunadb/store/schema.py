@@ -5,7 +5,7 @@ adds fields of its own to those of collections, which readers never see (`visibl
 
     $backing   [{id, shape, status, collation, since}]   the indexes that exist, one per shape
     $floor     µs: history before it is gone, whatever `history_days` says now
-    $steps     [{before, steps}]   how versions from before a time are read (`reshaping`)
+    $steps     [{before, steps}]   how versions from before a time are read (`migration`)
     $staged    the fields of the staged definition, with a $backing and $steps of its own
 
 An index's shape is what decides its entries: terms, values, and the bodies of the computed
@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from faunadb.model.codec import encode_value
-from faunadb.model.migration_steps import Reshaping, steps_of
+from faunadb.model.migration_steps import StoredMigration, decode_steps
 from faunadb.model.schema import (
     SYSTEM_INDEXED,
     CheckDefinition,
@@ -44,7 +44,7 @@ from faunadb.store.keyspace.ports import Reader
 BACKING, FLOOR, STEPS, STAGED = "$backing", "$floor", "$steps", "$staged"
 SCHEMAS_CACHED_MAX = 256
 _HIDDEN = frozenset((BACKING, FLOOR, STEPS, STAGED))
-STILL_TO_COME = 2**63 - 1  # the time of a migration that is only staged
+UNCOMMITTED_US = 2**63 - 1  # the time of a migration that is only staged
 
 
 class Shape(msgspec.Struct, frozen=True):
@@ -111,7 +111,7 @@ def _documents(reader: Reader, scope: int, coll: int, version: int) -> Iterator[
     start = keys.collection_prefix(scope, coll)
     for found in mvcc.scan_newest(reader, start, keys.successor(start), version):
         if found.live_at(version):
-            yield keys.entry_doc_id(found.prefix), mvcc.fields_of(found.raw, found.ts)
+            yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
 
 
 def visible(data: Fields) -> Fields:
@@ -158,8 +158,8 @@ def collection_definition(doc_id: int, data: Fields) -> CollectionDefinition:
         history_days=days if isinstance(days, int) else None,
         ttl_days=_integer(data.get("ttl_days")),
         history_floor_us=_integer(data.get(FLOOR)) or 0,
-        reshapings=tuple(
-            Reshaping(_time(item["before"]), steps_of(item["steps"]))
+        migrations=tuple(
+            StoredMigration(_migration_ts(item["before"]), decode_steps(item["steps"]))
             for item in _items(data.get(STEPS))
         ),
         staged=_staged(doc_id, staged, backing) if isinstance(staged, dict) else None,
@@ -174,9 +174,9 @@ def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> Collectio
     return msgspec.structs.replace(found, indexes=own)
 
 
-def _time(value: Value) -> int:
+def _migration_ts(value: Value) -> int:
     """Return when steps count, in microseconds; what this query writes counts at once."""
-    return value.micros if isinstance(value, Time) else STILL_TO_COME
+    return value.micros if isinstance(value, Time) else UNCOMMITTED_US
 
 
 def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
@@ -207,13 +207,13 @@ def shapes(data: Fields) -> list[Shape]:
             )
             for value in _items(item.get("values"))
         )
-        asked = item.get("queryable")
+        queryable = item.get("queryable")
         found.append(
             Shape(
                 name,
                 terms,
                 values,
-                asked if isinstance(asked, bool) else None,
+                queryable if isinstance(queryable, bool) else None,
                 unique=False,
                 key=shape_key(terms, values, computed),
             )
@@ -240,29 +240,30 @@ def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, A
 def parse_path(text: str) -> tuple[str | int, ...]:
     """Split `.a["b c"][0]`; a bare `a` is `.a`. Assumes text that was checked when written."""
     parts: list[str | int] = []
-    at = 0
-    while at < len(text):
-        if text[at] == "[":
-            end = _bracket_end(text, at)
-            inner = text[at + 1 : end].strip()
+    offset = 0
+    while offset < len(text):
+        if text[offset] == "[":
+            end = _bracket_end(text, offset)
+            inner = text[offset + 1 : end].strip()
             parts.append(_unquoted(inner) if inner[:1] in "\"'" else int(inner))
-            at = end + 1
+            offset = end + 1
             continue
-        at += text[at] == "."
+        offset += text[offset] == "."
         end = min(
-            (i for i in (text.find(".", at), text.find("[", at)) if i >= 0), default=len(text)
+            (i for i in (text.find(".", offset), text.find("[", offset)) if i >= 0),
+            default=len(text),
         )
-        if end > at:
-            parts.append(text[at:end].strip())
-        at = max(end, at)
+        if end > offset:
+            parts.append(text[offset:end].strip())
+        offset = max(end, offset)
     return tuple(parts)
 
 
-def _bracket_end(text: str, at: int) -> int:
-    quote = text[at + 1] if text[at + 1 : at + 2] in ("'", '"') else ""
+def _bracket_end(text: str, offset: int) -> int:
+    quote = text[offset + 1] if text[offset + 1 : offset + 2] in ("'", '"') else ""
     if not quote:
-        return text.index("]", at)
-    end = at + 2
+        return text.index("]", offset)
+    end = offset + 2
     while text[end] != quote:
         end += 2 if text[end] == "\\" else 1
     return text.index("]", end)

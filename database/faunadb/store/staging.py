@@ -11,7 +11,7 @@ Trap: the staged steps have no time yet. They get that of the transaction that c
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import Fields, Time, Value
 from faunadb.store.buffer import Buffer
-from faunadb.store.catalog_writes import collections_of
+from faunadb.store.catalog_writes import stored_collections
 from faunadb.store.index_entries import Entry
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import Version
@@ -20,8 +20,8 @@ from faunadb.store.schema import FLOOR, STAGED, STEPS
 
 def staged_version(base: Version, written: bytes) -> bytes:
     """Return a collection's version as it was, with what was written as its staged definition."""
-    before = mvcc.fields_of(base.raw, base.ts)
-    staged = mvcc.fields_of(written, None)
+    before = mvcc.decode_fields(base.raw, base.ts)
+    staged = mvcc.decode_fields(written, None)
     staged.pop(FLOOR, None)
     items = staged.get(STEPS)
     if isinstance(items, list):
@@ -35,10 +35,10 @@ def _without_time(item: Value) -> Value:
     return item
 
 
-def forget_staged(buffer: Buffer) -> bool:
+def discard_staged(buffer: Buffer) -> bool:
     """Take the staged definitions from all collections; return whether there were any."""
     found: list[tuple[int, Fields]] = [
-        (number, data) for number, data in collections_of(buffer) if STAGED in data
+        (number, data) for number, data in stored_collections(buffer) if STAGED in data
     ]
     for number, data in found:
         rest = {name: value for name, value in data.items() if name != STAGED}

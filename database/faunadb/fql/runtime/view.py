@@ -23,7 +23,44 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields, Time, Value
 
-__all__ = ["Bound", "Document", "IndexEntry", "View"]
+__all__ = ["Bound", "Catalog", "Document", "IndexEntry", "View"]
+
+
+class Catalog(Protocol):
+    """Writes to the system collections, as part of the transaction of a `View`."""
+
+    def put_definition(
+        self, coll: int, doc_id: int, data: Fields, steps: Sequence[Step] = ()
+    ) -> CollectionDefinition | None:
+        """Write a definition or secret to the `SystemCollection` `coll`.
+
+        Except for databases, keys, tokens and credentials, this creates a new schema version,
+        which conflicts with every concurrent transaction that used the old one.
+
+        For a collection, `steps` migrate its existing documents, and the result is its new
+        definition. For anything else, the result is None.
+        """
+        ...
+
+    def delete_definition(self, coll: int, doc_id: int) -> None:
+        """Delete a definition or secret from the `SystemCollection` `coll`."""
+        ...
+
+    def next_definition_id(self, coll: int) -> int:
+        """Return the lowest unused ID for a new definition in `coll`."""
+        ...
+
+    def next_index_id(self) -> int:
+        """Return the lowest unused ID for a new index."""
+        ...
+
+    def staging(self) -> AbstractContextManager[None]:
+        """Stage the definitions written inside the `with` block and start their index builds."""
+        ...
+
+    def discard_staged(self) -> None:
+        """Remove the staged definitions of all collections."""
+        ...
 
 
 class View(Protocol):
@@ -43,8 +80,13 @@ class View(Protocol):
     def schema(self) -> Schema: ...
 
     @property
-    def above(self) -> Sequence[Document]:
+    def ancestors(self) -> Sequence[Document]:
         """Return the definitions that lead to this database, its own last; none in the root."""
+        ...
+
+    @property
+    def catalog(self) -> Catalog:
+        """The interface for writing definitions and secrets in this transaction."""
         ...
 
     def secret(self, database: int, coll: int, doc_id: int) -> Document | None:
@@ -89,11 +131,11 @@ class View(Protocol):
         upper: Bound | None = None,
         reverse: bool = False,
         at: int | None = None,
-        pay: Callable[[], None] | None = None,
+        charge: Callable[[], None] | None = None,
     ) -> Iterator[IndexEntry]:
         """Yield entries with exactly these terms in index order; `reverse` runs backwards.
 
-        `lower` and `upper` are in index direction also when reversed. `pay` is called for each
+        `lower` and `upper` are in index direction also when reversed. `charge` is called for each
         entry that has to wait until others are read.
         """
         ...
@@ -106,36 +148,9 @@ class View(Protocol):
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None: ...
 
-    def put_definition(
-        self, coll: int, doc_id: int, data: Fields, steps: Sequence[Step] = ()
-    ) -> CollectionDefinition | None:
-        """Write a definition or secret of a `SystemCollection`; bumps the schema version
-        unless it is a key, token or credential. Conflicts with all who used the old schema.
-
-        `steps` are how the documents of a changed collection are read from now on. Returns what
-        a collection is from now on, None for all else.
-        """
-        ...
-
     def is_empty(self, coll: int) -> bool:
         """Return whether a collection has no version of a document, however old or deleted."""
         ...
-
-    def staging(self) -> AbstractContextManager[None]:
-        """Put aside what is written to definitions meanwhile; builds new indexes."""
-        ...
-
-    def forget_staged(self) -> None:
-        """Let go of what `staging` put aside."""
-        ...
-
-    def delete_definition(self, coll: int, doc_id: int) -> None: ...
-
-    def next_definition_id(self, coll: int) -> int:
-        """Return the lowest free number for a new definition of that kind."""
-        ...
-
-    def next_index_id(self) -> int: ...
 
     def new_id(self) -> int:
         """Draw a number that grows with time and that no other worker draws (FQL.md §1)."""

@@ -25,7 +25,7 @@ class IdSource:
         self._worker, self._share = worker, share
         self._last = share - SHARES  # milliseconds and sequence together
 
-    def draw(self, now_us: int) -> int:
+    def generate(self, now_us: int) -> int:
         """Return the next id at `now_us`; runs ahead of the clock beyond 256 a millisecond."""
         milliseconds = max(now_us // 1000 - EPOCH_MS, 0)
         assert milliseconds <= _MS_MAX

@@ -56,23 +56,23 @@ def array_prefix(value: list[Value], *, descending: bool) -> bytes:
     return key.translate(_INVERT) if descending else key
 
 
-def waits_for_time(value: Value) -> bool:
+def has_transaction_time(value: Value) -> bool:
     """Return whether a TransactionTime is anywhere in it."""
     if isinstance(value, dict):
-        return any(map(waits_for_time, value.values()))
+        return any(map(has_transaction_time, value.values()))
     if isinstance(value, list):
-        return any(map(waits_for_time, value))
+        return any(map(has_transaction_time, value))
     return isinstance(value, TransactionTime)
 
 
-def depth_of(value: Value) -> int:
+def nesting_depth(value: Value) -> int:
     """Return how deep arrays and objects are nested, 0 for a scalar."""
     if not isinstance(value, _NESTING):
         return 0
     deepest = 0
     for item in value.values() if isinstance(value, dict) else value:
         if isinstance(item, _NESTING):
-            deepest = max(deepest, depth_of(item))
+            deepest = max(deepest, nesting_depth(item))
     return 1 + deepest
 
 

@@ -32,7 +32,6 @@ SUFFIX_BYTES = 8
 ID_BYTES = 8
 HASH_BYTES = 16
 TS_MAX = 2**64 - 1
-DOC_ID_MAX = 2**63 - 1
 SCOPE_HEAD_BYTES = 5  # space, scope
 HEAD_BYTES = 9  # space, scope, collection or index
 TERMS_HEAD_BYTES = 25  # head and hash of the terms
@@ -56,7 +55,7 @@ def suffix(ts: int) -> bytes:
     return _U64.pack(TS_MAX - ts)
 
 
-def ts_of(key: bytes) -> int:
+def key_ts(key: bytes) -> int:
     """Return the transaction time in a versioned key."""
     return TS_MAX - int.from_bytes(key[-SUFFIX_BYTES:], "big")
 
@@ -73,7 +72,7 @@ def document_prefix(scope: int, coll: int, doc_id: int) -> bytes:
     return _DOC.pack(b"d", scope, coll, doc_id)
 
 
-def document_of(prefix: bytes) -> tuple[int, int, int]:
+def parse_document_prefix(prefix: bytes) -> tuple[int, int, int]:
     """Return (scope, coll, doc id) of a document's prefix."""
     _, scope, coll, doc_id = _DOC.unpack(prefix)
     return scope, coll, doc_id
@@ -83,7 +82,7 @@ def index_prefix(scope: int, index: int) -> bytes:
     return _COLL.pack(b"i", scope, index)
 
 
-def owner_of(key: bytes) -> tuple[int, int]:
+def key_owner(key: bytes) -> tuple[int, int]:
     """Return (scope, number of the collection or index) of a `d` or `i` key."""
     _, scope, number = _COLL.unpack_from(key)
     return scope, number

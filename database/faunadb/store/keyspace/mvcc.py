@@ -20,7 +20,7 @@ import msgspec
 from faunadb.errors import Malformed, QueryError
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.values import Fields, Time, Value, resolved
-from faunadb.store.keyspace.keys import SUFFIX_BYTES, TS_MAX, after, suffix, ts_of
+from faunadb.store.keyspace.keys import SUFFIX_BYTES, TS_MAX, after, key_ts, suffix
 from faunadb.store.keyspace.ports import Reader
 
 DELETED = b"\x00"
@@ -44,14 +44,14 @@ class Version(msgspec.Struct, frozen=True, order=True, gc=False):
 
     @property
     def ttl(self) -> Time | None:
-        return ttl_of(self.raw)
+        return decode_ttl(self.raw)
 
     def live_at(self, ts: int) -> bool:
         """Return whether a snapshot at `ts` microseconds sees it: neither deleted nor expired."""
         return is_live(self.raw, ts)
 
 
-def ttl_of(raw: bytes) -> Time | None:
+def decode_ttl(raw: bytes) -> Time | None:
     """Return until when a version is visible, `None` for ever; raises `Malformed`."""
     if not raw or raw[0] != _LIVE_UNTIL:
         return None
@@ -66,7 +66,7 @@ def is_live(raw: bytes, ts: int) -> bool:
     """Return whether a version is visible to a snapshot at `ts` microseconds."""
     if raw == DELETED:
         return False
-    ttl = ttl_of(raw)
+    ttl = decode_ttl(raw)
     return ttl is None or ttl.nanos > ts * 1000
 
 
@@ -77,7 +77,7 @@ def encode_version(payload: Value, ttl: Time | None) -> bytes:
     return b"\x02" + _TTL.pack(*divmod(ttl.nanos, _NANOS)) + encode_value(payload)
 
 
-def payload_of(raw: bytes, ts: int | None) -> Value:
+def decode_payload(raw: bytes, ts: int | None) -> Value:
     """Decode a live version, with `ts` as its time if it is known; raises `Malformed`."""
     if not raw or raw[0] not in (_LIVE, _LIVE_UNTIL):
         raise Malformed("not a live version")
@@ -95,17 +95,17 @@ def payload_of(raw: bytes, ts: int | None) -> Value:
     return value
 
 
-def fields_of(raw: bytes, ts: int | None) -> Fields:
+def decode_fields(raw: bytes, ts: int | None) -> Fields:
     """Decode a document's fields; raises `Malformed`."""
-    value = payload_of(raw, ts)
+    value = decode_payload(raw, ts)
     if not isinstance(value, dict):
         raise Malformed("a document is an object")
     return value
 
 
-def values_of(raw: bytes, ts: int | None) -> tuple[Value, ...]:
+def decode_values(raw: bytes, ts: int | None) -> tuple[Value, ...]:
     """Decode an index entry's covered values; raises `Malformed`."""
-    value = payload_of(raw, ts)
+    value = decode_payload(raw, ts)
     if not isinstance(value, list):
         raise Malformed("an index entry is an array")
     return tuple(value)
@@ -114,7 +114,7 @@ def values_of(raw: bytes, ts: int | None) -> tuple[Value, ...]:
 def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
     """Return the version of `prefix` in force at `ts`, also if it is a deletion or expired."""
     found = reader.first(prefix + suffix(ts), after(prefix))
-    return None if found is None else Version(prefix, ts_of(found[0]), found[1])
+    return None if found is None else Version(prefix, key_ts(found[0]), found[1])
 
 
 def scan_newest(

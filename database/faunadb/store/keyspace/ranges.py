@@ -23,7 +23,7 @@ def collection_range(
     scope: int, coll: int, lower: Bound | None, upper: Bound | None
 ) -> tuple[bytes, bytes]:
     """Return [start, end) of a collection's documents between ids."""
-    lower, upper = _from_zero(lower, upper)
+    lower, upper = _clamp_ids(lower, upper)
     head = keys.collection_prefix(scope, coll)
     start, end = head, keys.successor(head)
     if lower is not None and lower.id is not None:
@@ -35,7 +35,7 @@ def collection_range(
     return start, end
 
 
-class Stretch(NamedTuple):
+class IndexRange(NamedTuple):
     """A range of an index: [start, end) in the store, and [first, last) by position.
 
     A position is the order keys of all values, uncut, and the document's number.
@@ -49,25 +49,25 @@ class Stretch(NamedTuple):
 
 def index_range(
     head: bytes, index: IndexDefinition, lower: Bound | None, upper: Bound | None
-) -> Stretch:
+) -> IndexRange:
     """Return the range of the entries behind `head` (index and terms)."""
-    lower, upper = _from_zero(lower, upper)
+    lower, upper = _clamp_ids(lower, upper)
     start, end, first, last = head, keys.successor(head), b"", _LAST
     if lower is not None and (lower.values or lower.id is not None):
         key, first = _position(index, lower, upper=False, beyond=lower.exclusive)
-        start = head + (key[: keys.VALUES_PREFIX_BYTES] if _is_cut(key) else first)
+        start = head + (key[: keys.VALUES_PREFIX_BYTES] if _is_truncated(key) else first)
     if upper is not None and (upper.values or upper.id is not None):
         key, last = _position(index, upper, upper=True, beyond=not upper.exclusive)
         end = head + last
-        if _is_cut(key):
+        if _is_truncated(key):
             end = keys.successor(head + key[: keys.VALUES_PREFIX_BYTES])
-    return Stretch(start, end, first, last)
+    return IndexRange(start, end, first, last)
 
 
 def in_order(
     entries: Iterable[Version],
-    stretch: Stretch,
-    position_of: Callable[[Version], bytes],
+    bounds: IndexRange,
+    full_position: Callable[[Version], bytes],
     head_bytes: int,
     *,
     reverse: bool,
@@ -77,24 +77,24 @@ def in_order(
     Those that agree up to the cut stand together in the store, in the order of a hash: they are
     all read before the first of them is told, and so is a page that begins among them.
     """
-    cut = head_bytes + keys.VALUES_PREFIX_BYTES
-    whole_bytes_max = cut + keys.ID_BYTES
+    truncated_at = head_bytes + keys.VALUES_PREFIX_BYTES
+    untruncated_bytes_max = truncated_at + keys.ID_BYTES
 
-    def shared(found: Version) -> bytes:
-        return found.prefix[:cut] if len(found.prefix) > whole_bytes_max else b""
+    def truncated_prefix(found: Version) -> bytes:
+        return found.prefix[:truncated_at] if len(found.prefix) > untruncated_bytes_max else b""
 
-    for beginning, some in groupby(entries, shared):
-        if not beginning:
-            yield from some
+    for shared_prefix, group in groupby(entries, truncated_prefix):
+        if not shared_prefix:
+            yield from group
             continue
-        placed = [(position_of(found), found) for found in some]
-        placed.sort(key=itemgetter(0), reverse=reverse)
-        for position, found in placed:
-            if stretch.first <= position < stretch.last:
+        positioned = [(full_position(found), found) for found in group]
+        positioned.sort(key=itemgetter(0), reverse=reverse)
+        for position, found in positioned:
+            if bounds.first <= position < bounds.last:
                 yield found
 
 
-def _from_zero(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, Bound | None]:
+def _clamp_ids(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, Bound | None]:
     """Move ends below zero, where a query may put them, to the first id of a document."""
     if lower is not None and lower.id is not None and lower.id < 0:
         lower = Bound(lower.values, 0)
@@ -121,5 +121,5 @@ def _position(
     return key, keys.successor(key) if beyond else key
 
 
-def _is_cut(key: bytes) -> bool:
+def _is_truncated(key: bytes) -> bool:
     return len(key) > keys.VALUES_PREFIX_BYTES

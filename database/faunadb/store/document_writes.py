@@ -1,0 +1,66 @@
+"""Encoding and buffering of document writes, shared by `QueryView` and `CatalogWriter`.
+
+A query may write the same document several times, but a transaction stores only one version of
+it. Each write therefore replaces the query's earlier write of that document, and its index
+entries are compared with those of the version that existed before the query.
+"""
+
+import msgspec
+
+from faunadb.errors import QueryError
+from faunadb.model.values import Fields, Time
+from faunadb.store.buffer import Buffer
+from faunadb.store.index_entries import Entry
+from faunadb.store.keyspace import mvcc
+from faunadb.store.keyspace.key_encoding import nesting_depth
+from faunadb.store.keyspace.mvcc import Version
+
+VERSION_BYTES_MAX = 8 * 1024 * 1024
+DEPTH_MAX = 250  # Low enough that decoding fits on the stack of a deeply nested query.
+
+
+class WrittenDocument(msgspec.Struct):
+    """The state of one document that the current query has written."""
+
+    base: Version | None  # The version before the query, or None if there was none.
+    base_entries: dict[bytes, Entry]  # The index entries of `base`, by prefix.
+    own: list[bytes]  # The prefixes that the latest write of the document put into the buffer.
+    deleted: bool = False
+
+    def replace(
+        self, buffer: Buffer, prefix: bytes, version: Entry | None, entries: dict[bytes, Entry]
+    ) -> None:
+        """Replace the buffered write with `version` and the index entries that differ from `base`.
+
+        `version` is None if nothing needs to be stored, because the query deleted a document
+        that it had created. `entries` holds all index entries of the new version and is modified.
+        """
+        buffer.discard_writes(self.own)
+        for entry_prefix, before in self.base_entries.items():
+            if entry_prefix not in entries:
+                entries[entry_prefix] = Entry(mvcc.DELETED, None)
+            elif entries[entry_prefix].raw == before.raw:
+                del entries[entry_prefix]
+        if version is not None:
+            entries[prefix] = version
+        self.own = list(entries)
+        buffer.write(entries.items())
+
+
+def encode_document(data: Fields, ttl: Time | None) -> bytes:
+    """Encode a document version. Raises `invalid_request` if it is too deep or too large."""
+    try:
+        too_deep = nesting_depth(data) > DEPTH_MAX
+    except RecursionError:
+        too_deep = True
+    if too_deep:
+        raise QueryError(
+            "invalid_request", f"A document cannot be nested more than {DEPTH_MAX} levels deep."
+        )
+    raw = mvcc.encode_version(data, ttl)
+    if len(raw) > VERSION_BYTES_MAX:
+        raise QueryError(
+            "invalid_request",
+            f"Version bytes ({len(raw)}) exceeds threshold ({VERSION_BYTES_MAX})",
+        )
+    return raw
