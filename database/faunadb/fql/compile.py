@@ -9,7 +9,8 @@ Trap: nothing here is Python source; no text of a user ever meets `eval`.
 from functools import lru_cache, partial
 
 from faunadb.errors import QueryError
-from faunadb.fql.compiler.lower import THIS, Scope, lambda_code, lower, placeholder_name
+from faunadb.fql.compiler.lower import lambda_code, lower
+from faunadb.fql.compiler.scope import THIS, Scope, placeholder_name
 from faunadb.fql.runtime.program import Program, is_read_only, walk_nodes
 from faunadb.fql.runtime.state import Compiler, LambdaCode
 from faunadb.fql.stdlib import STANDARD_LIBRARY
@@ -18,7 +19,6 @@ from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_quer
 from faunadb.model.schema import Schema
 
 assert STANDARD_LIBRARY
-CHARS_ON_LOOP_MAX = 16_384  # compiling costs about 10 µs a word: longer texts go to a worker
 STORED_CODES_MAX = 4096  # bodies of functions, computed fields, checks, defaults, cursors
 
 

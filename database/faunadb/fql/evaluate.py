@@ -34,7 +34,7 @@ from faunadb.fql.runtime.state import (
 from faunadb.fql.runtime.view import View
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.wire.result import IdResult, Result
-from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument, ValueRefused
+from faunadb.fql.wire.tagged import DocumentArgument, InvalidValue, ModuleArgument
 from faunadb.model.values import Ref
 
 STEPS_PER_COMPUTE_OP = 50
@@ -120,7 +120,7 @@ def _placeholder_values(rt: Runtime, program: Program, arguments: Sequence[Any])
     for value in arguments:
         try:
             values.append(decode_argument(rt, value))
-        except ValueRefused as error:
+        except InvalidValue as error:
             raise InvalidQuery(
                 Diagnostic(str(error), program.placeholder_spans[len(values)])
             ) from None
@@ -132,7 +132,7 @@ def _variables(rt: Runtime, program: Program, given: Mapping[str, Any]) -> list[
     for name in program.names:
         try:
             values.append(decode_argument(rt, given[name]))
-        except ValueRefused as error:
+        except InvalidValue as error:
             raise InvalidRequest(f"Invalid argument '{name}': {error}") from None
     return values
 
@@ -166,26 +166,26 @@ def module_argument(rt: Runtime, name: str) -> Any:
     found = global_value(rt, name)
     if isinstance(found, Module | Collection):
         return found
-    raise ValueRefused(f"no such module '{name}'")
+    raise InvalidValue(f"no such module '{name}'")
 
 
 def document_argument(rt: Runtime, argument: DocumentArgument) -> Doc:
-    for value in argument.beside:
+    for value in argument.extra_values:
         decode_argument(rt, value)
     if argument.text is not None:
         return _legacy_document_argument(rt, argument.coll, argument.text)
     system = SYSTEM_BY_NAME.get(argument.coll)
     if system in NAMED_COLLECTIONS:
         if argument.name is None:
-            raise ValueRefused(f"{argument.tag} field 'name' is required")
+            raise InvalidValue(f"{argument.tag} field 'name' is required")
         return _definition(rt, system, argument.name, "schema object")
     number = system or _user_collection(rt, argument.coll)
     if number is None:
         if argument.coll in MODULES:
-            raise ValueRefused(f"{argument.tag} field 'coll' requires a module value")
-        raise ValueRefused(f"no such module '{argument.coll}'")
+            raise InvalidValue(f"{argument.tag} field 'coll' requires a module value")
+        raise InvalidValue(f"no such module '{argument.coll}'")
     if argument.id is None:
-        raise ValueRefused(f"{argument.tag} field 'id' is required")
+        raise InvalidValue(f"{argument.tag} field 'id' is required")
     return Doc(number, argument.id)
 
 
@@ -196,16 +196,16 @@ def _legacy_document_argument(rt: Runtime, coll: str, text: str) -> Doc:
         return _definition(rt, system, text, "schema definition document")
     number = system or _user_collection(rt, coll)
     if number is None:
-        raise ValueRefused(f"no such collection '{coll}'")
+        raise InvalidValue(f"no such collection '{coll}'")
     doc_id = parse_decimal(text)
     if doc_id is None:
-        raise ValueRefused(f"invalid document id '{text}'")
+        raise InvalidValue(f"invalid document id '{text}'")
     return Doc(number, doc_id)
 
 
 def _definition(rt: Runtime, system: int, name: str, description: str) -> Doc:
     if find_definition(rt, system, name) is None:
-        raise ValueRefused(f"no such {description} '{name}'")
+        raise InvalidValue(f"no such {description} '{name}'")
     return Doc(system, 0, name=name)
 
 

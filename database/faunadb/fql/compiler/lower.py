@@ -11,35 +11,34 @@ that have none.
 Trap: values are never changed in place, so constants, arrays and objects included, are shared.
 """
 
-from collections.abc import Callable, Mapping, Sequence
-from types import MappingProxyType
+from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
 import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower_operators import lower_binary
-from faunadb.fql.executor.hints import CALLS as HINTED_CALLS
+from faunadb.fql.compiler.scope import THIS, Scope, placeholder_name, used_names
+from faunadb.fql.executor.hints import HINTED_METHODS as HINTED_CALLS
 from faunadb.fql.executor.member_access import (
-    INDEXED,
+    SUBSCRIPTABLE,
     UNBOUND,
-    function_of,
     get_index,
     get_member,
     global_value,
-    has_anyway,
-    has_key_anyway,
+    is_missing_method,
     is_null,
-    lacks,
-    unbound,
+    null_has_key,
+    null_has_member,
+    resolve_callee,
+    unbound_variable,
 )
 from faunadb.fql.executor.projection import project
 from faunadb.fql.runtime.calls import call_value, is_callable
 from faunadb.fql.runtime.display import checked_string, display, type_name
 from faunadb.fql.runtime.documents import missing_document_error, read_existing
-from faunadb.fql.runtime.errors import null_access, query_error, type_mismatch, unknown_function
+from faunadb.fql.runtime.errors import null_access, type_mismatch, unknown_function
 from faunadb.fql.runtime.operators import at_time, unary
-from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.registry import METHODS
 from faunadb.fql.runtime.stack_traces import (
     NO_SPAN,
@@ -49,7 +48,6 @@ from faunadb.fql.runtime.stack_traces import (
     NullOrigins,
     Site,
     add_frame,
-    null_origins,
     null_origins_after,
     null_value_error,
     overlaps,
@@ -89,62 +87,7 @@ from faunadb.fql.syntax.nodes import (
 from faunadb.fql.syntax.nodes import Lambda as LambdaNode
 from faunadb.fql.syntax.unparse import unparse
 
-THIS = "this'"
 _DEFINITION_WRITES = frozenset(("create", "update", "replace", "delete"))
-
-
-def placeholder_name(index: int) -> str:
-    """Return the name that a template's value has inside of functions."""
-    return f"value'{index}"
-
-
-class Scope:
-    """The names of one frame. `slots` only grows; `names` is what is visible now, `nulls` which
-    null a binding may be (`traces`)."""
-
-    __slots__ = ("call", "constants", "names", "nulls", "slots", "source")
-
-    def __init__(
-        self,
-        names: Sequence[str],
-        source: str,
-        nulls: Mapping[str, NullOrigins] = MappingProxyType({}),
-    ) -> None:
-        self.names: dict[str, int] = {name: slot for slot, name in enumerate(names)}
-        self.slots = len(names)
-        self.source = source
-        self.constants: dict[Code, Any] = {}
-        self.nulls = {name: nulls.get(name) for name in names}
-        self.call: Site | None = None  # whose argument is lowered next
-
-    def add(self, name: str, nulls: NullOrigins = None) -> int:
-        slot = self.slots
-        self.slots += 1
-        if name != "_":
-            self.names[name] = slot
-            self.nulls[name] = nulls
-        return slot
-
-    def site(self, span: Span) -> Site:
-        return (self.source, span)
-
-    def origins_of(self, node: Any) -> NullOrigins:
-        return null_origins(node, self.source, self.nulls)
-
-    def take_call(self) -> Site | None:
-        call, self.call = self.call, None
-        return call
-
-
-def used_names(root: Any) -> list[str]:
-    """Return every name that a tree mentions, in a stable order."""
-    found: set[str] = set()
-    for node in walk_nodes(root):
-        if isinstance(node, Variable):
-            found.add(node.name)
-        elif isinstance(node, Placeholder):
-            found.add(placeholder_name(node.index))
-    return sorted(found)
 
 
 # ---------------------------------------------------------------- expressions
@@ -178,7 +121,7 @@ def _variable(node: Variable, scope: Scope) -> Code:
     def look_up(rt: Runtime, frame: Frame) -> Any:
         value = global_value(rt, name)
         if value is UNBOUND:
-            raise with_site(unbound(name), site)
+            raise with_site(unbound_variable(name), site)
         return value
 
     return look_up
@@ -463,7 +406,7 @@ def _optional(
         value = frame[slot] = code(rt, frame)
         if (
             (value is None or type(value) is Doc)
-            and not has_anyway(value, name, called=called)
+            and not null_has_member(value, name, called=called)
             and is_null(rt, value)
         ):
             # What is said is why that was null, not what was skipped.
@@ -490,7 +433,7 @@ def _optional_call(
 
     def run(rt: Runtime, frame: Frame) -> Any:
         this = frame[slot] = code(rt, frame)
-        if lacks(rt, this, name):
+        if is_missing_method(rt, this, name):
             return None if raise_null is None else raise_null(rt, frame)
         return rest(rt, frame)
 
@@ -522,7 +465,7 @@ def _field(code: Code, receiver: _Receiver, link: Field, scope: Scope) -> Code:
         if type(this) is dict:
             return this.get(name)
         if rt.hints is not None and type(this) is Doc:
-            rt.hints.read(rt, this, name, site)
+            rt.hints.on_field_read(rt, this, name, site)
         try:
             value = get_member(rt, this, name)
         except QueryError as error:
@@ -542,7 +485,7 @@ def _with_hints(code: Code, name: str, site: Site) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)
         if rt.hints is not None:
-            rt.hints.called(this, name, site)
+            rt.hints.on_call(this, name, site)
         return this
 
     return run
@@ -567,7 +510,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
 
     def look_up(rt: Runtime, this: Any) -> Any:
         try:
-            return function_of(rt, this, name)
+            return resolve_callee(rt, this, name)
         except QueryError as error:
             if error.span == NO_SPAN and type(this) is Doc and error.code in _RECEIVER_ERRORS:
                 raise with_site(error, scope.site(receiver.span)) from None
@@ -588,7 +531,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
         try:
             if method is None:
                 value = call_value(rt, function, args)
-                return value if rt.hints is None else rt.hints.made(this, value, site)
+                return value if rt.hints is None else rt.hints.with_call_site(this, value, site)
             value = method(rt, this, args)
         except QueryError as error:
             locate_error(error)
@@ -647,11 +590,11 @@ def _index(code: Code, receiver: _Receiver, link: Index, scope: Scope) -> Code:
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)
         # what has no keys is refused before any is looked at
-        args = [argument(rt, frame) for argument in codes] if type(this) in INDEXED else []
-        if link.optional and is_null(rt, this) and not has_key_anyway(this, args):
+        args = [argument(rt, frame) for argument in codes] if type(this) in SUBSCRIPTABLE else []
+        if link.optional and is_null(rt, this) and not null_has_key(this, args):
             return None
         if rt.hints is not None and type(this) is Doc and args and type(args[0]) is str:
-            rt.hints.read(rt, this, args[0], site)
+            rt.hints.on_field_read(rt, this, args[0], site)
         try:
             return get_index(rt, this, args)
         except QueryError as error:
@@ -769,10 +712,6 @@ def _coalesce(codes: list[Code]) -> Code:
         return last(rt, frame)
 
     return run
-
-
-def _unused(node: Any, scope: Scope) -> Code:
-    raise query_error("invalid_query", f"{type(node).__name__} cannot be evaluated")
 
 
 _LOWER: dict[type, Callable[[Any, Scope], Code]] = {

@@ -8,7 +8,6 @@ Trap: `Long` is a subclass of `int` whose results are plain `int`; `bool` is non
 import math
 import re
 from decimal import Decimal
-from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.model.doubles import java_double, parse_double
@@ -18,10 +17,6 @@ POWER_BITS_MAX = 1100  # beyond a double's range anyway
 Number = int | float
 NUMBERS = frozenset({int, Long, float})
 _INTEGER = re.compile(r"[+-]?\d+\Z")
-
-
-def is_number(value: Any) -> bool:
-    return type(value) in NUMBERS
 
 
 def narrow(value: int) -> Number:

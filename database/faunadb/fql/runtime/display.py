@@ -28,15 +28,10 @@ from faunadb.fql.runtime.state import (
     SetValue,
     UserFunction,
 )
-from faunadb.fql.wire.decorated import quote, written_key
+from faunadb.fql.wire.decorated import format_key, quote
 from faunadb.model.doubles import java_double
 from faunadb.model.times import format_date, format_time
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
-
-
-def uuid_text(value: Uuid) -> str:
-    text = value.raw.hex()
-    return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
 
 def utf16_length(text: str) -> int:
@@ -98,7 +93,7 @@ def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
 def _object(rt: Runtime, value: dict[str, Any], *, nested: bool) -> str:
     if not value:
         return "{}"
-    parts = [f"{written_key(key)}: {debug(rt, item, nested=nested)}" for key, item in value.items()]
+    parts = [f"{format_key(key)}: {debug(rt, item, nested=nested)}" for key, item in value.items()]
     return f"{{ {', '.join(parts)} }}"
 
 
@@ -128,7 +123,7 @@ _DISPLAY: dict[type, Callable[[Any], str]] = {
     Id: lambda value: str(value.value),
     Time: format_time,
     Date: format_date,
-    Uuid: uuid_text,
+    Uuid: lambda value: value.text,
     bytes: _base64,
     TransactionTime: lambda _: "[transaction time]",
     Cursor: lambda value: value.text,
@@ -140,7 +135,7 @@ _DEBUG: dict[type, Callable[[Any], str]] = _DISPLAY | {
     Id: lambda value: f'ID("{value.value}")',
     Time: lambda value: f'Time("{format_time(value)}")',
     Date: lambda value: f'Date("{format_date(value)}")',
-    Uuid: lambda value: f'UUID("{uuid_text(value)}")',
+    Uuid: lambda value: f'UUID("{value.text}")',
     bytes: lambda value: f'Bytes("{_base64(value)}")',
     TransactionTime: lambda _: "TransactionTime()",
     Cursor: lambda value: quote(value.text),

@@ -332,7 +332,7 @@ _CONSTRAINT_STATUS = {
 def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
     """Return the fields behind id, coll, ts, ttl: computed ones first, clashing ones in `data`."""
     if rt.hints is not None:
-        rt.hints.read_whole(doc)
+        rt.hints.on_document_read(doc)
     if doc.coll in SYSTEM_NAMES:
         fields = definition_fields(rt, document)
         fields.pop("name", None)

@@ -11,7 +11,9 @@ Arity is checked first, then each argument from left to right (functions.yaml, a
 Trap: an implementation gets arguments already converted (ID as an `int`, whole doubles as Int).
 """
 
+import inspect
 import math
+import re
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -33,6 +35,7 @@ from faunadb.fql.runtime.state import (
     SetValue,
     UserFunction,
 )
+from faunadb.model.schema import SystemCollection
 from faunadb.model.values import (
     INT_MAX,
     INT_MIN,
@@ -135,6 +138,14 @@ DISPLAY_TYPES = {"Array": "Array<Any>", "Set": "Set<Any>", "EventSource": "Event
          "Struct": "{ *: Any }", "Object": "{ *: Any }"} | {
     f"F{n}": "Function" for n in range(4)
 }  # fmt: skip
+# The static types that stand for run-time types which the type checker does not distinguish.
+_STATIC_TYPES = {
+    "Int": "Number",
+    "Long": "Number",
+    "Struct": "{ *: Any }",
+    "Object": "{ *: Any }",
+    "Doc": "Any",
+}
 
 
 class Parameter(msgspec.Struct, frozen=True):
@@ -157,14 +168,13 @@ class Overload(msgspec.Struct, frozen=True):
 
 
 def parse_signature(text: str) -> Overload:
-    """Read `(name: Type, ...)`."""
-    inner = text.strip()[1:-1].strip()
+    """Return the run-time argument checks of the signature `(name: Type, ...) => Result`."""
     parameters = []
-    for part in inner.split(",") if inner else ():
-        name, _, kind = part.strip().partition(":")
-        kind = kind.strip()
-        variadic = name.endswith("...")
-        name, _, callback_name = name.removesuffix("...").partition("/")
+    for part in _split_list(_split(text, " => ")[0]):
+        names, _, written = part.partition(": ")
+        name, _, callback_name = names.partition("/")
+        variadic = written.startswith("...")
+        kind = _runtime_type(written.removeprefix("..."), variadic=variadic)
         assert kind in COERCE, f"unknown type {kind}"
         parameters.append(Parameter(name, callback_name or name, kind, variadic))
     coercers = tuple(COERCE[p.type] for p in parameters)
@@ -174,6 +184,43 @@ def parse_signature(text: str) -> Overload:
     variadic = bool(parameters) and parameters[-1].variadic
     unchecked = not variadic and all(c is None for c in coercers)
     return Overload(tuple(parameters), coercers, arities, variadic, unchecked)
+
+
+def _runtime_type(written: str, *, variadic: bool) -> str:
+    """Return the key of `COERCE` that checks an argument of the type `written`."""
+    parameters, *result = _split(written, " => ")
+    if result:
+        arity = len(_split_list(parameters)) if parameters.startswith("(") else 1
+        return "Function" if variadic else f"F{arity}"
+    if written.startswith("("):
+        return _runtime_type(written[1:-1], variadic=variadic)
+    if written in ("A", "B") or written.startswith("{") or len(_split(written, " | ")) > 1:
+        return "Any"
+    return written.partition("<")[0]
+
+
+def _split(text: str, separator: str) -> list[str]:
+    """Split `text` at each `separator` that is not inside brackets."""
+    parts: list[str] = []
+    depth = 0
+    for piece in text.split(separator):
+        if depth:
+            parts[-1] += separator + piece
+        else:
+            parts.append(piece)
+        depth += sum((char in "([{<") - (char in ")]}>") for char in piece.replace("=>", ""))
+    return parts
+
+
+def _split_list(text: str) -> list[str]:
+    """Return the items of the parenthesized list `(a, b)`."""
+    return _split(text[1:-1], ", ") if text != "()" else []
+
+
+def _static_type(signature: str) -> str:
+    """Return a signature in FQL's type notation, without the details of run-time checks."""
+    text = re.sub(r"/\w+:", ":", signature)
+    return re.sub(r"\b[A-Z]\w+", lambda name: _STATIC_TYPES.get(name[0], name[0]), text)
 
 
 # ---------------------------------------------------------------- functions
@@ -303,6 +350,21 @@ def check_callback_arity(rt: Runtime, function: Any, name: str, arity: int) -> N
     )
 
 
+class Declaration(msgspec.Struct, frozen=True):
+    """The static description of a built-in member, for the type checker and the manual."""
+
+    # The type of a field, or one function type for each overload, in FQL's type notation.
+    types: tuple[str, ...]
+    # The docstring of the implementation. Its first sentence describes the member to FQL users.
+    doc: str
+    effect: int = PURE
+    # A hidden member works at run time, but the type checker and editors do not know it.
+    hidden: bool = False
+
+
+# Every built-in member by owner and name. The tables below hold the implementations.
+DECLARATIONS: dict[str, dict[str, Declaration]] = {}
+
 Table = dict[str, Method]
 Fields = dict[str, Callable[[Runtime, Any], Any]]
 
@@ -332,44 +394,73 @@ INSTANCES: dict[str, tuple[type, ...]] = {
     "EventSource#": (EventSource,),
     "Function#": FUNCTION_TYPES,
 }
+# Owners whose methods exist only on the documents of one system collection.
+_SYSTEM_DOCUMENTS = {"Credential#": SystemCollection.CREDENTIAL}
 
 
 def method(
-    owner: str, name: str, *signatures: str, effect: int = PURE
+    owner: str, name: str, *signatures: str, effect: int = PURE, hidden: bool = False
 ) -> Callable[[Function], Function]:
-    """Declare a function; see the module's text."""
+    """Return a decorator that registers a built-in function with one signature per overload.
 
-    def declare(run: Function) -> Function:
-        overloads = tuple(parse_signature(text) for text in signatures or ("()",))
+    `effect` is the strongest effect of the function itself, not counting its callbacks.
+    """
+
+    def register(run: Function) -> Function:
+        overloads = tuple(parse_signature(text) for text in signatures)
         builtin = Method("apply" if name == "()" else name, effect, overloads, run)
         if name == "()":
             CONSTRUCTORS[owner] = builtin
         elif owner == "":
             GLOBALS[name] = BoundMethod(None, builtin)
+        elif owner in _SYSTEM_DOCUMENTS:
+            SYSTEM_METHODS.setdefault(_SYSTEM_DOCUMENTS[owner], {})[name] = builtin
         elif owner.endswith("#"):
             for kind in INSTANCES[owner]:
                 METHODS.setdefault(kind, {})[name] = builtin
         else:
             STATICS.setdefault(owner, {})[name] = builtin
+        _record(owner, name, signatures, inspect.getdoc(run) or "", effect=effect, hidden=hidden)
         return run
 
-    return declare
+    return register
 
 
-def register_instance(owner: str, *kinds: type) -> None:
-    """Say which Python types an owner's instances have (sets are many)."""
-    INSTANCES[owner] = kinds
+def getter(
+    owner: str, name: str, field_type: str, *, hidden: bool = False
+) -> Callable[[Function], Function]:
+    """Return a decorator that registers a built-in field of the static type `field_type`."""
 
-
-def getter(owner: str, name: str) -> Callable[[Function], Function]:
-    """Declare a field."""
-
-    def declare(run: Function) -> Function:
+    def register(run: Function) -> Function:
         if owner.endswith("#"):
             for kind in INSTANCES[owner]:
                 FIELDS.setdefault(kind, {})[name] = run
         else:
             STATIC_FIELDS.setdefault(owner, {})[name] = run
+        _record(owner, name, (field_type,), inspect.getdoc(run) or "", hidden=hidden)
         return run
 
-    return declare
+    return register
+
+
+def declare(owner: str, name: str, signature: str, doc: str) -> None:
+    """Declare a member that the evaluator implements itself, such as `[]` or a document's `ts`."""
+    _record(owner, name, (signature,), doc)
+
+
+def _record(
+    owner: str,
+    name: str,
+    signatures: Sequence[str],
+    doc: str,
+    *,
+    effect: int = PURE,
+    hidden: bool = False,
+) -> None:
+    types = tuple(map(_static_type, signatures))
+    DECLARATIONS.setdefault(owner, {})[name] = Declaration(types, doc, effect, hidden)
+
+
+def register_instance(owner: str, *kinds: type) -> None:
+    """Register the Python types that implement the values of `owner`."""
+    INSTANCES[owner] = kinds

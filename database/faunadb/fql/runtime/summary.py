@@ -12,7 +12,14 @@ from collections.abc import Sequence
 from faunadb.errors import QueryError
 from faunadb.fql.runtime.state import LogLine
 from faunadb.fql.syntax.diagnostics import Diagnostic
-from faunadb.fql.syntax.error_summary import DRAWN_CHARS_MAX, Frame, Source, draw, log_line, summary
+from faunadb.fql.syntax.error_summary import (
+    RENDERED_CHARS_MAX,
+    Frame,
+    SourceText,
+    log_line,
+    render_diagnostic,
+    summary,
+)
 from faunadb.model.schema import Schema
 from faunadb.model.values import replace_surrogates
 
@@ -34,7 +41,7 @@ def summarize_error(
         if site[0] == QUERY or (include_stored and site[0] != DECODED)
     ]
     locations = [Frame(_source(name, text, schema), span) for name, span in sites]
-    location, *frames = locations or [Frame(Source(None), (0, 0))]
+    location, *frames = locations or [Frame(SourceText(None), (0, 0))]
     error.span = location.span
     null = None
     if error.null is not None and (include_stored or error.null[0] == QUERY):
@@ -55,20 +62,22 @@ def summarize_log(
         if line.source != QUERY and not include_stored:
             continue
         source = _source(line.source, text, schema)
-        if line.long and chars <= DRAWN_CHARS_MAX:
-            entries.append(draw(Diagnostic(line.text, line.span), source, line.severity))
+        if line.long and chars <= RENDERED_CHARS_MAX:
+            entries.append(
+                render_diagnostic(Diagnostic(line.text, line.span), source, line.severity)
+            )
             chars += len(entries[-1]) - len(line.text)
         else:
             entries.append(log_line(line.text, source, line.span))
     return replace_surrogates("\n\n".join(entries))
 
 
-def _source(name: str, text: str, schema: Schema) -> Source:
+def _source(name: str, text: str, schema: Schema) -> SourceText:
     """Find the text that a source names; predicates have none that is shown."""
     if name == QUERY:
-        return Source(text)
+        return SourceText(text)
     kind, *names = name.strip("*").split(":")
-    return Source(_stored_text(kind, names, schema), name)
+    return SourceText(_stored_text(kind, names, schema), name)
 
 
 def _stored_text(kind: str, names: list[str], schema: Schema) -> str | None:

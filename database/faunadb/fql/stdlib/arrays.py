@@ -11,19 +11,28 @@ from faunadb.fql.runtime.calls import call_value, predicate_result
 from faunadb.fql.runtime.comparison import structurally_equal
 from faunadb.fql.runtime.display import debug, type_name
 from faunadb.fql.runtime.errors import expected_argument, out_of_bounds, too_large, type_mismatch
-from faunadb.fql.runtime.registry import FUNCTION_TYPES, check_callback_arity, getter, method
+from faunadb.fql.runtime.registry import (
+    FUNCTION_TYPES,
+    check_callback_arity,
+    declare,
+    getter,
+    method,
+)
 from faunadb.fql.runtime.state import ELEMENTS_MAX, Runtime
 
-A = "Array#"
 Items = list[Any]
 
 
-@getter(A, "length")
+# `executor.member_access.get_index` implements indexing.
+declare("Array#", "[]", "(index: Int) => A", "Return the element at `index`, like `at()`.")
+
+
+@getter("Array#", "length", "Number")
 def length(rt: Runtime, this: Items) -> int:
     return len(this)
 
 
-@method("Array", "sequence", "(from: Int, until: Int)")
+@method("Array", "sequence", "(from: Int, until: Int) => Array<Number>")
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
     if until - start > ELEMENTS_MAX:
         raise too_large(f"range size {until - start} exceeds limit {ELEMENTS_MAX}")
@@ -31,14 +40,14 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
     return list(range(start, until))
 
 
-@method(A, "at", "(index: Int)")
+@method("Array#", "at", "(index: Int) => A")
 def at(rt: Runtime, this: Items, index: int) -> Any:
     if not 0 <= index < len(this):
         raise out_of_bounds(index, len(this))
     return this[index]
 
 
-@method(A, "aggregate", "(seed: Any, combiner: F2)")
+@method("Array#", "aggregate", "(seed: A, combiner: (A, A) => A) => A")
 def aggregate(rt: Runtime, this: Items, seed: Any, combiner: Any) -> Any:
     return (
         seed if not this else call_value(rt, combiner, (combine_pairwise(rt, this, combiner), seed))
@@ -55,12 +64,12 @@ def combine_pairwise(rt: Runtime, items: Items, combiner: Any) -> Any:
     return items[0]
 
 
-@method(A, "any", "(predicate: F1)")
+@method("Array#", "any", "(predicate: (A => Boolean | Null)) => Boolean")
 def any_(rt: Runtime, this: Items, predicate: Any) -> bool:
     return any(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
-@method(A, "every", "(predicate: F1)")
+@method("Array#", "every", "(predicate: (A => Boolean | Null)) => Boolean")
 def every(rt: Runtime, this: Items, predicate: Any) -> bool:
     return all(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
@@ -71,43 +80,43 @@ def _charge_array(rt: Runtime, items: Items) -> Items:
     return items
 
 
-@method(A, "append", "(element: Any)")
+@method("Array#", "append", "(element: B) => Array<A | B>")
 def append(rt: Runtime, this: Items, element: Any) -> Items:
     return _charge_array(rt, [*this, element])
 
 
-@method(A, "prepend", "(element: Any)")
+@method("Array#", "prepend", "(element: B) => Array<A | B>")
 def prepend(rt: Runtime, this: Items, element: Any) -> Items:
     return _charge_array(rt, [element, *this])
 
 
-@method(A, "concat", "(other: Array)")
+@method("Array#", "concat", "(other: Array<B>) => Array<A | B>")
 def concat(rt: Runtime, this: Items, other: Items) -> Items:
     return _charge_array(rt, [*this, *other])
 
 
-@method(A, "distinct")
+@method("Array#", "distinct", "() => Array<A>")
 def distinct_(rt: Runtime, this: Items) -> Items:
     return distinct(rt, this)
 
 
-@method(A, "drop", "(amount: Int)")
+@method("Array#", "drop", "(amount: Int) => Array<A>")
 def drop(rt: Runtime, this: Items, amount: int) -> Items:
     return _charge_array(rt, this[max(0, amount) :])
 
 
-@method(A, "take", "(limit: Int)")
+@method("Array#", "take", "(limit: Int) => Array<A>")
 def take(rt: Runtime, this: Items, limit: int) -> Items:
     return _charge_array(rt, this[: max(0, limit)])
 
 
-@method(A, "entries")
+@method("Array#", "entries", "() => Array<[Number, A]>")
 def entries(rt: Runtime, this: Items) -> Items:
     rt.charge(len(this))
     return [[index, item] for index, item in enumerate(this)]
 
 
-@method(A, "filter", "(predicate: F1)")
+@method("Array#", "filter", "(predicate: (A => Boolean | Null)) => Array<A>")
 def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
     kept = []
     for item in this:
@@ -119,32 +128,32 @@ def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
     return kept
 
 
-@method(A, "where", "(predicate/pred: F1)")
+@method("Array#", "where", "(predicate/pred: (A => Boolean | Null)) => Array<A>")
 def where(rt: Runtime, this: Items, predicate: Any) -> Items:
     return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
-@method(A, "first")
+@method("Array#", "first", "() => A | Null")
 def first(rt: Runtime, this: Items) -> Any:
     return this[0] if this else None
 
 
-@method(A, "last")
+@method("Array#", "last", "() => A | Null")
 def last(rt: Runtime, this: Items) -> Any:
     return this[-1] if this else None
 
 
-@method(A, "firstWhere", "(predicate/pred: F1)")
+@method("Array#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null")
 def first_where(rt: Runtime, this: Items, predicate: Any) -> Any:
     return first(rt, where(rt, this, predicate))
 
 
-@method(A, "lastWhere", "(predicate/pred: F1)")
+@method("Array#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null")
 def last_where(rt: Runtime, this: Items, predicate: Any) -> Any:
     return last(rt, where(rt, this, predicate))
 
 
-@method(A, "flatten")
+@method("Array#", "flatten", "() => Array<Any>")
 def flatten(rt: Runtime, this: Items) -> Items:
     return _flatten(rt, this)
 
@@ -160,24 +169,24 @@ def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
     return flat
 
 
-@method(A, "flatMap", "(mapper: F1)")
+@method("Array#", "flatMap", "(mapper: (A => Array<B>)) => Array<B>")
 def flat_map(rt: Runtime, this: Items, mapper: Any) -> Items:
     return _flatten(rt, (call_value(rt, mapper, (item,)) for item in this))
 
 
-@method(A, "fold", "(seed: Any, reducer: F2)")
+@method("Array#", "fold", "(seed: B, reducer: (B, A) => B) => B")
 def fold(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
     for item in this:
         seed = call_value(rt, reducer, (seed, item))
     return seed
 
 
-@method(A, "foldRight", "(seed: Any, reducer: F2)")
+@method("Array#", "foldRight", "(seed: B, reducer: (B, A) => B) => B")
 def fold_right(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
     return fold(rt, this[::-1], seed, reducer)
 
 
-@method(A, "forEach", "(callback/fn: F1)")
+@method("Array#", "forEach", "(callback/fn: (A => Any)) => Null")
 def for_each(rt: Runtime, this: Items, callback: Any) -> None:
     for item in this:
         call_value(rt, callback, (item,))
@@ -188,7 +197,12 @@ def _check_index(index: int | None, items: Items) -> None:
         raise out_of_bounds(index, len(items))
 
 
-@method(A, "indexOf", "(element: Any)", "(element: Any, start: Int)")
+@method(
+    "Array#",
+    "indexOf",
+    "(element: A) => Number | Null",
+    "(element: A, start: Int) => Number | Null",
+)
 def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -> int | None:
     _check_index(start, this)
     for index in range(start or 0, len(this)):
@@ -198,7 +212,12 @@ def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -
     return None
 
 
-@method(A, "lastIndexOf", "(element: Any)", "(element: Any, end: Int)")
+@method(
+    "Array#",
+    "lastIndexOf",
+    "(element: A) => Number | Null",
+    "(element: A, end: Int) => Number | Null",
+)
 def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None) -> int | None:
     _check_index(end, this)
     for index in range(len(this) - 1 if end is None else end, -1, -1):
@@ -208,7 +227,12 @@ def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None
     return None
 
 
-@method(A, "indexWhere", "(predicate: F1)", "(predicate: F1, start: Int)")
+@method(
+    "Array#",
+    "indexWhere",
+    "(predicate: (A => Boolean | Null)) => Number | Null",
+    "(predicate: A => Boolean | Null, start: Int) => Number | Null",
+)
 def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = None) -> int | None:
     _check_index(start, this)
     for index in range(start or 0, len(this)):
@@ -217,7 +241,12 @@ def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = No
     return None
 
 
-@method(A, "lastIndexWhere", "(predicate: F1)", "(predicate: F1, end: Int)")
+@method(
+    "Array#",
+    "lastIndexWhere",
+    "(predicate: (A => Boolean | Null)) => Number | Null",
+    "(predicate: A => Boolean | Null, end: Int) => Number | Null",
+)
 def last_index_where(
     rt: Runtime, this: Items, predicate: Any, end: int | None = None
 ) -> int | None:
@@ -228,22 +257,22 @@ def last_index_where(
     return None
 
 
-@method(A, "includes", "(element: Any)")
+@method("Array#", "includes", "(element: A) => Boolean")
 def includes(rt: Runtime, this: Items, element: Any) -> bool:
     return index_of(rt, this, element) is not None
 
 
-@method(A, "isEmpty")
+@method("Array#", "isEmpty", "() => Boolean")
 def is_empty(rt: Runtime, this: Items) -> bool:
     return not this
 
 
-@method(A, "nonEmpty")
+@method("Array#", "nonEmpty", "() => Boolean")
 def non_empty(rt: Runtime, this: Items) -> bool:
     return bool(this)
 
 
-@method(A, "map", "(mapper: F1)")
+@method("Array#", "map", "(mapper: (A => B)) => Array<B>")
 def map_(rt: Runtime, this: Items, mapper: Any) -> Items:
     return [call_value(rt, mapper, (item,)) for item in this]
 
@@ -266,37 +295,37 @@ def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any,
     return tuple(parsed)
 
 
-@method(A, "order", "(ordering...: Any)")
+@method("Array#", "order", "(ordering: ...Any) => Array<A>")
 def order(rt: Runtime, this: Items, *orderings: Any) -> Items:
     return ordered(rt, this, parse_orderings(rt, orderings), rt.explicit_at)
 
 
-@method(A, "reduce", "(reducer: F2)")
+@method("Array#", "reduce", "(reducer: (A, A) => A) => A | Null")
 def reduce(rt: Runtime, this: Items, reducer: Any) -> Any:
     return fold(rt, this[1:], this[0], reducer) if this else None
 
 
-@method(A, "reduceRight", "(reducer: F2)")
+@method("Array#", "reduceRight", "(reducer: (A, A) => A) => A | Null")
 def reduce_right(rt: Runtime, this: Items, reducer: Any) -> Any:
     return reduce(rt, this[::-1], reducer)
 
 
-@method(A, "reverse")
+@method("Array#", "reverse", "() => Array<A>")
 def reverse(rt: Runtime, this: Items) -> Items:
     return _charge_array(rt, this[::-1])
 
 
-@method(A, "slice", "(from: Int)", "(from: Int, until: Int)")
+@method("Array#", "slice", "(from: Int) => Array<A>", "(from: Int, until: Int) => Array<A>")
 def slice_(rt: Runtime, this: Items, start: int, until: int | None = None) -> Items:
     start = max(0, start)
     return _charge_array(rt, this[start:] if until is None else this[start : max(start, until)])
 
 
-@method(A, "toSet")
+@method("Array#", "toSet", "() => Set<A>")
 def to_set(rt: Runtime, this: Items) -> ArraySet:
     return ArraySet(this)
 
 
-@method(A, "toString")
+@method("Array#", "toString", "() => String")
 def to_string(rt: Runtime, this: Items) -> str:
     return debug(rt, this)

@@ -11,77 +11,93 @@ from faunadb.fql.documents import writes
 from faunadb.fql.executor.index_lookup import all_documents
 from faunadb.fql.executor.sets import WhereSet, iterate
 from faunadb.fql.runtime.calls import set_predicate_holds
-from faunadb.fql.runtime.registry import getter, method
+from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import READ, WRITE, Collection, Doc, Runtime
 from faunadb.model.schema import USER_COLLECTION_MIN, SystemCollection
 
-D = "Document#"
-C = "Collection#"
+# `runtime.documents.document_field` implements these fields.
+declare("Document#", "id", "ID", "Return the ID of the document.")
+declare("Document#", "coll", "${coll}Collection", "Return the collection of the document.")
+declare("Document#", "ts", "Time", "Return the time of the last write to the document.")
+declare("Document#", "ttl", "Time | Null", "Return the expiry time, or null if there is none.")
+declare(
+    "Document#",
+    "data",
+    "{ *: Any }",
+    "Return the stored fields as an object, including those with reserved names.",
+)
+# `runtime.calls.call_value` implements this call.
+declare(
+    "Collection#",
+    "()",
+    "(id: ID) => Ref<$doc>",
+    "Return a reference to the document with this ID, like `byId()`.",
+)
 
 
-@method(D, "exists", effect=READ)
+@method("Document#", "exists", "() => true", effect=READ)
 def exists(rt: Runtime, this: Doc) -> bool:
     return writes.exists(rt, this)
 
 
-@method(D, "update", "(data: Struct)", effect=WRITE)
+@method("Document#", "update", "(data: Struct) => $doc", effect=WRITE)
 def update(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
     if this.coll < USER_COLLECTION_MIN:
-        return system_collections.update(rt, this, data, whole=False)
+        return system_collections.update(rt, this, data, replace=False)
     return writes.update(rt, this, data)
 
 
-@method(D, "replace", "(data: Struct)", effect=WRITE)
+@method("Document#", "replace", "(data: Struct) => $doc", effect=WRITE)
 def replace(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
     if this.coll < USER_COLLECTION_MIN:
-        return system_collections.update(rt, this, data, whole=True)
+        return system_collections.update(rt, this, data, replace=True)
     return writes.replace(rt, this, data)
 
 
-@method(D, "updateData", "(data: Struct)", effect=WRITE)
+@method("Document#", "updateData", "(data: Struct) => $doc", effect=WRITE)
 def update_data(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
     return writes.update(rt, this, data, raw=True)
 
 
-@method(D, "replaceData", "(data: Struct)", effect=WRITE)
+@method("Document#", "replaceData", "(data: Struct) => $doc", effect=WRITE)
 def replace_data(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
     return writes.replace(rt, this, data, raw=True)
 
 
-@method(D, "delete", effect=WRITE)
+@method("Document#", "delete", "() => Null$doc", effect=WRITE)
 def delete(rt: Runtime, this: Doc) -> Doc:
     if this.coll < USER_COLLECTION_MIN:
         return system_collections.delete(rt, this)
     return writes.delete(rt, this)
 
 
-@method(C, "create", "(data: Struct)", effect=WRITE)
+@method("Collection#", "create", "(data: Struct) => $doc", effect=WRITE)
 def create(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
     return writes.create(rt, this.id, data)
 
 
-@method(C, "createData", "(data: Struct)", effect=WRITE)
+@method("Collection#", "createData", "(data: Struct) => $doc", effect=WRITE)
 def create_data(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
     return writes.create(rt, this.id, data, raw=True)
 
 
-@method(C, "byId", "(id: ID)", effect=READ)
+@method("Collection#", "byId", "(id: ID) => Ref<$doc>", effect=READ)
 def by_id(rt: Runtime, this: Collection, doc_id: int) -> Doc:
     return Doc(this.id, doc_id, rt.explicit_at)
 
 
-@method(C, "all", "()", "(range: Any)", effect=READ)
+@method("Collection#", "all", "() => Set<$doc>", "(range: { *: Any }) => Set<$doc>", effect=READ)
 def all_(rt: Runtime, this: Collection, *bounds: Any) -> Any:
     return all_documents(rt, this.id, *bounds)
 
 
-@method(C, "where", "(pred: F1)", effect=READ)
+@method("Collection#", "where", "(pred: ($doc => Boolean | Null)) => Set<$doc>", effect=READ)
 def where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     source = all_documents(rt, this.id)
     return WhereSet(source, predicate, rt.explicit_at, source.size)
 
 
-@method(C, "firstWhere", "(pred: F1)", effect=READ)
+@method("Collection#", "firstWhere", "(pred: ($doc => Boolean | Null)) => $doc | Null", effect=READ)
 def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     for item in iterate(rt, all_documents(rt, this.id)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
@@ -89,7 +105,7 @@ def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
     return None
 
 
-@getter(C, "definition")
+@getter("Collection#", "definition", "CollectionDef")
 def definition(rt: Runtime, this: Collection) -> Any:
     found = rt.schema.collections.get(this.id)
     if found is None:

@@ -10,7 +10,7 @@ the original, also where they name another method.
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.executor.index_lookup import permit_list
+from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.sets import (
     AllSet,
     ArraySet,
@@ -31,7 +31,7 @@ from faunadb.fql.runtime.documents import missing_cause, read
 from faunadb.fql.runtime.errors import invalid_argument
 from faunadb.fql.runtime.registry import method
 from faunadb.fql.runtime.state import PAGE_SIZE, READ, Doc, EventSource, Lambda, Runtime, SetValue
-from faunadb.fql.stdlib.sets import S
+from faunadb.fql.stdlib import sets  # noqa: F401 - registers the owner `Set#`
 from faunadb.fql.syntax.nodes import Tuple, field_path
 from faunadb.fql.syntax.parser import parse_expression
 
@@ -99,15 +99,12 @@ def _check_indexed(rt: Runtime, source: AllSet | IndexSet, name: str) -> None:
         )
     if source.coll < 1024:
         raise _invalid_receiver(name, "only collections and user defined indexes are streamable.")
-    permit_list(rt, source.coll)
+    authorize_list(rt, source.coll)
 
 
-def _source(name: str) -> None:
-    def make(rt: Runtime, this: SetValue) -> EventSource:
-        check_source(rt, this, name)
-        return EventSource(this)
-
-    method(S, name, effect=READ)(make)
+def _source_on_all_fields(rt: Runtime, source: SetValue, name: str) -> EventSource:
+    check_source(rt, source, name)
+    return EventSource(source)
 
 
 def _accessor_path(function: Lambda) -> tuple[str | int, ...] | None:
@@ -119,22 +116,21 @@ def _accessor_path(function: Lambda) -> tuple[str | int, ...] | None:
     return field_path(node)
 
 
-def _on(name: str) -> None:
-    def make(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
-        paths = []
-        for position, field in enumerate(fields):
-            path = _accessor_path(field) if type(field) is Lambda else None
-            if path is None:
-                raise invalid_argument(str(position), "invalid field path given")
-            paths.append(path)
-        check_source(rt, this, name)
-        if isinstance(this, WhereSet | MapSet) or this.size != PAGE_SIZE:
-            raise _invalid_receiver("changesOn", "it was not called on the source set.")
-        if isinstance(this, IndexSet):
-            _check_covered(rt, this, paths)
-        return EventSource(this, tuple(paths))
-
-    method(S, name, "(fields...: Function)", effect=READ)(make)
+def _source_on_fields(
+    rt: Runtime, source: SetValue, name: str, fields: tuple[Any, ...]
+) -> EventSource:
+    paths = []
+    for position, field in enumerate(fields):
+        path = _accessor_path(field) if type(field) is Lambda else None
+        if path is None:
+            raise invalid_argument(str(position), "invalid field path given")
+        paths.append(path)
+    check_source(rt, source, name)
+    if isinstance(source, WhereSet | MapSet) or source.size != PAGE_SIZE:
+        raise _invalid_receiver("changesOn", "it was not called on the source set.")
+    if isinstance(source, IndexSet):
+        _check_covered(rt, source, paths)
+    return EventSource(source, tuple(paths))
 
 
 def _check_covered(rt: Runtime, source: IndexSet, paths: list[tuple[str | int, ...]]) -> None:
@@ -149,19 +145,33 @@ def _check_covered(rt: Runtime, source: IndexSet, paths: list[tuple[str | int, .
         raise invalid_argument("fields", f"{names} not covered by the `{source.index}` index.")
 
 
-_source("eventSource")
-_source("toStream")
-_on("eventsOn")
-_on("changesOn")
+@method("Set#", "eventSource", "() => EventSource<A>", effect=READ)
+def event_source(rt: Runtime, this: SetValue) -> EventSource:
+    return _source_on_all_fields(rt, this, "eventSource")
 
 
-@method("EventSource#", "where", "(predicate/pred: F1)")
+@method("Set#", "toStream", "() => EventSource<A>", effect=READ)
+def to_stream(rt: Runtime, this: SetValue) -> EventSource:
+    return _source_on_all_fields(rt, this, "toStream")
+
+
+@method("Set#", "eventsOn", "(fields: ...(A => Any)) => EventSource<A>", effect=READ)
+def events_on(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
+    return _source_on_fields(rt, this, "eventsOn", fields)
+
+
+@method("Set#", "changesOn", "(fields: ...(A => Any)) => EventSource<A>", effect=READ)
+def changes_on(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
+    return _source_on_fields(rt, this, "changesOn", fields)
+
+
+@method("EventSource#", "where", "(predicate/pred: (A => Boolean | Null)) => EventSource<A>")
 def where(rt: Runtime, this: EventSource, predicate: Any) -> EventSource:
     source = this.source
     return EventSource(WhereSet(source, predicate, rt.explicit_at, source.size), this.fields)
 
 
-@method("EventSource#", "map", "(mapper: F1)")
+@method("EventSource#", "map", "(mapper: (A => B)) => EventSource<B>")
 def map_(rt: Runtime, this: EventSource, mapper: Any) -> EventSource:
     source = this.source
     return EventSource(MapSet(source, mapper, rt.explicit_at, source.size), this.fields)

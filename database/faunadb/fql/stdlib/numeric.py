@@ -26,28 +26,43 @@ from faunadb.fql.runtime.registry import getter, method
 from faunadb.fql.runtime.state import READ, Runtime, SetValue
 from faunadb.model.values import INT_MAX, Long
 
-M = "Math"
-_CONSTANTS = {"E": math.e, "PI": math.pi, "NaN": math.nan, "Infinity": math.inf}
-for _name, _value in _CONSTANTS.items():
-    getter(M, _name)(lambda rt, this, value=_value: value)
+
+@getter("Math", "E", "Number")
+def e(rt: Runtime, this: Any) -> float:
+    return math.e
 
 
-@method("Number#", "toString")
+@getter("Math", "PI", "Number")
+def pi(rt: Runtime, this: Any) -> float:
+    return math.pi
+
+
+@getter("Math", "NaN", "Number")
+def nan(rt: Runtime, this: Any) -> float:
+    return math.nan
+
+
+@getter("Math", "Infinity", "Number")
+def infinity(rt: Runtime, this: Any) -> float:
+    return math.inf
+
+
+@method("Number#", "toString", "() => String")
 def number_to_string(rt: Runtime, this: Number) -> str:
     return display(rt, this)
 
 
-@method("Boolean#", "toString")
+@method("Boolean#", "toString", "() => String")
 def boolean_to_string(rt: Runtime, this: bool) -> str:
     return "true" if this else "false"
 
 
-@method("Null#", "toString")
+@method("Null#", "toString", "() => String")
 def null_to_string(rt: Runtime, this: None) -> str:
     return "null"
 
 
-@method(M, "abs", "(x: Number)")
+@method("Math", "abs", "(x: Number) => Number")
 def abs_(rt: Runtime, this: Any, x: Number) -> Number:
     return absolute(x)
 
@@ -62,10 +77,6 @@ def _ieee_call(run: Callable[..., float], *args: float) -> float:
         return math.nan
 
 
-def _plain(name: str, run: Callable[[float], float]) -> None:
-    method(M, name, "(x: Number)")(lambda rt, this, x: _ieee_call(run, to_double(x)))
-
-
 def _sinh(x: float) -> float:
     try:
         return math.sinh(x)
@@ -73,12 +84,54 @@ def _sinh(x: float) -> float:
         return math.copysign(math.inf, x)
 
 
-for _name, _run in (
-    ("atan", math.atan), ("cos", math.cos), ("cosh", math.cosh), ("exp", math.exp),
-    ("sin", math.sin), ("sinh", _sinh), ("tan", math.tan), ("tanh", math.tanh),
-    ("degrees", math.degrees), ("radians", math.radians),
-):  # fmt: skip
-    _plain(_name, _run)
+@method("Math", "atan", "(x: Number) => Number")
+def atan(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.atan, to_double(x))
+
+
+@method("Math", "cos", "(x: Number) => Number")
+def cos(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.cos, to_double(x))
+
+
+@method("Math", "cosh", "(x: Number) => Number")
+def cosh(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.cosh, to_double(x))
+
+
+@method("Math", "exp", "(x: Number) => Number")
+def exp(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.exp, to_double(x))
+
+
+@method("Math", "sin", "(x: Number) => Number")
+def sin(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.sin, to_double(x))
+
+
+@method("Math", "sinh", "(x: Number) => Number")
+def sinh(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(_sinh, to_double(x))
+
+
+@method("Math", "tan", "(x: Number) => Number")
+def tan(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.tan, to_double(x))
+
+
+@method("Math", "tanh", "(x: Number) => Number")
+def tanh(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.tanh, to_double(x))
+
+
+@method("Math", "degrees", "(x: Number) => Number")
+def degrees(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.degrees, to_double(x))
+
+
+@method("Math", "radians", "(x: Number) => Number")
+def radians(rt: Runtime, this: Any, x: Number) -> float:
+    return _ieee_call(math.radians, to_double(x))
 
 
 def _check_unit_range(x: Number) -> float:
@@ -88,17 +141,17 @@ def _check_unit_range(x: Number) -> float:
     return value
 
 
-@method(M, "acos", "(x: Number)")
+@method("Math", "acos", "(x: Number) => Number")
 def acos(rt: Runtime, this: Any, x: Number) -> float:
     return math.acos(_check_unit_range(x))
 
 
-@method(M, "asin", "(x: Number)")
+@method("Math", "asin", "(x: Number) => Number")
 def asin(rt: Runtime, this: Any, x: Number) -> float:
     return math.asin(_check_unit_range(x))
 
 
-@method(M, "hypot", "(x: Number, y: Number)")
+@method("Math", "hypot", "(x: Number, y: Number) => Number")
 def hypot(rt: Runtime, this: Any, x: Number, y: Number) -> float:
     return math.hypot(to_double(x), to_double(y))
 
@@ -110,17 +163,17 @@ def _check_positive(x: Number) -> float:
     return value
 
 
-@method(M, "log", "(x: Number)")
+@method("Math", "log", "(x: Number) => Number")
 def log(rt: Runtime, this: Any, x: Number) -> float:
     return math.log(_check_positive(x))
 
 
-@method(M, "log10", "(x: Number)")
+@method("Math", "log10", "(x: Number) => Number")
 def log10(rt: Runtime, this: Any, x: Number) -> float:
     return math.log10(_check_positive(x))
 
 
-@method(M, "sqrt", "(x: Number)")
+@method("Math", "sqrt", "(x: Number) => Number")
 def sqrt(rt: Runtime, this: Any, x: Number) -> float:
     value = to_double(x)
     if value < 0.0 or (value == 0.0 and math.copysign(1.0, value) < 0):
@@ -128,17 +181,17 @@ def sqrt(rt: Runtime, this: Any, x: Number) -> float:
     return math.sqrt(value)
 
 
-@method(M, "pow", "(x: Number, power: Number)")
+@method("Math", "pow", "(x: Number, power: Number) => Number")
 def pow_(rt: Runtime, this: Any, x: Number, power: Number) -> float:
     return float_power(to_double(x), to_double(power))
 
 
-@method(M, "ceil", "(x: Number)")
+@method("Math", "ceil", "(x: Number) => Number")
 def ceil(rt: Runtime, this: Any, x: Number) -> Number:
     return _to_integral(x, math.ceil)
 
 
-@method(M, "floor", "(x: Number)")
+@method("Math", "floor", "(x: Number) => Number")
 def floor(rt: Runtime, this: Any, x: Number) -> Number:
     return _to_integral(x, math.floor)
 
@@ -149,12 +202,12 @@ def _to_integral(x: Number, run: Callable[[float], int]) -> Number:
     return math.copysign(float(run(x)), x)
 
 
-@method(M, "round", "(x: Number, precision: Int)")
+@method("Math", "round", "(x: Number, precision: Int) => Number")
 def round_(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
     return _round_to_precision(x, precision, 0.5)
 
 
-@method(M, "trunc", "(x: Number, precision: Int)")
+@method("Math", "trunc", "(x: Number, precision: Int) => Number")
 def trunc(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
     return _round_to_precision(x, precision, 0.0)
 
@@ -175,7 +228,7 @@ def _round_fraction(x: float, scale: float, bias: float) -> float:
     return integral + to_long((x - integral + bias / scale) * scale) / scale
 
 
-@method(M, "sign", "(x: Number)")
+@method("Math", "sign", "(x: Number) => Number")
 def sign(rt: Runtime, this: Any, x: Number) -> int:
     if type(x) is float:
         if math.isnan(x):
@@ -184,12 +237,12 @@ def sign(rt: Runtime, this: Any, x: Number) -> int:
     return (x > 0) - (x < 0)
 
 
-@method(M, "max", "(x: Number, y: Number)")
+@method("Math", "max", "(x: Number, y: Number) => Number")
 def max_(rt: Runtime, this: Any, x: Number, y: Number) -> Number:
     return y if compare(rt, x, y) == -1 else x
 
 
-@method(M, "min", "(x: Number, y: Number)")
+@method("Math", "min", "(x: Number, y: Number) => Number")
 def min_(rt: Runtime, this: Any, x: Number, y: Number) -> Number:
     return y if compare(rt, x, y) == 1 else x
 
@@ -214,12 +267,12 @@ def _total(rt: Runtime, numbers: Any) -> tuple[Number, int, bool]:
     return total, count, all_integers
 
 
-@method(M, "sum", "(numbers: Array)", "(numbers: Set)")
+@method("Math", "sum", "(numbers: Array<Number>) => Number", "(numbers: Set<Number>) => Number")
 def sum_(rt: Runtime, this: Any, numbers: Any) -> Number:
     return _total(rt, numbers)[0]
 
 
-@method(M, "mean", "(numbers: Array)", "(numbers: Set)")
+@method("Math", "mean", "(numbers: Array<Number>) => Number", "(numbers: Set<Number>) => Number")
 def mean(rt: Runtime, this: Any, numbers: Any) -> Number:
     total, count, all_integers = _total(rt, numbers)
     if isinstance(numbers, SetValue):

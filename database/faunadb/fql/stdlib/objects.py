@@ -25,7 +25,6 @@ from faunadb.fql.runtime.state import (
     Runtime,
 )
 
-O = "Object"  # noqa: E741
 Fields = dict[str, Any]
 
 
@@ -43,22 +42,22 @@ def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
     return as_object(rt, value, document)
 
 
-@method(O, "keys", "(object: Object)", effect=READ)
+@method("Object", "keys", "(object: Object) => Array<String>", effect=READ)
 def keys(rt: Runtime, this: Any, value: Any) -> list[str]:
     return list(_object_fields(rt, value))
 
 
-@method(O, "values", "(object: Object)", effect=READ)
+@method("Object", "values", "(object: Object) => Array<A>", effect=READ)
 def values(rt: Runtime, this: Any, value: Any) -> list[Any]:
     return list(_object_fields(rt, value).values())
 
 
-@method(O, "entries", "(object: Object)", effect=READ)
+@method("Object", "entries", "(object: Object) => Array<[String, A]>", effect=READ)
 def entries(rt: Runtime, this: Any, value: Any) -> list[Any]:
     return [[key, item] for key, item in _object_fields(rt, value).items()]
 
 
-@method(O, "fromEntries", "(entries: Array)")
+@method("Object", "fromEntries", "(entries: Array<[String, A]>) => { *: A }")
 def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
     fields: Fields = {}
     for index, pair in enumerate(pairs):
@@ -84,7 +83,7 @@ def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
     return fields
 
 
-@method(O, "assign", "(destination: Object, source: Object)", effect=READ)
+@method("Object", "assign", "(destination: Object, source: Object) => { *: Any }", effect=READ)
 def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Fields:
     return _object_fields(rt, destination, "destination") | _object_fields(rt, source, "source")
 
@@ -102,18 +101,18 @@ def _follow_path(value: Any, path: list[Any]) -> Any:
     return value
 
 
-@method(O, "select", "(object: Struct, path: Array)")
+@method("Object", "select", "(object: Struct, path: Array<String>) => Any")
 def select(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> Any:
     found = _follow_path(value, path)
     return None if found is _ABSENT else found
 
 
-@method(O, "hasPath", "(object: Struct, path: Array)")
+@method("Object", "hasPath", "(object: Struct, path: Array<String>) => Boolean")
 def has_path(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> bool:
     return _follow_path(value, path) is not _ABSENT
 
 
-@method(O, "toString", "(object: Any)")
+@method("Object", "toString", "(object: Any) => String")
 def to_string(rt: Runtime, this: Any, value: Any) -> str:
     return display(rt, value)
 
@@ -121,7 +120,7 @@ def to_string(rt: Runtime, this: Any, value: Any) -> str:
 # ---------------------------------------------------------------- ids, bytes, functions
 
 
-@method("ID", "()", "(id: String)", "(id: Number)")
+@method("ID", "()", "(id: String) => ID", "(id: Number) => ID")
 def make_id(rt: Runtime, this: Any, value: Any) -> Id:
     found = coerce_id(value)
     if found is MISMATCH:
@@ -129,8 +128,8 @@ def make_id(rt: Runtime, this: Any, value: Any) -> Id:
     return Id(found)
 
 
-@method("Bytes", "()", "(encoded: String)")
-@method("Bytes", "fromBase64", "(encoded: String)")
+@method("Bytes", "()", "(encoded: String) => Bytes")
+@method("Bytes", "fromBase64", "(encoded: String) => Bytes")
 def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
     rt.charge(len(encoded) >> 6)
     try:
@@ -139,19 +138,39 @@ def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
         raise invalid_argument("encoded", "expected standard base64") from None
 
 
-@method("Bytes#", "toBase64")
+@method("Bytes#", "toBase64", "() => String")
 def to_base64(rt: Runtime, this: bytes) -> str:
     return base64.b64encode(this).decode()
 
 
-@method("Function#", "toString")
-@method("Collection#", "toString")
-@method("EventSource#", "toString")
+@method("ID#", "toString", "() => String")
+def id_to_string(rt: Runtime, this: Id) -> str:
+    return display(rt, this)
+
+
+@method("UUID#", "toString", "() => String")
+def uuid_to_string(rt: Runtime, this: Any) -> str:
+    return display(rt, this)
+
+
+@method("Bytes#", "toString", "() => String")
+def bytes_to_string(rt: Runtime, this: bytes) -> str:
+    return display(rt, this)
+
+
+@method("SetCursor#", "toString", "() => String")
+def cursor_to_string(rt: Runtime, this: Any) -> str:
+    return display(rt, this)
+
+
+@method("Function#", "toString", "() => String")
+@method("Collection#", "toString", "() => String")
+@method("EventSource#", "toString", "() => String")
 def debug_string(rt: Runtime, this: Any) -> str:
     return debug(rt, this)
 
 
-@getter("Function#", "definition")
+@getter("Function#", "definition", "FunctionDef | Null")
 def function_definition(rt: Runtime, this: Any) -> Any:
     definition = getattr(this, "definition", None)
     return (
@@ -162,18 +181,18 @@ def function_definition(rt: Runtime, this: Any) -> Any:
 # ---------------------------------------------------------------- global functions
 
 
-@method("", "abort", "(return: Any)")
+@method("", "abort", "(return: Any) => Never")
 def abort(rt: Runtime, this: Any, value: Any) -> Any:
     raise QueryError("abort", "Query aborted.", abort=materialize(rt, value))
 
 
-@method("", "dbg", "(value: Any)")
+@method("", "dbg", "(value: A) => A")
 def dbg(rt: Runtime, this: Any, value: Any) -> Any:
     _append_log(rt, checked_string(rt, debug(rt, value)), long=True)
     return value
 
 
-@method("", "log", "(args...: Any)")
+@method("", "log", "(args: ...Any) => Null")
 def log(rt: Runtime, this: Any, *args: Any) -> None:
     _append_log(
         rt, checked_string(rt, " ".join([display(rt, value) for value in args])), long=False
@@ -191,22 +210,24 @@ def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
     rt.log.append(LogLine(text, (0, 0), long))
 
 
-@method("", "newId", effect=OBSERVATION)
+@method("", "newId", "() => ID", effect=OBSERVATION)
 def new_id(rt: Runtime, this: Any) -> Id:
     return Id(rt.view.new_id())
 
 
-def _direction(name: str) -> None:
-    method("", name, "(accessor: F1)")(lambda rt, this, accessor: {name: accessor})
+@method("", "asc", "(accessor: (A => Any)) => { asc: A => Any }")
+def asc(rt: Runtime, this: Any, accessor: Any) -> Fields:
+    return {"asc": accessor}
 
 
-_direction("asc")
-_direction("desc")
+@method("", "desc", "(accessor: (A => Any)) => { desc: A => Any }")
+def desc(rt: Runtime, this: Any, accessor: Any) -> Fields:
+    return {"desc": accessor}
 
 
 def _module_string(rt: Runtime, this: Module) -> str:
     return this.name
 
 
-for _name in SYSTEM_BY_NAME:  # other modules have none
-    method(_name, "toString")(_module_string)
+for _name in SYSTEM_BY_NAME:  # Of all modules, only the system collections have `toString()`.
+    method(_name, "toString", "() => String", hidden=_name == "Credentials")(_module_string)

@@ -18,7 +18,6 @@ from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.fql.stdlib.java_regex import invalid_regex, translate
 from faunadb.fql.stdlib.strings import utf16_units
 
-S = "String#"
 PATTERN_CHARS_MAX = 4096
 
 
@@ -64,13 +63,18 @@ def _charge_next_search(rt: Runtime, text: str) -> None:
     rt.charge(8 + (len(text) >> 10))
 
 
-@method(S, "includesRegex", "(regex: String)")
+@method("String#", "includesRegex", "(regex: String) => Boolean")
 def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
     _charge_search(rt, this)
     return compile_pattern(regex).search(this) is not None
 
 
-@method(S, "indexOfRegex", "(regex: String)", "(regex: String, start: Int)")
+@method(
+    "String#",
+    "indexOfRegex",
+    "(regex: String) => Number | Null",
+    "(regex: String, start: Int) => Number | Null",
+)
 def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None) -> int | None:
     _charge_search(rt, this)
     if start is not None and not 0 <= start < len(this):
@@ -79,27 +83,31 @@ def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None)
     return None if found is None else found.start() + (start or 0)
 
 
-@method(S, "matches", "(regex: String)")
+@method("String#", "matches", "(regex: String) => Array<String>")
 def matches(rt: Runtime, this: str, regex: str) -> list[str]:
     _charge_search(rt, this)
     return [found[0] for found in _find_all(compile_pattern(regex), this)]
 
 
-@method(S, "matchIndexes", "(regex: String)")
+@method("String#", "matchIndexes", "(regex: String) => Array<[Number, String]>")
 def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
     _charge_search(rt, this)
     return [[found.start(), found[0]] for found in _find_all(compile_pattern(regex), this)]
 
 
-@method(S, "replaceRegex", "(regex: String, replacement: String)",
-        "(regex: String, replacement: String, amount: Int)")  # fmt: skip
+@method(
+    "String#",
+    "replaceRegex",
+    "(regex: String, replacement: String) => String",
+    "(regex: String, replacement: String, amount: Int) => String",
+)
 def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: int = 1) -> str:
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
     return _replace(rt, this, regex, replacement, amount)
 
 
-@method(S, "replaceAllRegex", "(pattern: String, replacement: String)")
+@method("String#", "replaceAllRegex", "(pattern: String, replacement: String) => String")
 def replace_all_regex(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
     return _replace(rt, this, pattern, replacement, None)
 
@@ -131,7 +139,7 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
     return checked_string(rt, "".join([*parts, text]))
 
 
-@method(S, "splitRegex", "(regex: String)")
+@method("String#", "splitRegex", "(regex: String) => Array<String>")
 def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
     _charge_search(rt, this)
     pattern = compile_pattern(regex)

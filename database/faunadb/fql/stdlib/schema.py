@@ -24,7 +24,7 @@ from faunadb.fql.runtime.documents import (
     read_existing,
 )
 from faunadb.fql.runtime.errors import invalid_argument, permission_denied
-from faunadb.fql.runtime.registry import SYSTEM_METHODS, Method, getter, method, parse_signature
+from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import (
     NAMED_COLLECTIONS,
     READ,
@@ -72,21 +72,26 @@ def _first_where(rt: Runtime, this: Module, predicate: Any) -> Any:
     return None
 
 
+_PREDICATE = "(pred: ($doc => Boolean | Null))"
+_ALL = ("() => Set<$doc>", "(range: { *: Any }) => Set<$doc>")
+
 for _name, _number in SYSTEM_BY_NAME.items():
     if _name == "Credentials":
         continue
-    method(_name, "create", "(data: Struct)", effect=WRITE)(_create)
-    method(_name, "all", "()", "(range: Any)", effect=READ)(_all)
-    method(_name, "where", "(pred: F1)", effect=READ)(_where)
-    method(_name, "firstWhere", "(pred: F1)", effect=READ)(_first_where)
+    method(_name, "create", "(data: Struct) => $doc", effect=WRITE)(_create)
+    method(_name, "all", *_ALL, effect=READ)(_all)
+    method(_name, "where", f"{_PREDICATE} => Set<$doc>", effect=READ)(_where)
+    method(_name, "firstWhere", f"{_PREDICATE} => $doc | Null", effect=READ)(_first_where)
     if _number in NAMED_COLLECTIONS:
-        method(_name, "byName", "(name: String)", effect=READ)(_by_name)
+        method(_name, "byName", "(name: String) => NamedRef<$doc>", effect=READ)(_by_name)
     else:
-        method(_name, "byId", "(id: ID)", effect=READ)(_by_id)
-        method(_name, "()", "(id: ID)")(_by_id)
+        method(_name, "byId", "(id: ID) => Ref<$doc>", effect=READ)(_by_id)
+        method(_name, "()", "(id: ID) => Ref<$doc>")(_by_id)
+
+declare("Definition#", "name", "String", "Return the name of the definition.")
 
 
-@method("Collection", "()", "(collection: String)")
+@method("Collection", "()", "(collection: String) => Any")
 def collection(rt: Runtime, this: Module, name: str) -> Any:
     found = rt.schema.names.get(name)
     value = None if found is None else global_value(rt, name)
@@ -103,7 +108,7 @@ def collection(rt: Runtime, this: Module, name: str) -> Any:
     raise error
 
 
-@method("Function", "()", "(function: String)")
+@method("Function", "()", "(function: String) => Any")
 def function(rt: Runtime, this: Module, name: str) -> Any:
     for definition in rt.schema.functions.values():
         if name in (definition.name, definition.alias):
@@ -114,12 +119,12 @@ def function(rt: Runtime, this: Module, name: str) -> Any:
     raise error
 
 
-@getter("Collection", "Deleted")
+@getter("Collection", "Deleted", "Any", hidden=True)
 def deleted(rt: Runtime, this: Module) -> Module:
     return DELETED_COLLECTION
 
 
-@method("FQL.Schema", "defForIdentifier", "(ident: String)", effect=READ)
+@method("FQL.Schema", "defForIdentifier", "(ident: String) => Any", effect=READ)
 def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
     for coll in (SystemCollection.COLLECTION, SystemCollection.FUNCTION):
         for document in rt.view.scan(coll):
@@ -130,6 +135,25 @@ def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
 
 
 # ---------------------------------------------------------------- tokens and credentials
+
+
+declare("Key#", "role", "String", "Return the role that the key grants.")
+declare(
+    "Key#",
+    "database",
+    "String | Null",
+    "Return the child database of the key, or null for this database.",
+)
+declare("Token#", "document", "Any", "Return the identity document of the token.")
+for _name in ("Key#", "Token#"):
+    declare(
+        _name,
+        "secret",
+        "String | Null",
+        "Return the secret, which is available only in the query that creates it.",
+    )
+    declare(_name, "ttl", "Time | Null", "Return the expiry time, or null if there is none.")
+    declare(_name, "data", "{ *: Any } | Null", "Return the user-defined metadata, or null.")
 
 
 def _secrets_by_document(
@@ -143,24 +167,32 @@ def _secrets_by_document(
         yield Doc(secrets.id, entry.id, rt.explicit_at)
 
 
-@method("Token", "byDocument", "(document: Doc)", effect=READ)
+@method("Token", "byDocument", "(document: Doc) => Set<Token>", effect=READ)
 def tokens_by_document(rt: Runtime, this: Module, document: Doc) -> SetValue:
     found = _secrets_by_document(rt, TOKENS, document)
     return ArraySet([doc for doc in found if read(rt, doc) is not None])
 
 
-@method("Credential", "byDocument", "(document: Doc)", effect=READ)
+@method("Credential", "byDocument", "(document: Doc) => Ref<Credential>", effect=READ)
 def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
     found = _secrets_by_document(rt, CREDENTIALS, document)
     return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.explicit_at))
 
 
+@method("Credential#", "verify", "(secret: String) => Boolean", effect=READ)
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
     document = read_existing(rt, this, "verify")
     rt.charge(system_collections.PASSWORD_STEPS)
     return password_matches(secret, document.data.get("password_hash"))
 
 
+@method(
+    "Credential#",
+    "login",
+    "(secret: String) => Token",
+    "(secret: String, ttl: Time) => Token",
+    effect=WRITE,
+)
 def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
     if not verify(rt, this, secret):
         raise QueryError("invalid_secret", "Provided secret did not match.")
@@ -169,21 +201,13 @@ def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
     return system_collections.create_token(rt, owner, ttl)
 
 
-_VERIFY = parse_signature("(secret: String)")
-_LOGIN = (_VERIFY, parse_signature("(secret: String, ttl: Time)"))
-SYSTEM_METHODS[SystemCollection.CREDENTIAL] = {
-    "verify": Method("verify", READ, (_VERIFY,), verify),
-    "login": Method("login", WRITE, _LOGIN, login),
-}
-
-
-@method("Query", "identity")
+@method("Query", "identity", "() => { *: Any } | Null")
 def identity(rt: Runtime, this: Module) -> Any:
     found = rt.context.identity
     return None if found is None else Doc(found.coll, found.id)
 
 
-@method("Query", "token")
+@method("Query", "token", "() => Any")
 def token(rt: Runtime, this: Module) -> Any:
     found = rt.context.token
     if rt.context.payload is not None:
@@ -191,12 +215,12 @@ def token(rt: Runtime, this: Module) -> Any:
     return None if found is None else Doc(SystemCollection.TOKEN, found)
 
 
-@method("Query", "isEnvTypechecked")
+@method("Query", "isEnvTypechecked", "() => Boolean")
 def is_env_typechecked(rt: Runtime, this: Module) -> bool:
     return rt.context.typechecked
 
 
-@method("Query", "isEnvProtected")
+@method("Query", "isEnvProtected", "() => Boolean")
 def is_env_protected(rt: Runtime, this: Module) -> bool:
     if rt.context.role != "admin":
         raise permission_denied()

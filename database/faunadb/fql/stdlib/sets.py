@@ -12,7 +12,7 @@ from typing import Any
 
 from faunadb.errors import QueryError
 from faunadb.fql.executor.cursors import decode_cursor, encode_cursor
-from faunadb.fql.executor.index_lookup import permit_list
+from faunadb.fql.executor.index_lookup import authorize_list
 from faunadb.fql.executor.sets import (
     SETS,
     ArraySet,
@@ -27,7 +27,7 @@ from faunadb.fql.executor.sets import (
     SingleSet,
     TakeSet,
     WhereSet,
-    fixed_before,
+    freeze_order_at,
     iterate,
     page,
     read_all,
@@ -41,20 +41,25 @@ from faunadb.fql.runtime.state import PAGE_SIZE_MAX, READ, Cursor, Runtime, SetV
 from faunadb.fql.stdlib.arrays import combine_pairwise, parse_orderings
 
 register_instance("Set#", *SETS.values())
-S = "Set#"
 
 
-@method("Set", "single", "(element: Any)")
+@method("Set", "single", "(element: A) => Set<A>")
 def single(rt: Runtime, this: Any, element: Any) -> SetValue:
     return SingleSet(element)
 
 
-@method("Set", "sequence", "(from: Int, until: Int)")
+@method("Set", "sequence", "(from: Int, until: Int) => Set<Number>")
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> SetValue:
     return SequenceSet(start, until)
 
 
-@method("Set", "paginate", "(cursor: Any)", "(cursor: Any, size: Int)", effect=READ)
+@method(
+    "Set",
+    "paginate",
+    "(cursor: String | SetCursor) => { data: Array<Any>, after: String | Null }",
+    "(cursor: String | SetCursor, size: Int) => { data: Array<Any>, after: String | Null }",
+    effect=READ,
+)
 def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None) -> Any:
     requested_size = None if size is None else _checked_page_size(size)
     if type(cursor) is Cursor:
@@ -63,14 +68,14 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
         raise expected_argument("cursor", "String", type_name(cursor))
     source, position, cursor_size, snapshot = decode_cursor(rt, cursor)
     _check_index_privileges(rt, source)
-    page_size_ = cursor_size if requested_size is None else requested_size
+    size = cursor_size if requested_size is None else requested_size
     saved = rt.at, rt.base_at
     if snapshot is not None and snapshot != rt.view.snapshot_ts:
         rt.at = rt.base_at = snapshot
     elif snapshot is not None and rt.writes:  # made by this query, before it wrote anything
-        source = fixed_before(rt, source, snapshot - 1)
+        source = freeze_order_at(rt, source, snapshot - 1)
     try:
-        return page_object(rt, source, page_size_, position)
+        return page_object(rt, source, size, position)
     finally:
         rt.at, rt.base_at = saved
 
@@ -78,7 +83,7 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:
     """Raise `permission_denied` as the call of an index would: a cursor gives no rights."""
     if type(source) is IndexSet:
-        permit_list(rt, source.coll)
+        authorize_list(rt, source.coll)
     for part in ("source", "first", "second"):
         inner = getattr(source, part, None)
         if isinstance(inner, SetValue):
@@ -104,42 +109,48 @@ def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict
     return result
 
 
-@method(S, "paginate", "()", "(size: Int)", effect=READ)
+@method(
+    "Set#",
+    "paginate",
+    "() => { data: Array<A>, after: String | Null }",
+    "(size: Int) => { data: Array<A>, after: String | Null }",
+    effect=READ,
+)
 def paginate(rt: Runtime, this: SetValue, size: int | None = None) -> dict[str, Any]:
     return page_object(rt, this, this.size if size is None else _checked_page_size(size), None)
 
 
-@method(S, "pageSize", "(size: Int)")
+@method("Set#", "pageSize", "(size: Int) => Set<A>")
 def page_size(rt: Runtime, this: SetValue, size: int) -> SetValue:
     return replace(this, size=_checked_page_size(size))  # type: ignore[type-var]
 
 
-@method(S, "where", "(predicate/pred: F1)")
+@method("Set#", "where", "(predicate/pred: (A => Boolean | Null)) => Set<A>")
 def where(rt: Runtime, this: SetValue, predicate: Any) -> SetValue:
     return WhereSet(this, predicate, rt.explicit_at, this.size)
 
 
-@method(S, "map", "(mapper: F1)")
+@method("Set#", "map", "(mapper: (A => B)) => Set<B>")
 def map_(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
     return MapSet(this, mapper, rt.explicit_at, this.size)
 
 
-@method(S, "flatMap", "(mapper: F1)")
+@method("Set#", "flatMap", "(mapper: (A => Set<B>)) => Set<B>")
 def flat_map(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
     return FlatMapSet(this, mapper, backward=False, at=rt.explicit_at, size=this.size)
 
 
-@method(S, "distinct")
+@method("Set#", "distinct", "() => Set<A>")
 def distinct(rt: Runtime, this: SetValue) -> SetValue:
     return DistinctSet(this, rt.explicit_at, this.size)
 
 
-@method(S, "drop", "(amount: Int)")
+@method("Set#", "drop", "(amount: Int) => Set<A>")
 def drop(rt: Runtime, this: SetValue, amount: int) -> SetValue:
     return DropSet(this, amount, rt.explicit_at, this.size)
 
 
-@method(S, "take", "(limit: Int)")
+@method("Set#", "take", "(limit: Int) => Set<A>")
 def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
     if limit < 0:
         raise query_error(
@@ -148,67 +159,67 @@ def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
     return TakeSet(this, limit, rt.explicit_at, this.size) if limit else ArraySet([])
 
 
-@method(S, "order", "(ordering...: Any)")
+@method("Set#", "order", "(ordering: ...Any) => Set<A>")
 def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
     return OrderSet(this, parse_orderings(rt, orderings), rt.explicit_at, this.size)
 
 
-@method(S, "reverse")
+@method("Set#", "reverse", "() => Set<A>")
 def reverse(rt: Runtime, this: SetValue) -> SetValue:
     return this.reverse()
 
 
-@method(S, "concat", "(other: Set)")
+@method("Set#", "concat", "(other: Set<B>) => Set<A | B>")
 def concat(rt: Runtime, this: SetValue, other: SetValue) -> SetValue:
     return ConcatSet(this, other)
 
 
-@method(S, "toSet")
+@method("Set#", "toSet", "() => Set<A>")
 def to_set(rt: Runtime, this: SetValue) -> SetValue:
     return this
 
 
-@method(S, "toArray", effect=READ)
+@method("Set#", "toArray", "() => Array<A>", effect=READ)
 def to_array(rt: Runtime, this: SetValue) -> list[Any]:
     return read_all(rt, this)
 
 
-@method(S, "toString")
+@method("Set#", "toString", "() => String")
 def to_string(rt: Runtime, this: SetValue) -> str:
     return "[set]"
 
 
-@method(S, "first", effect=READ)
+@method("Set#", "first", "() => A | Null", effect=READ)
 def first(rt: Runtime, this: SetValue) -> Any:
     return next(iterate(rt, this), None)
 
 
-@method(S, "last", effect=READ)
+@method("Set#", "last", "() => A | Null", effect=READ)
 def last(rt: Runtime, this: SetValue) -> Any:
     return next(iterate(rt, this.reverse()), None)
 
 
-@method(S, "isEmpty", effect=READ)
+@method("Set#", "isEmpty", "() => Boolean", effect=READ)
 def is_empty(rt: Runtime, this: SetValue) -> bool:
     return next(this.elements(rt, None), None) is None
 
 
-@method(S, "nonEmpty", effect=READ)
+@method("Set#", "nonEmpty", "() => Boolean", effect=READ)
 def non_empty(rt: Runtime, this: SetValue) -> bool:
     return not is_empty(rt, this)
 
 
-@method(S, "count", effect=READ)
+@method("Set#", "count", "() => Number", effect=READ)
 def count(rt: Runtime, this: SetValue) -> int:
     return sum(1 for _ in iterate(rt, this))
 
 
-@method(S, "includes", "(element: Any)", effect=READ)
+@method("Set#", "includes", "(element: A) => Boolean", effect=READ)
 def includes(rt: Runtime, this: SetValue, element: Any) -> bool:
     return any(structurally_equal(rt, item, element) for item in iterate(rt, this))
 
 
-@method(S, "firstWhere", "(predicate/pred: F1)", effect=READ)
+@method("Set#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     for item in iterate(rt, this):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
@@ -216,7 +227,7 @@ def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     return None
 
 
-@method(S, "lastWhere", "(predicate/pred: F1)", effect=READ)
+@method("Set#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     for item in reversed(read_all(rt, this)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
@@ -224,7 +235,7 @@ def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
     return None
 
 
-@method(S, "any", "(predicate: F1)", effect=READ)
+@method("Set#", "any", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
 def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
     return any(
         predicate_result(call_value(rt, predicate, (item,)))
@@ -233,7 +244,7 @@ def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
     )
 
 
-@method(S, "every", "(predicate: F1)", effect=READ)
+@method("Set#", "every", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
 def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
     return all(
         predicate_result(call_value(rt, predicate, (item,)))
@@ -242,7 +253,7 @@ def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
     )
 
 
-@method(S, "fold", "(seed: Any, reducer: F2)", effect=READ)
+@method("Set#", "fold", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
     for items in pages(rt, this):
         for item in items:
@@ -260,12 +271,12 @@ def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[
             return
 
 
-@method(S, "foldRight", "(seed: Any, reducer: F2)", effect=READ)
+@method("Set#", "foldRight", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold_right(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
     return fold(rt, this.reverse(), seed, reducer)
 
 
-@method(S, "reduce", "(reducer: F2)", effect=READ)
+@method("Set#", "reduce", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
     accumulated: Any = None
     started = False
@@ -276,12 +287,12 @@ def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
     return accumulated
 
 
-@method(S, "reduceRight", "(reducer: F2)", effect=READ)
+@method("Set#", "reduceRight", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce_right(rt: Runtime, this: SetValue, reducer: Any) -> Any:
     return reduce(rt, this.reverse(), reducer)
 
 
-@method(S, "aggregate", "(seed: Any, combiner: F2)", effect=READ)
+@method("Set#", "aggregate", "(seed: A, combiner: (A, A) => A) => A", effect=READ)
 def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
     for items in pages(rt, this):
         if items:
@@ -289,7 +300,7 @@ def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
     return seed
 
 
-@method(S, "forEach", "(callback/func: F1)", effect=READ)
+@method("Set#", "forEach", "(callback/func: (A => Any)) => Null", effect=READ)
 def for_each(rt: Runtime, this: SetValue, callback: Any) -> None:
     for items in pages(rt, this):
         for item in items:

@@ -11,12 +11,10 @@ from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
 from faunadb.fql.runtime.display import checked_string, utf16_length
 from faunadb.fql.runtime.errors import invalid_argument, out_of_bounds, too_large
 from faunadb.fql.runtime.operators import concatenate
-from faunadb.fql.runtime.registry import getter, method
+from faunadb.fql.runtime.registry import declare, getter, method
 from faunadb.fql.runtime.state import STRING_UNITS_MAX, Runtime
 from faunadb.model.doubles import parse_double
 from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
-
-S = "String#"
 
 
 def _charge_scan(rt: Runtime, text: str) -> None:
@@ -25,40 +23,49 @@ def _charge_scan(rt: Runtime, text: str) -> None:
         rt.charge(len(text) >> 6)
 
 
-@getter(S, "length")
+# `executor.member_access.get_index` implements indexing.
+declare("String#", "[]", "(index: Int) => String", "Return the character at `index`, like `at()`.")
+
+
+@getter("String#", "length", "Number")
 def length(rt: Runtime, this: str) -> int:
     return len(this)
 
 
-@method(S, "at", "(index: Int)")
+@method("String#", "at", "(index: Int) => String")
 def at(rt: Runtime, this: str, index: int) -> str:
     if not 0 <= index < len(this):
         raise out_of_bounds(index, len(this))
     return this[index]
 
 
-@method(S, "concat", "(other: String)")
+@method("String#", "concat", "(other: String) => String")
 def concat(rt: Runtime, this: str, other: str) -> str:
     return concatenate(rt, this, other)
 
 
-@method(S, "endsWith", "(suffix: String)")
+@method("String#", "endsWith", "(suffix: String) => Boolean")
 def ends_with(rt: Runtime, this: str, suffix: str) -> bool:
     return this.endswith(suffix)
 
 
-@method(S, "startsWith", "(prefix: String)")
+@method("String#", "startsWith", "(prefix: String) => Boolean")
 def starts_with(rt: Runtime, this: str, prefix: str) -> bool:
     return this.startswith(prefix)
 
 
-@method(S, "includes", "(pattern: String)")
+@method("String#", "includes", "(pattern: String) => Boolean")
 def includes(rt: Runtime, this: str, pattern: str) -> bool:
     _charge_scan(rt, this)
     return pattern in this
 
 
-@method(S, "indexOf", "(pattern: String)", "(pattern: String, start: Int)")
+@method(
+    "String#",
+    "indexOf",
+    "(pattern: String) => Number | Null",
+    "(pattern: String, start: Int) => Number | Null",
+)
 def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> int | None:
     _charge_scan(rt, this)
     if start is not None and not 0 <= start < len(this):
@@ -67,7 +74,12 @@ def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> 
     return None if position < 0 else position
 
 
-@method(S, "lastIndexOf", "(pattern: String)", "(pattern: String, end: Int)")
+@method(
+    "String#",
+    "lastIndexOf",
+    "(pattern: String) => Number | Null",
+    "(pattern: String, end: Int) => Number | Null",
+)
 def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) -> int | None:
     _charge_scan(rt, this)
     if end is not None and not 0 <= end < len(this):
@@ -77,15 +89,19 @@ def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) 
     return None if position < 0 else len(searched) - position - len(pattern)
 
 
-@method(S, "insert", "(index: Int, other: String)")
+@method("String#", "insert", "(index: Int, other: String) => String")
 def insert(rt: Runtime, this: str, index: int, other: str) -> str:
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
     return checked_string(rt, this[:index] + other + this[index:])
 
 
-@method(S, "replace", "(pattern: String, replacement: String)",
-        "(pattern: String, replacement: String, amount: Int)")  # fmt: skip
+@method(
+    "String#",
+    "replace",
+    "(pattern: String, replacement: String) => String",
+    "(pattern: String, replacement: String, amount: Int) => String",
+)
 def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int = 1) -> str:
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
@@ -97,7 +113,7 @@ def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int 
     return checked_string(rt, this.replace(pattern, replacement, amount))
 
 
-@method(S, "replaceAll", "(pattern: String, replacement: String)")
+@method("String#", "replaceAll", "(pattern: String, replacement: String) => String")
 def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
     _charge_scan(rt, this)
     if not pattern:
@@ -115,13 +131,13 @@ def _check_result_size(rt: Runtime, length: int, part: int, times: int) -> None:
     rt.charge((length + part * times) >> 6)
 
 
-@method(S, "slice", "(start: Int)", "(start: Int, end: Int)")
+@method("String#", "slice", "(start: Int) => String", "(start: Int, end: Int) => String")
 def slice_(rt: Runtime, this: str, start: int, end: int | None = None) -> str:
     start = max(0, start)
     return this[start:] if end is None else this[start : max(start, end)]
 
 
-@method(S, "split", "(separator: String)")
+@method("String#", "split", "(separator: String) => Array<String>")
 def split(rt: Runtime, this: str, separator: str) -> list[str]:
     _charge_scan(rt, this)
     if separator:
@@ -140,19 +156,19 @@ def utf16_units(text: str) -> list[str]:
     return [chr(raw[i] << 8 | raw[i + 1]) for i in range(0, len(raw), 2)]
 
 
-@method(S, "splitAt", "(index: Int)")
+@method("String#", "splitAt", "(index: Int) => [String, String]")
 def split_at(rt: Runtime, this: str, index: int) -> list[str]:
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
     return [this[:index], this[index:]]
 
 
-@method(S, "toLowerCase")
+@method("String#", "toLowerCase", "() => String")
 def to_lower_case(rt: Runtime, this: str) -> str:
     return checked_string(rt, this.lower())
 
 
-@method(S, "toUpperCase")
+@method("String#", "toUpperCase", "() => String")
 def to_upper_case(rt: Runtime, this: str) -> str:
     return checked_string(rt, this.upper())
 
@@ -166,7 +182,7 @@ IGNORABLE = frozenset(
 )  # fmt: skip
 
 
-@method(S, "casefold", "()", "(format: String)")
+@method("String#", "casefold", "() => String", "(format: String) => String")
 def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
     _charge_scan(rt, this)
     if len(this) > MARKS_ON_LOOP_MAX and not this.isascii():
@@ -200,29 +216,29 @@ def _checked_radix(radix: int) -> int:
     return radix
 
 
-@method(S, "parseInt", "()", "(radix: Int)")
+@method("String#", "parseInt", "() => Number | Null", "(radix: Int) => Number | Null")
 def parse_int(rt: Runtime, this: str, radix: int = 10) -> int | None:
     return parse_integer(this, _checked_radix(radix), INT_MIN, INT_MAX)
 
 
-@method(S, "parseLong", "()", "(radix: Int)")
+@method("String#", "parseLong", "() => Number | Null", "(radix: Int) => Number | Null")
 def parse_long(rt: Runtime, this: str, radix: int = 10) -> int | None:
     value = parse_integer(this, _checked_radix(radix), LONG_MIN, LONG_MAX)
     return None if value is None else Long(value)
 
 
-@method(S, "parseDouble")
+@method("String#", "parseDouble", "() => Number | Null")
 def parse_double_(rt: Runtime, this: str) -> float | None:
     _charge_scan(rt, this)
     return parse_double(this)
 
 
-@method(S, "parseNumber")
+@method("String#", "parseNumber", "() => Number | Null")
 def parse_number_(rt: Runtime, this: str) -> Any:
     _charge_scan(rt, this)
     return parse_number(this)
 
 
-@method(S, "toString")
+@method("String#", "toString", "() => String")
 def to_string(rt: Runtime, this: str) -> str:
     return this

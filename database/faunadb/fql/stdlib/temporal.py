@@ -4,7 +4,6 @@ One clock: everything that says "now" is the snapshot's time.
 Trap: fields are in UTC; a day is 24 hours.
 """
 
-from collections.abc import Callable
 from typing import Any
 
 from faunadb.errors import QueryError
@@ -29,8 +28,8 @@ from faunadb.model.values import LONG_MAX, LONG_MIN, TRANSACTION_TIME, Date, Lon
 _DAY_NANOS = DAY_SECONDS * NANOS
 
 
-@method("Time", "()", "(time: String)")
-@method("Time", "fromString", "(time: String)")
+@method("Time", "()", "(time: String) => Time")
+@method("Time", "fromString", "(time: String) => Time")
 def time_from(rt: Runtime, this: Any, text: str) -> Time:
     found = parse_time(text) if len(text) < 64 else None
     if found is None:
@@ -38,18 +37,18 @@ def time_from(rt: Runtime, this: Any, text: str) -> Time:
     return found
 
 
-@method("Time", "now", effect=OBSERVATION)
+@method("Time", "now", "() => Time", effect=OBSERVATION)
 def now(rt: Runtime, this: Any) -> Time:
     return Time.from_micros(rt.view.snapshot_ts)
 
 
-@method("Time", "epoch", "(offset: Number, unit: String)")
+@method("Time", "epoch", "(offset: Number, unit: String) => Time")
 def epoch(rt: Runtime, this: Any, offset: float, unit: str) -> Time:
     return checked_time(epoch_nanos(offset, unit))
 
 
-@method("Date", "()", "(date: String)")
-@method("Date", "fromString", "(date: String)")
+@method("Date", "()", "(date: String) => Date")
+@method("Date", "fromString", "(date: String) => Date")
 def date_from(rt: Runtime, this: Any, text: str) -> Date:
     found = parse_date(text) if len(text) < 64 else None
     if found is None:
@@ -57,54 +56,77 @@ def date_from(rt: Runtime, this: Any, text: str) -> Date:
     return found
 
 
-@method("Date", "today")
+@method("Date", "today", "() => Date")
 def today(rt: Runtime, this: Any) -> Date:
     return Date(rt.view.snapshot_ts // 1_000_000 // DAY_SECONDS)
 
 
-@method("TransactionTime", "()", "()")
+@method("TransactionTime", "()", "() => TransactionTime")
 def transaction_time(rt: Runtime, this: Any) -> Any:
     return TRANSACTION_TIME
 
 
-_DAY_FIELDS: dict[str, Callable[[int], int]] = {
-    "year": lambda days: days_to_date(days)[0],
-    "month": lambda days: days_to_date(days)[1],
-    "dayOfMonth": lambda days: days_to_date(days)[2],
-    "dayOfWeek": day_of_week,
-    "dayOfYear": day_of_year,
-}
-for _name, _field in _DAY_FIELDS.items():
-    getter("Date#", _name)(lambda rt, this, f=_field: f(this.days))
-    getter("Time#", _name)(lambda rt, this, f=_field: f(this.nanos // _DAY_NANOS))
+def _epoch_days(value: Date | Time) -> int:
+    """Return the UTC date of `value` in days since 1970-01-01."""
+    return value.days if isinstance(value, Date) else value.nanos // _DAY_NANOS
 
 
-@getter("Time#", "hour")
+@getter("Time#", "year", "Number")
+@getter("Date#", "year", "Number")
+def year(rt: Runtime, this: Date | Time) -> int:
+    return days_to_date(_epoch_days(this))[0]
+
+
+@getter("Time#", "month", "Number")
+@getter("Date#", "month", "Number")
+def month(rt: Runtime, this: Date | Time) -> int:
+    return days_to_date(_epoch_days(this))[1]
+
+
+@getter("Time#", "dayOfMonth", "Number")
+@getter("Date#", "dayOfMonth", "Number")
+def day_of_month(rt: Runtime, this: Date | Time) -> int:
+    return days_to_date(_epoch_days(this))[2]
+
+
+@getter("Time#", "dayOfWeek", "Number")
+@getter("Date#", "dayOfWeek", "Number")
+def day_of_week_(rt: Runtime, this: Date | Time) -> int:
+    return day_of_week(_epoch_days(this))
+
+
+@getter("Time#", "dayOfYear", "Number")
+@getter("Date#", "dayOfYear", "Number")
+def day_of_year_(rt: Runtime, this: Date | Time) -> int:
+    return day_of_year(_epoch_days(this))
+
+
+@getter("Time#", "hour", "Number")
 def hour(rt: Runtime, this: Time) -> int:
     return this.nanos // (3600 * NANOS) % 24
 
 
-@getter("Time#", "minute")
+@getter("Time#", "minute", "Number")
 def minute(rt: Runtime, this: Time) -> int:
     return this.nanos // (60 * NANOS) % 60
 
 
-@getter("Time#", "second")
+@getter("Time#", "second", "Number")
 def second(rt: Runtime, this: Time) -> int:
     return this.nanos // NANOS % 60
 
 
-@method("Time#", "toMicros")
+@method("Time#", "toMicros", "() => Number")
 def to_micros(rt: Runtime, this: Time) -> float:
     return narrow(wrap(this.nanos // 1000))
 
 
-@method("Time#", "toMillis")
+@method("Time#", "toMillis", "() => Number")
 def to_millis(rt: Runtime, this: Time) -> float:
     return narrow(wrap(this.nanos // 1_000_000))
 
 
-@method("Time#", "toSeconds")
+@method("Time#", "toSeconds", "() => Number")
 def to_seconds(rt: Runtime, this: Time) -> float:
     return narrow(this.nanos // NANOS)
 
@@ -116,19 +138,19 @@ def _checked_offset(offset: int, bound: str) -> int:
     return offset
 
 
-@method("Time#", "add", "(amount: Number, unit: String)")
+@method("Time#", "add", "(amount: Number, unit: String) => Time")
 def time_add(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
     return checked_time(this.nanos + _checked_offset(offset_nanos(amount, unit), "maximum"))
 
 
-@method("Time#", "subtract", "(amount: Number, unit: String)")
+@method("Time#", "subtract", "(amount: Number, unit: String) => Time")
 def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
     return checked_time(
         this.nanos - _checked_offset(offset_nanos(amount, unit, "minimum"), "minimum")
     )
 
 
-@method("Time#", "difference", "(start: Time, unit: String)")
+@method("Time#", "difference", "(start: Time, unit: String) => Number")
 def time_difference(rt: Runtime, this: Time, start: Time, unit: str) -> float:
     span = this.nanos - start.nanos
     count = abs(span) // unit_nanos(unit)
@@ -151,24 +173,31 @@ def _checked_date(days: int) -> Date:
     return Date(days)
 
 
-@method("Date#", "add", "(amount: Number, unit: String)")
+@method("Date#", "add", "(amount: Number, unit: String) => Date")
 def date_add(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
     return _checked_date(this.days + _date_offset(amount, unit))
 
 
-@method("Date#", "subtract", "(amount: Number, unit: String)")
+@method("Date#", "subtract", "(amount: Number, unit: String) => Date")
 def date_subtract(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
     return _checked_date(this.days - _date_offset(amount, unit))
 
 
-@method("Date#", "difference", "(start: Date)")
+@method("Date#", "difference", "(start: Date) => Number")
 def date_difference(rt: Runtime, this: Date, start: Date) -> int:
     return Long(this.days - start.days)
 
 
-def _to_string(rt: Runtime, this: Any) -> str:
+@method("Time#", "toString", "() => String")
+def time_to_string(rt: Runtime, this: Time) -> str:
     return display(rt, this)
 
 
-for _owner in ("Time#", "Date#", "ID#", "UUID#", "Bytes#", "SetCursor#", "TransactionTime#"):
-    method(_owner, "toString")(_to_string)
+@method("Date#", "toString", "() => String")
+def date_to_string(rt: Runtime, this: Date) -> str:
+    return display(rt, this)
+
+
+@method("TransactionTime#", "toString", "() => String")
+def transaction_time_to_string(rt: Runtime, this: Any) -> str:
+    return display(rt, this)

@@ -70,7 +70,7 @@ from faunadb.fql.typecheck.signatures import (
     instance_members,
     module_members,
 )
-from faunadb.fql.wire.request_body import Program
+from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.fql.wire.tagged import DocumentArgument, ModuleArgument
 from faunadb.model.field_types import SCALARS
 from faunadb.model.schema import CollectionDefinition, Schema
@@ -116,7 +116,7 @@ class TypeCheckResult(msgspec.Struct, frozen=True):
     warnings: tuple[Diagnostic, ...]
 
 
-def type_query(request: Program, schema: Schema) -> TypeCheckResult:
+def type_query(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
     """Type a query; raises `InvalidQuery` with everything in it that cannot run."""
     tree = parse_query(request.text, placeholders=len(request.values))
     checker = _TypeChecker(schema, request.values)
@@ -296,7 +296,7 @@ class _TypeChecker:
 
     def object_(self, fields: Mapping[str, Type]) -> Type:
         entries = tuple(TypeField(key, type_, None, _NO_SPAN) for key, type_ in fields.items())
-        return self.entries(TypeObject(entries, None, open=False, span=_NO_SPAN))
+        return self.limit_size(TypeObject(entries, None, open=False, span=_NO_SPAN))
 
     def global_(self, name: str) -> Type | None:
         """Return the type of a name that nothing binds, None when there is no such name."""

@@ -35,7 +35,7 @@ _OPERATORS = {
     "String": {"+": "(other: Any) => String"},
 }
 _GENERIC = frozenset(("Array", "Set", "EventSource"))
-Definition = TypeVar("Named", CollectionDefinition, FunctionDefinition)
+Definition = TypeVar("Definition", CollectionDefinition, FunctionDefinition)
 
 
 def environment(schema: Schema) -> dict[str, Any]:
