@@ -48,7 +48,7 @@ class File(Protocol):
         """Wait until a range was handed to the device; paces a later sync and promises nothing."""
         ...
 
-    def forget(self, length: int, offset: int) -> None:
+    def drop_cache(self, length: int, offset: int) -> None:
         """Say that nobody will read a range soon.
 
         A container's memory counts the pages of files. Where they fill it, whoever writes next
@@ -112,7 +112,7 @@ class Log(Protocol):
         """
         ...
 
-    def cut(self, through: Index) -> None:
+    def compact(self, through: Index) -> None:
         """Recycle segments that hold nothing after `through`."""
         ...
 
@@ -126,7 +126,7 @@ class Log(Protocol):
 class StoredLog(Protocol):
     """Committed entries on disk; see `disk/wal/reader.py`."""
 
-    def read(self, wanted: ReadLog, done: Callable[[LogRead], None]) -> None:
+    def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
         """Read what follows an entry; `done` is called once, within a turn of the member."""
         ...
 
@@ -159,7 +159,7 @@ class Clock(Protocol):
         ...
 
 
-class Chance(Protocol):
+class Random(Protocol):
     def random(self) -> float:
         """Return a float in [0, 1)."""
         ...
@@ -186,7 +186,6 @@ class Peers(Protocol):
 
 
 __all__ = [
-    "Chance",
     "Clock",
     "Configuration",
     "File",
@@ -195,6 +194,7 @@ __all__ = [
     "Log",
     "LogRestart",
     "Peers",
+    "Random",
     "Recovered",
     "StoredLog",
 ]

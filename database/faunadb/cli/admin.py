@@ -18,7 +18,7 @@ from faunadb.net.tls import client_context
 from faunadb.server.exit_codes import IO_ERROR, fail
 
 TIMEOUT_S = 15.0
-HOPS_MAX = 3  # from member to leader; more means that they do not agree
+REDIRECTS_MAX = 3  # from member to leader; more means that they do not agree
 
 
 def endpoint_options(command: Any) -> Any:
@@ -29,7 +29,7 @@ def endpoint_options(command: Any) -> Any:
         show_default=True,
         envvar="FAUNADB_ADMIN_ENDPOINT",
         show_envvar=True,
-        help="Admin address of a member.",
+        help="URL of a member's admin API.",
     )(command)
     command = click.option(
         "--tls-dir",
@@ -37,12 +37,12 @@ def endpoint_options(command: Any) -> Any:
         type=click.Path(exists=True, file_okay=False, path_type=Path),
         envvar="FAUNADB_TLS_DIR",
         show_envvar=True,
-        help="Folder with ca.crt, tls.crt and tls.key of this caller.",
+        help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
     )(command)
     return click.option(
         "--server-name",
         default=None,
-        help="Name in the member's certificate, when the endpoint is an address.",
+        help="Name to verify in the member's certificate. Defaults to the host of --endpoint.",
     )(command)
 
 
@@ -54,60 +54,65 @@ def call(
     body: dict[str, Any] | None = None,
 ) -> Any:
     """Make one call and return its JSON; ends the program with a sentence when it fails."""
-    status, answer = _follow(endpoint, tls_dir, server_name, path, body)
+    status, response = _call_with_redirects(endpoint, tls_dir, server_name, path, body)
     if status != 200:
-        error_body = answer.get("error", {}) if isinstance(answer, dict) else {}
+        error_body = response.get("error", {}) if isinstance(response, dict) else {}
         fail(
             1,
             str(error_body.get("code", status)),
-            str(error_body.get("message", answer)),
+            str(error_body.get("message", response)),
         )
-    return answer
+    return response
 
 
-def committed(endpoint: str, tls_dir: Path, server_name: str | None) -> dict[str, Any]:
+def leader_status(endpoint: str, tls_dir: Path, server_name: str | None) -> dict[str, Any]:
     """Return what the leader shows of the cluster; ends the program when none is known."""
-    for _ in range(HOPS_MAX):
+    for _ in range(REDIRECTS_MAX):
         report: dict[str, Any] = call(endpoint, tls_dir, server_name, "/cluster")
         leader = report["leader"]
         if report["configuration"] is not None or not leader:
             break
         if leader["id"] != report["member_id"]:
-            endpoint, server_name = _beside(endpoint, leader["name"]), None
+            endpoint, server_name = _member_endpoint(endpoint, leader["name"]), None
     if report["configuration"] is None:
-        hint = f"member {leader['id']} at {leader['name']}" if leader else "none is known"
-        fail(1, "not_leader", f"no member shows a committed configuration; leader: {hint}")
+        hint = f"member {leader['id']} at {leader['name']}" if leader else "unknown"
+        fail(
+            1,
+            "not_leader",
+            f"no member reported a committed configuration (leader: {hint}); check that a "
+            "majority of the voters is running and retry",
+        )
     return report
 
 
-def _follow(
+def _call_with_redirects(
     endpoint: str, tls_dir: Path, server_name: str | None, path: str, body: dict[str, Any] | None
 ) -> tuple[int, Any]:
-    for _ in range(HOPS_MAX):
+    for _ in range(REDIRECTS_MAX):
         try:
-            status, answer = asyncio.run(_call(endpoint + path, tls_dir, server_name, body))
+            status, response = asyncio.run(_request(endpoint + path, tls_dir, server_name, body))
         except OSError as error:
-            fail(IO_ERROR, "unreachable", f"{endpoint} does not answer: {error}")
-        leader = answer.get("leader") if status == 409 and isinstance(answer, dict) else None
-        if not leader or answer["error"]["code"] != "not_leader":
+            fail(IO_ERROR, "unreachable", f"cannot reach the admin API at {endpoint}: {error}")
+        leader = response.get("leader") if status == 409 and isinstance(response, dict) else None
+        if not leader or response["error"]["code"] != "not_leader":
             break
-        endpoint, server_name = _beside(endpoint, leader["name"]), None
-    return status, answer
+        endpoint, server_name = _member_endpoint(endpoint, leader["name"]), None
+    return status, response
 
 
-def _beside(endpoint: str, name: str) -> str:
+def _member_endpoint(endpoint: str, name: str) -> str:
     """Return where the member called `name` listens, if at the same port as `endpoint`."""
     host = name.rpartition(":")[0] or name
     return f"https://{host}:{urlsplit(endpoint).port or 443}"
 
 
-def show(answer: Any) -> None:
+def print_json(response: Any) -> None:
     """Print an answer for people and scripts."""
-    json.dump(answer, sys.stdout, indent=2)
+    json.dump(response, sys.stdout, indent=2)
     sys.stdout.write("\n")
 
 
-async def _call(
+async def _request(
     url: str, tls_dir: Path, server_name: str | None, body: dict[str, Any] | None
 ) -> tuple[int, Any]:
     """Make one request. Raises `OSError` when there is no answer."""
@@ -119,8 +124,8 @@ async def _call(
     try:
         async with (
             aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
-            session.request(method, url, json=body, server_hostname=server_name) as response,
+            session.request(method, url, json=body, server_hostname=server_name) as http_response,
         ):
-            return response.status, json.loads(await response.text())
+            return http_response.status, json.loads(await http_response.text())
     except aiohttp.ClientError as error:
         raise ConnectionError(str(error)) from error

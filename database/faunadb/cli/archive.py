@@ -16,78 +16,86 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from faunadb.backup.archive_retention import trim_for_ever
-from faunadb.backup.archiver import Archive, Limits
+from faunadb.backup.archive_retention import trim_periodically
+from faunadb.backup.archiver import ArchiveLimits, Archiver
 from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
-from faunadb.backup.object_store import Objects, StoreFailed, StoreMisnamed, open_store
-from faunadb.server.exit_codes import IO_ERROR, USAGE, fail, first_of
+from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
+from faunadb.server.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.log import Logger
 from faunadb.server.settings import Address
 
-FINISH_S_MAX = 5.0  # a kubelet waits longer
+FINAL_FLUSH_TIMEOUT_S = 5.0  # a kubelet waits longer
 
 
 def run_archive(options: dict[str, Any]) -> None:
     """Archive until SIGTERM; ends the program with a reason when it cannot begin."""
-    members = [each for each in options["members"].split(",") if each.strip()]
+    members = [address for address in options["members"].split(",") if address.strip()]
     try:
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
         listen = Address.parse(options["listen"])
         objects = open_store(options["store"], options["credentials_dir"])
-    except (StoreMisnamed, ValueError) as problem:
-        fail(USAGE, "usage", str(problem))
-    except OSError as problem:
-        fail(IO_ERROR, "io", str(problem))
+    except (InvalidStoreConfig, ValueError) as error:
+        fail(USAGE, "usage", str(error))
+    except OSError as error:
+        fail(IO_ERROR, "io", str(error))
     if not members:
-        fail(USAGE, "usage", "--members names nobody")
-    ended: BaseException | None = None
+        fail(USAGE, "usage", "--members must list at least one admin API address")
+    failure: BaseException | None = None
     try:
         asyncio.run(_archive(options, members, listen, objects))
     except* OSError as group:
-        ended = first_of(group)  # to fail here would bury the exit in a group
-    if ended is not None:
-        fail(IO_ERROR, "store" if isinstance(ended, StoreFailed) else "io", str(ended))
+        failure = primary_exception(group)  # to fail here would bury the exit in a group
+    if failure is not None:
+        fail(IO_ERROR, "store" if isinstance(failure, StoreFailed) else "io", str(failure))
 
 
 async def _archive(
-    options: dict[str, Any], members: list[str], listen: Address, objects: Objects
+    options: dict[str, Any], members: list[str], listen: Address, objects: ObjectStore
 ) -> None:
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stopped.set)
-    limits = Limits(options["segment_mib"] * MIB, options["every_s"])
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, stopped.set)
+    limits = ArchiveLimits(options["segment_mib"] * MIB, options["flush_interval"])
     logger = Logger(options["log_format"], "archive")
     tls_dir: Path = options["tls_dir"]
     async with LogSource(members, tls_dir, options["cluster_id"]) as source:
-        archive = Archive(options["cluster_id"], objects, source, limits, logger.line)
+        archive = Archiver(options["cluster_id"], objects, source, limits, logger.event)
         runner = await _listen(archive, listen)
-        logger.line("listening", at=runner.addresses[0])
+        logger.event("status_server_started", address=runner.addresses[0])
         try:
             async with asyncio.TaskGroup() as group:
-                work = group.create_task(archive.run())
-                chore = group.create_task(_trim(archive, objects, options["cluster_id"], logger))
+                archive_task = group.create_task(archive.run())
+                retention_task = group.create_task(
+                    _apply_retention(archive, objects, options["cluster_id"], logger)
+                )
                 await stopped.wait()
-                work.cancel()
-                chore.cancel()
+                archive_task.cancel()
+                retention_task.cancel()
         finally:
             await runner.cleanup()
         try:
-            await asyncio.wait_for(archive.finish(), FINISH_S_MAX)
-        except (StoreFailed, TimeoutError) as problem:
-            logger.line("unfinished", why=str(problem) or "the store does not answer")
+            await asyncio.wait_for(archive.finish(), FINAL_FLUSH_TIMEOUT_S)
+        except (StoreFailed, TimeoutError) as error:
+            logger.event(
+                "final_flush_failed",
+                level="warning",
+                error=str(error) or "the object store did not respond in time",
+            )
         sys.stderr.flush()
         os._exit(0)  # Python would wait for a thread that a store keeps waiting
 
 
-async def _trim(archive: Archive, objects: Objects, cluster_id: str, logger: Logger) -> None:
+async def _apply_retention(
+    archive: Archiver, objects: ObjectStore, cluster_id: str, logger: Logger
+) -> None:
     """Trim once the archive has listed the store: a listing meanwhile would show false gaps."""
     await archive.has_listed.wait()
-    await trim_for_ever(objects, cluster_id, logger.line)
+    await trim_periodically(objects, cluster_id, logger.event)
 
 
-async def _listen(archive: Archive, listen: Address) -> web.AppRunner:
+async def _listen(archive: Archiver, listen: Address) -> web.AppRunner:
     async def ready(_: web.Request) -> web.Response:
         status = archive.status()
         text = "ready" if archive.is_ready else status.problem or f"{status.lag_s} s behind"

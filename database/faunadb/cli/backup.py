@@ -18,34 +18,41 @@ from collections.abc import Callable
 from typing import Any
 
 from faunadb.backup import manifest, replay, verify
-from faunadb.backup.archive_format import PointRefused
-from faunadb.backup.create import BackupOrder, Means, Verify, make_backup, result_of, verify_backup
-from faunadb.backup.object_store import Objects, StoreFailed, StoreMisnamed, open_store
+from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.create import (
+    BackupContext,
+    BackupOptions,
+    Verify,
+    backup_result,
+    make_backup,
+    verify_backup,
+)
+from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
 from faunadb.backup.progress import Progress
-from faunadb.backup.restore import DirectoryTaken, Order, Restored, Restoring
-from faunadb.backup.snapshot_source import MemberRefused, NoMember, Source
+from faunadb.backup.restore import DirectoryTaken, RestoreOptions, Restorer, RestoreResult
+from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, finish
 from faunadb.server.log import Logger
-from faunadb.server.system import SystemChance
+from faunadb.server.system import SystemRandom
 
 SYNC_PAUSE_S = 0.001
-CLEANING_S_MAX = 5  # a kubelet waits longer
+CLEANUP_TIMEOUT_S = 5  # a kubelet waits longer
 
 
 def run_backup(options: dict[str, Any]) -> None:
     """`faunadb backup`: exits the program."""
 
-    def work(means: Means) -> dict[str, Any]:
-        source = Source(
+    def work(means: BackupContext) -> dict[str, Any]:
+        source = MemberSnapshotSource(
             members=tuple(part for part in options["members"].split(",") if part.strip()),
             tls_dir=options["tls_dir"],
             cluster_id=options["cluster_id"],
             prefer=options["prefer"],
         )
-        order = BackupOrder(
+        order = BackupOptions(
             cluster_id=options["cluster_id"],
             backup_id=options["backup_id"],
             verify=options["verify"],
@@ -60,74 +67,76 @@ def run_backup(options: dict[str, Any]) -> None:
 def run_verify(options: dict[str, Any]) -> None:
     """`faunadb verify`: exits the program."""
 
-    def work(means: Means) -> dict[str, Any]:
-        manifest = _manifest(means.objects, options["cluster_id"], options["backup_id"])
-        how: Verify = "restore" if options["restore"] else "checksum"
-        verify_backup(manifest, how, options["scratch_dir"], means)
-        return result_of(manifest, how)
+    def work(means: BackupContext) -> dict[str, Any]:
+        manifest = _require_manifest(means.objects, options["cluster_id"], options["backup_id"])
+        mode: Verify = "restore" if options["restore"] else "checksum"
+        verify_backup(manifest, mode, options["scratch_dir"], means)
+        return backup_result(manifest, mode)
 
     _run("verify", options, work)
 
 
-def run_discard(options: dict[str, Any]) -> None:
-    """`faunadb discard`: exits the program."""
+def run_delete_backup(options: dict[str, Any]) -> None:
+    """`faunadb delete-backup`: exits the program."""
 
-    def work(means: Means) -> dict[str, Any]:
+    def work(means: BackupContext) -> dict[str, Any]:
         cluster_id, backup_id = options["cluster_id"], options["backup_id"]
         removed = verify.discard(means.objects, cluster_id, backup_id)
         return {"cluster_id": cluster_id, "backup_id": backup_id, "objects_removed": removed}
 
-    _run("discard", options, work)
+    _run("delete-backup", options, work)
 
 
 def run_restore(options: dict[str, Any]) -> None:
     """`faunadb restore`: exits the program."""
-    options["target"] = _target_of(options)
+    options["target"] = _parse_target(options)
 
-    def work(means: Means) -> dict[str, Any]:
+    def work(means: BackupContext) -> dict[str, Any]:
         if options["dry_run"]:
-            return _foretell(means, options)
-        return _result(_restore(means, options))
+            return _dry_run(means, options)
+        return _restore_result(_restore(means, options))
 
     _run("restore", options, work)
 
 
-def _target_of(options: dict[str, Any]) -> replay.Target:
+def _parse_target(options: dict[str, Any]) -> replay.Target:
     index, time_ = options["target_index"], options["target_time"]
     if index is not None and time_ is not None:
-        fail(USAGE, "usage", "--target-index and --target-time are two ways to say one thing")
+        fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
     try:
         return replay.Target(index, None if time_ is None else replay.parse_time(time_))
-    except ValueError as problem:
-        fail(USAGE, "usage", str(problem))
+    except ValueError as error:
+        fail(USAGE, "usage", str(error))
 
 
-def _restore(means: Means, options: dict[str, Any]) -> Restored:
+def _restore(means: BackupContext, options: dict[str, Any]) -> RestoreResult:
     options["data_dir"].mkdir(parents=True, exist_ok=True)
-    order = Order(
+    order = RestoreOptions(
         from_cluster_id=options["from_cluster_id"],
         backup_id=options["backup_id"],
         cluster_id=bytes.fromhex(options["cluster_id"]),
         incarnation=options["incarnation"],
         member_id=options["member_id"],
         name=options["name"],
-        floor_us=options["floor_ts"],
+        min_timestamp_us=options["min_timestamp"],
         target=str(options["target"]),
     )
     files = DirectoryFiles(options["data_dir"])
     try:
-        restoring = Restoring(
+        restoring = Restorer(
             files,
             LmdbEngines(files.root),
             order,
-            draw=means.draw,
+            random_bytes=means.random_bytes,
             created_us=time.time_ns() // 1000,
             pause=lambda: time.sleep(SYNC_PAUSE_S),
         )
-        if done := restoring.find_done():
-            means.progress.stage("done", why="this very restore has finished here before")
-            return done
-        manifest = _manifest(means.objects, order.from_cluster_id, order.backup_id)
+        if restored := restoring.find_completed():
+            means.progress.stage(
+                "restore_exists", message="this restore has already completed in the data directory"
+            )
+            return restored
+        manifest = _require_manifest(means.objects, order.from_cluster_id, order.backup_id)
         plan = replay.make_plan(means.objects, manifest, options["target"])
         base = verify.base_pairs(means.objects, manifest, means.progress)
         return restoring.run(
@@ -137,13 +146,15 @@ def _restore(means: Means, options: dict[str, Any]) -> Restored:
         files.close()
 
 
-def _foretell(means: Means, options: dict[str, Any]) -> dict[str, Any]:
+def _dry_run(means: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     """Say what a restore would give, without a look at the directory. Raises `Corrupt`."""
-    manifest = _manifest(means.objects, options["from_cluster_id"], options["backup_id"])
+    manifest = _require_manifest(means.objects, options["from_cluster_id"], options["backup_id"])
     if part := verify.missing_part(means.objects, manifest):
-        raise Corrupt("backup", f"{part.name} is missing, or has not {part.stored_bytes} bytes")
+        raise Corrupt(
+            "backup", f"part {part.name} is missing or is not {part.stored_bytes} bytes long"
+        )
     plan = replay.make_plan(means.objects, manifest, options["target"])
-    point = replay.foretell(plan, means.objects, means.progress)
+    point = replay.predict_end(plan, means.objects, means.progress)
     return {
         "dry_run": True,
         "cluster_id": options["cluster_id"],
@@ -160,69 +171,75 @@ def _foretell(means: Means, options: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _result(done: Restored) -> dict[str, Any]:
+def _restore_result(restored: RestoreResult) -> dict[str, Any]:
     return {
-        "cluster_id": done.order.cluster_id.hex(),
-        "incarnation": done.order.incarnation,
-        "member_id": done.order.member_id,
-        "nonce": done.nonce.hex(),
-        "index": done.index,
-        "term": done.term,
-        "txn_ts": done.txn_ts,
-        "ts_ceiling": done.ceiling,
-        "state_hash": done.state_hash,
-        "expected_state_hash": done.expected_state_hash,
-        "lost_after_index": done.index,
+        "cluster_id": restored.options.cluster_id.hex(),
+        "incarnation": restored.options.incarnation,
+        "member_id": restored.options.member_id,
+        "nonce": restored.nonce.hex(),
+        "index": restored.index,
+        "term": restored.term,
+        "txn_ts": restored.txn_ts,
+        "ts_ceiling": restored.ceiling,
+        "state_hash": restored.state_hash,
+        "expected_state_hash": restored.expected_state_hash,
+        "lost_after_index": restored.index,
     }
 
 
-def _manifest(objects: Objects, cluster_id: str, backup_id: str) -> manifest.Manifest:
+def _require_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> manifest.Manifest:
     manifest = verify.find_manifest(objects, cluster_id, backup_id)
     if manifest is None:
-        fail(1, "no_backup", f"there is no complete backup {backup_id} of cluster {cluster_id}")
+        fail(
+            1,
+            "no_backup",
+            f"the object store has no complete backup {backup_id} of cluster {cluster_id}",
+        )
     return manifest
 
 
-def _run(verb: str, options: dict[str, Any], work: Callable[[Means], dict[str, Any]]) -> None:
+def _run(
+    command: str, options: dict[str, Any], work: Callable[[BackupContext], dict[str, Any]]
+) -> None:
     """Do the work with progress on standard error, and end the program."""
-    signal.signal(signal.SIGTERM, _stop)  # the first process of a container has no default
-    objects = _open(options)
-    logger = Logger(options["log_format"], verb)
+    signal.signal(signal.SIGTERM, _on_sigterm)  # the first process of a container has no default
+    objects = _open_store(options)
+    logger = Logger(options["log_format"], command)
     failure: tuple[int, str, str] | None = None
     result: dict[str, Any] = {}
     try:
-        with Progress(logger.line, mib_s=options.get("bandwidth_mib_s", 0)) as progress:
-            result = work(Means(objects, progress, SystemChance().bytes))
-    except Corrupt as problem:
-        failure = (IDENTITY_OR_CORRUPTION, problem.reason, problem.detail)
-    except PointRefused as problem:
-        failure = (1, problem.reason, problem.detail)
-    except DirectoryTaken as problem:
-        failure = (1, "directory_taken", str(problem))
-    except MemberRefused as problem:
-        failure = (1, problem.code, problem.message)
-    except DirectoryInUse as problem:
-        failure = (IO_ERROR, "in-use", str(problem))
-    except StoreFailed as problem:
-        failure = (IO_ERROR, "store", str(problem))
-    except NoMember as problem:
-        failure = (IO_ERROR, "no_member", str(problem))
-    except (asyncio.CancelledError, OSError) as problem:
-        failure = (IO_ERROR, "io", str(problem))
+        with Progress(logger.event, mib_s=options.get("bandwidth_mib_s", 0)) as progress:
+            result = work(BackupContext(objects, progress, SystemRandom().bytes))
+    except Corrupt as error:
+        failure = (IDENTITY_OR_CORRUPTION, error.reason, error.detail)
+    except TargetUnreachable as error:
+        failure = (1, error.reason, error.detail)
+    except DirectoryTaken as error:
+        failure = (1, "directory_taken", str(error))
+    except MemberRefused as error:
+        failure = (1, error.code, error.message)
+    except DirectoryInUse as error:
+        failure = (IO_ERROR, "in-use", str(error))
+    except StoreFailed as error:
+        failure = (IO_ERROR, "store", str(error))
+    except NoMemberAvailable as error:
+        failure = (IO_ERROR, "no_member", str(error))
+    except (asyncio.CancelledError, OSError) as error:
+        failure = (IO_ERROR, "io", str(error))
     if failure is not None:
         fail(*failure)
     finish(result)
     sys.exit(0)
 
 
-def _stop(_number: int, _frame: object) -> None:
+def _on_sigterm(_number: int, _frame: object) -> None:
     """End wherever we are; a library that swallows that is ended with us soon after."""
     signal.signal(signal.SIGALRM, lambda *_: os._exit(IO_ERROR))
-    signal.alarm(CLEANING_S_MAX)
-    fail(IO_ERROR, "stopped", "the program was told to stop before it had finished")
+    signal.alarm(CLEANUP_TIMEOUT_S)
+    fail(IO_ERROR, "stopped", "received SIGTERM before the command finished; run it again")
 
 
-def _open(options: dict[str, Any]) -> Objects:
+def _open_store(options: dict[str, Any]) -> ObjectStore:
     """Check ids and open the store; ends the program when one of them is nonsense."""
     try:
         for name in ("cluster_id", "from_cluster_id"):
@@ -230,7 +247,7 @@ def _open(options: dict[str, Any]) -> Objects:
                 options[name] = manifest.check_cluster_id(options[name])
         manifest.check_backup_id(options["backup_id"])
         return open_store(options["store"], options["credentials_dir"])
-    except (StoreMisnamed, ValueError) as problem:
-        fail(USAGE, "usage", str(problem))
-    except OSError as problem:
-        fail(IO_ERROR, "io", str(problem))
+    except (InvalidStoreConfig, ValueError) as error:
+        fail(USAGE, "usage", str(error))
+    except OSError as error:
+        fail(IO_ERROR, "io", str(error))

@@ -5,15 +5,16 @@ from typing import Any
 
 import click
 
-_FOLDER = click.Path(file_okay=False, path_type=Path)
-_EXISTING = click.Path(exists=True, file_okay=False, path_type=Path)
+_DIRECTORY = click.Path(file_okay=False, path_type=Path)
+_EXISTING_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
 
 
 def _store_options(command: Any) -> Any:
     command = click.option(
         "--credentials-dir",
-        type=_EXISTING,
-        help="Folder with access-key-id, secret-access-key and, if needed, session-token, ca.crt.",
+        type=_EXISTING_DIRECTORY,
+        help="Directory with the S3 credential files access-key-id and secret-access-key, and "
+        "optionally session-token and ca.crt.",
     )(command)
     command = click.option(
         "--log-format",
@@ -21,53 +22,76 @@ def _store_options(command: Any) -> Any:
         default="text",
         show_default=True,
         envvar="FAUNADB_LOG_FORMAT",
+        help="Format of the log on standard error.",
     )(command)
     return click.option(
         "--store",
         required=True,
         metavar="URL",
-        help="s3://bucket/prefix?region=…&endpoint=…&path_style=true or file:///folder.",
+        help="Object store: s3://BUCKET/PREFIX?region=REGION&endpoint=URL&path_style=true or "
+        "file:///DIRECTORY.",
     )(command)
 
 
-def _backup_id(command: Any) -> Any:
-    return click.option("--backup-id", required=True, help="Name of the backup in its store.")(
+def _backup_id_option(command: Any) -> Any:
+    return click.option(
+        "--backup-id", required=True, help="Name of the backup in the object store."
+    )(command)
+
+
+def _cluster_id_option(command: Any) -> Any:
+    return click.option("--cluster-id", required=True, help="Cluster ID, as 32 hex digits.")(
         command
     )
 
 
-def _cluster_id(command: Any) -> Any:
-    return click.option("--cluster-id", required=True, help="32 hex digits.")(command)
-
-
-def _scratch(command: Any) -> Any:
+def _scratch_dir_option(command: Any) -> Any:
     return click.option(
         "--scratch-dir",
-        type=_FOLDER,
-        help="Folder with room for the state, twice for a restore; the system's if left out.",
+        type=_DIRECTORY,
+        help="Directory for temporary files. It needs free space for one copy of the database,"
+        " or two for a test restore. Defaults to the system's temporary directory.",
     )(command)
 
 
 @click.command()
-@click.option("--members", required=True, metavar="HOST:8444[,…]", help="Admin addresses.")
-@click.option("--tls-dir", required=True, type=_EXISTING, envvar="FAUNADB_TLS_DIR")
-@_cluster_id
-@_backup_id
+@click.option(
+    "--members",
+    required=True,
+    metavar="HOST:8444[,…]",
+    help="Comma-separated admin API addresses of the members.",
+)
+@click.option(
+    "--tls-dir",
+    required=True,
+    type=_EXISTING_DIRECTORY,
+    envvar="FAUNADB_TLS_DIR",
+    help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
+)
+@_cluster_id_option
+@_backup_id_option
 @_store_options
-@_scratch
+@_scratch_dir_option
 @click.option(
     "--verify",
     type=click.Choice(["none", "checksum", "restore"]),
     default="checksum",
     show_default=True,
-    help="Read every part back, or restore it all into scratch.",
+    help="How to verify the uploaded backup: not at all, by reading every part back "
+    "(checksum), or by a test restore into the scratch directory (restore).",
 )
-@click.option("--bandwidth-mib-s", type=click.FloatRange(min=0), default=0, help="0: no limit.")
+@click.option(
+    "--bandwidth-mib-s",
+    type=click.FloatRange(min=0),
+    default=0,
+    help="Bandwidth limit in MiB/s. The default, 0, means no limit.",
+)
 @click.option(
     "--prefer",
     type=click.Choice(["follower", "leader", "any"]),
     default="follower",
     show_default=True,
+    help="Preferred role of the member that provides the snapshot.",
 )
 def backup(**options: Any) -> None:
     """Put the state of a running cluster into an object store."""
@@ -77,11 +101,15 @@ def backup(**options: Any) -> None:
 
 
 @click.command()
-@_cluster_id
-@_backup_id
+@_cluster_id_option
+@_backup_id_option
 @_store_options
-@_scratch
-@click.option("--restore", is_flag=True, help="Restore it into scratch and compare state hashes.")
+@_scratch_dir_option
+@click.option(
+    "--restore",
+    is_flag=True,
+    help="Also run a test restore into the scratch directory and compare the state hash.",
+)
 def verify(**options: Any) -> None:
     """Read a backup back and compare it with its manifest."""
     from faunadb.cli.backup import run_verify  # noqa: PLC0415 - keeps --help fast
@@ -91,22 +119,61 @@ def verify(**options: Any) -> None:
 
 @click.command()
 @_store_options
-@click.option("--from-cluster-id", required=True, help="Cluster that was backed up.")
-@_backup_id
-@click.option("--data-dir", required=True, type=_FOLDER, help="A folder without a member.")
-@click.option("--cluster-id", required=True, help="The same, or one drawn for a new cluster.")
-@click.option("--incarnation", required=True, type=click.IntRange(min=1))
-@click.option("--member-id", required=True, type=click.IntRange(min=1), help="Never used before.")
-@click.option("--name", required=True, help="DNS name of the member, with :port if not 7500.")
+@click.option("--from-cluster-id", required=True, help="ID of the cluster that was backed up.")
+@_backup_id_option
 @click.option(
-    "--floor-ts",
+    "--data-dir",
+    required=True,
+    type=_DIRECTORY,
+    help="Data directory to restore into. It must not contain a member.",
+)
+@click.option(
+    "--cluster-id",
+    required=True,
+    help="ID of the restored cluster: the same as --from-cluster-id to restore in place, "
+    "or a new ID.",
+)
+@click.option(
+    "--incarnation",
+    required=True,
+    type=click.IntRange(min=1),
+    help="Incarnation of the restored cluster. For a restore in place, it must be higher "
+    "than every earlier one.",
+)
+@click.option(
+    "--member-id",
+    required=True,
+    type=click.IntRange(min=1),
+    help="ID of the restored member. The cluster must never have used it.",
+)
+@click.option(
+    "--name",
+    required=True,
+    help="DNS name at which peers reach this member. Append :PORT if the peer port is not 7500.",
+)
+@click.option(
+    "--min-timestamp",
     type=click.IntRange(min=0),
     default=0,
-    help="Timestamps start above this, too; microseconds.",
+    metavar="MICROSECONDS",
+    help="Start transaction timestamps above this value. For a restore in place, use the "
+    "highest ts_ceiling that any member reported.",
 )
-@click.option("--target-index", type=click.IntRange(min=1), help="Replay the archive to an entry,")
-@click.option("--target-time", metavar="RFC3339", help="or to the last transaction until then.")
-@click.option("--dry-run", is_flag=True, help="Say what would be restored and lost; write nothing.")
+@click.option(
+    "--target-index",
+    type=click.IntRange(min=1),
+    help="Replay the log archive up to and including this log index.",
+)
+@click.option(
+    "--target-time",
+    metavar="RFC3339",
+    help="Replay the log archive up to the last transaction at or before this time.",
+)
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Print the point that would be restored, without writing anything.",
+)
 def restore(**options: Any) -> None:
     """Make a backup the first member of a cluster."""
     from faunadb.cli.backup import run_restore  # noqa: PLC0415 - keeps --help fast
@@ -115,37 +182,52 @@ def restore(**options: Any) -> None:
 
 
 @click.command()
-@_cluster_id
-@_backup_id
+@_cluster_id_option
+@_backup_id_option
 @_store_options
-def discard(**options: Any) -> None:
+def delete_backup(**options: Any) -> None:
     """Remove a backup from its store, complete or not; may be repeated."""
-    from faunadb.cli.backup import run_discard  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.backup import run_delete_backup  # noqa: PLC0415 - keeps --help fast
 
-    run_discard(options)
+    run_delete_backup(options)
 
 
 @click.command()
-@click.option("--members", required=True, metavar="HOST:8444[,…]", help="Admin addresses.")
-@click.option("--tls-dir", required=True, type=_EXISTING, envvar="FAUNADB_TLS_DIR")
-@_cluster_id
+@click.option(
+    "--members",
+    required=True,
+    metavar="HOST:8444[,…]",
+    help="Comma-separated admin API addresses of the members.",
+)
+@click.option(
+    "--tls-dir",
+    required=True,
+    type=_EXISTING_DIRECTORY,
+    envvar="FAUNADB_TLS_DIR",
+    help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
+)
+@_cluster_id_option
 @_store_options
 @click.option(
     "--segment-mib",
     type=click.IntRange(1, 64),
     default=16,
     show_default=True,
-    help="A segment is written when it is full,",
+    help="Upload a segment when it reaches this size in MiB.",
 )
 @click.option(
-    "--every-s",
+    "--flush-interval",
     type=click.FloatRange(min=0.1),
     default=5.0,
     show_default=True,
-    help="or when its first entry has waited for so long.",
+    metavar="SECONDS",
+    help="Upload a partial segment when its first entry has waited this long.",
 )
 @click.option(
-    "--listen", default="0.0.0.0:8080", show_default=True, help="For /readyz and /status."
+    "--listen",
+    default="0.0.0.0:8080",
+    show_default=True,
+    help="Listen address for /readyz and /status.",
 )
 def archive(**options: Any) -> None:
     """Put the log of a running cluster into an object store, until told to stop."""
@@ -154,4 +236,4 @@ def archive(**options: Any) -> None:
     run_archive(options)
 
 
-BACKUP_COMMANDS = (backup, verify, restore, discard, archive)
+BACKUP_COMMANDS = (backup, verify, restore, delete_backup, archive)

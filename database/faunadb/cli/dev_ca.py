@@ -41,13 +41,13 @@ def write_dev_ca(
     """
     assert not {OPERATOR, BACKUP} & members.keys()
     folder.mkdir(parents=True, exist_ok=True)
-    key, certificate = _make_authority(cluster_id, now, days)
+    key, certificate = _make_ca(cluster_id, now, days)
     with (folder / "ca.crt").open("xb") as file:
         file.write(certificate.public_bytes(serialization.Encoding.PEM))
     _write_key(folder / "ca.key", key)
     for name, hosts in [*members.items(), (OPERATOR, []), (BACKUP, [])]:
         leaf_key = ec.generate_private_key(ec.SECP256R1())
-        leaf = _make_leaf(
+        leaf = _make_certificate(
             key,
             certificate,
             leaf_key,
@@ -58,14 +58,14 @@ def write_dev_ca(
             now=now,
             days=days,
         )
-        home = folder / name
-        home.mkdir(exist_ok=True)
-        (home / "ca.crt").write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
-        (home / "tls.crt").write_bytes(leaf.public_bytes(serialization.Encoding.PEM))
-        _write_key(home / "tls.key", leaf_key)
+        member_dir = folder / name
+        member_dir.mkdir(exist_ok=True)
+        (member_dir / "ca.crt").write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
+        (member_dir / "tls.crt").write_bytes(leaf.public_bytes(serialization.Encoding.PEM))
+        _write_key(member_dir / "tls.key", leaf_key)
 
 
-def _make_authority(cluster_id: str, now: dt.datetime, days: int) -> tuple[_Key, x509.Certificate]:
+def _make_ca(cluster_id: str, now: dt.datetime, days: int) -> tuple[_Key, x509.Certificate]:
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name(f"faunadb dev-ca {cluster_id[:8]}")
     usage = x509.KeyUsage(
@@ -89,9 +89,9 @@ def _make_authority(cluster_id: str, now: dt.datetime, days: int) -> tuple[_Key,
     return key, certificate
 
 
-def _make_leaf(
-    authority_key: _Key,
-    authority: x509.Certificate,
+def _make_certificate(
+    ca_key: _Key,
+    ca: x509.Certificate,
     key: _Key,
     *,
     cluster_id: str,
@@ -105,15 +105,17 @@ def _make_leaf(
     names.extend(_host(host) for host in hosts)
     if role is not None:
         names.append(x509.UniformResourceIdentifier(ROLE_URI + role))
-    both = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH])
-    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority_key.public_key())
+    extended_usage = x509.ExtendedKeyUsage(
+        [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
+    )
+    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
-        _builder(_name(name), authority.subject, key, now, days)
+        _builder(_name(name), ca.subject, key, now, days)
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(both, critical=False)
+        .add_extension(extended_usage, critical=False)
         .add_extension(issuer, critical=False)
-        .sign(authority_key, hashes.SHA256())
+        .sign(ca_key, hashes.SHA256())
     )
 
 

@@ -45,15 +45,15 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
         "nonce": identity.nonce.hex(),
         "incarnation": identity.incarnation,
         "incarnation_salt": identity.incarnation_salt.hex(),
-        **_log(files, identity, newest),
+        **_describe_log(files, identity, newest),
         "snapshots": [
             {
-                "term": found.id.term,
-                "index": found.id.index,
-                "incarnation": found.manifest.incarnation,
-                "bytes": found.manifest.data_bytes,
+                "term": snapshot.id.term,
+                "index": snapshot.id.index,
+                "incarnation": snapshot.manifest.incarnation,
+                "bytes": snapshot.manifest.data_bytes,
             }
-            for found in snapshots
+            for snapshot in snapshots
         ],
         "broken_snapshots": broken,
         "segments": [name for name in files.list("wal") if name.endswith(".wal")],
@@ -61,28 +61,28 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
     }
 
 
-def _log(files: Files, identity: Identity, newest: Snapshot | None) -> dict[str, Any]:
+def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> dict[str, Any]:
     """Say how far the log goes, or why it is not believed."""
     try:
         scan = scan_log(files, identity, WalLimits())
-    except Corrupt as problem:
-        return {"log": {"corrupt": f"{problem.reason}: {problem.detail}"}, "configuration": None}
-    configuration = _configuration(scan, newest)
+    except Corrupt as error:
+        return {"log": {"corrupt": f"{error.reason}: {error.detail}"}, "configuration": None}
+    configuration = _latest_configuration(scan, newest)
     return {
         "log": {
             "incarnation": scan.incarnation,
             "first": scan.entries[0].index if scan.entries else scan.last_index + 1,
-            "last": _last(scan, newest),
+            "last": _last_entry_id(scan, newest),
             "commit": scan.hard_state.commit,
             "term": scan.hard_state.term,
             "vote": scan.hard_state.vote,
             "joined": scan.joined,
         },
-        "configuration": None if configuration is None else _named(configuration),
+        "configuration": None if configuration is None else _describe_configuration(configuration),
     }
 
 
-def _last(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
+def _last_entry_id(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
     """Return the entry to which log and snapshots reach, as elections compare it (Raft 5.4.1)."""
     ends = [(entry.term, entry.index) for entry in scan.entries[-1:]]
     if newest is not None:
@@ -91,7 +91,7 @@ def _last(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
     return {"term": term, "index": index}
 
 
-def _configuration(scan: LogScan, newest: Snapshot | None) -> Configuration | None:
+def _latest_configuration(scan: LogScan, newest: Snapshot | None) -> Configuration | None:
     """Return the last configuration that is known here, committed or not."""
     for entry in reversed(scan.entries):
         if entry.kind is EntryKind.CONFIGURATION:
@@ -99,7 +99,7 @@ def _configuration(scan: LogScan, newest: Snapshot | None) -> Configuration | No
     return newest.manifest.configuration if newest is not None else None
 
 
-def _named(configuration: Configuration) -> dict[str, Any]:
+def _describe_configuration(configuration: Configuration) -> dict[str, Any]:
     return {
         "voters": [peer.id for peer in configuration.voters],
         "voters_outgoing": [peer.id for peer in configuration.voters_outgoing],

@@ -11,18 +11,24 @@ from typing import Any
 import click
 import uvloop
 
-from faunadb.cli.admin import call, committed, endpoint_options, show
+from faunadb.cli.admin import call, endpoint_options, leader_status, print_json
 from faunadb.cli.backup_commands import BACKUP_COMMANDS
 from faunadb.errors import Corrupt, Unavailable
-from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, fail, first_of
+from faunadb.server.exit_codes import (
+    IDENTITY_OR_CORRUPTION,
+    IO_ERROR,
+    USAGE,
+    fail,
+    primary_exception,
+)
 from faunadb.server.log import Logger
 from faunadb.server.settings import Address
 
 if not __debug__:
-    sys.exit("faunadb: refuses to run under python -O: assertions are part of the program")
+    sys.exit("faunadb: cannot run with python -O because its safety checks are assertions")
 
 
-class _Listen(click.ParamType[Address]):
+class _AddressType(click.ParamType[Address]):
     name = "host:port"
 
     def convert(
@@ -36,7 +42,7 @@ class _Listen(click.ParamType[Address]):
             self.fail(str(error), param, ctx)
 
 
-LISTEN = _Listen()
+ADDRESS = _AddressType()
 
 
 def main() -> None:
@@ -62,15 +68,25 @@ def commands() -> None:
 
 @commands.command()
 @click.option(
-    "--data",
-    "data_dir",
+    "--data-dir",
     default=".faunadb",
     show_default=True,
     type=click.Path(file_okay=False, path_type=Path),
-    help="Folder that keeps the data.",
+    help="Data directory. It is created if it does not exist.",
 )
-@click.option("--listen", type=LISTEN, default="127.0.0.1:8443", show_default=True)
-@click.option("--secret", default="secret", show_default=True, help="The root secret.")
+@click.option(
+    "--listen",
+    type=ADDRESS,
+    default="127.0.0.1:8443",
+    show_default=True,
+    help="Listen address of the client API.",
+)
+@click.option(
+    "--secret",
+    default="secret",
+    show_default=True,
+    help="Root secret with which clients authenticate.",
+)
 def dev(data_dir: Path, listen: Address, secret: str) -> None:
     """Run one member on this machine, for development."""
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
@@ -79,43 +95,95 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
 
 
 @commands.command()
-@click.option("--data-dir", required=True, type=click.Path(file_okay=False, path_type=Path))
-@click.option("--cluster-id", required=True, help="32 hex digits, drawn once for a cluster.")
-@click.option("--incarnation", required=True, type=click.IntRange(min=1))
-@click.option("--member-id", required=True, type=click.IntRange(min=1), help="Never used again.")
-@click.option("--name", required=True, help="DNS name of this member, with :port if not 7500.")
-@click.option("--seeds", default="", help="Names to look for members at; comma-separated.")
+@click.option(
+    "--data-dir",
+    required=True,
+    type=click.Path(file_okay=False, path_type=Path),
+    help="Data directory. It is created if it does not exist.",
+)
+@click.option(
+    "--cluster-id",
+    required=True,
+    help="Cluster ID, as 32 hex digits. Generate it once and use it for all members.",
+)
+@click.option(
+    "--incarnation",
+    required=True,
+    type=click.IntRange(min=1),
+    help="Incarnation of the cluster: 1 for a new cluster, higher after each restore or recovery.",
+)
+@click.option(
+    "--member-id",
+    required=True,
+    type=click.IntRange(min=1),
+    help="ID of this member. An ID must never be reused within a cluster.",
+)
+@click.option(
+    "--name",
+    required=True,
+    help="DNS name at which peers reach this member. Append :PORT if the peer port is not 7500.",
+)
 @click.option(
     "--tls-dir",
     required=True,
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="Folder with ca.crt, tls.crt and tls.key of this member.",
+    help="Directory with this member's ca.crt, tls.crt and tls.key, for the peer and admin ports.",
 )
 @click.option(
     "--client-tls-dir",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="Folder with tls.crt and tls.key for clients; without it they speak plain HTTP.",
+    help="Directory with tls.crt and tls.key for the client API. Without it, the client "
+    "API uses plain HTTP.",
 )
 @click.option(
     "--root-secret-file",
     required=True,
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="File whose content is the root secret.",
+    help="File that contains the root secret. It must be the same on all members.",
 )
-@click.option("--api-listen", type=LISTEN, default="0.0.0.0:8443", show_default=True)
-@click.option("--admin-listen", type=LISTEN, default="0.0.0.0:8444", show_default=True)
-@click.option("--peer-listen", type=LISTEN, default="0.0.0.0:7500", show_default=True)
+@click.option(
+    "--api-listen",
+    type=ADDRESS,
+    default="0.0.0.0:8443",
+    show_default=True,
+    help="Listen address of the client API.",
+)
+@click.option(
+    "--admin-listen",
+    type=ADDRESS,
+    default="0.0.0.0:8444",
+    show_default=True,
+    help="Listen address of the admin API, the probes and the metrics.",
+)
+@click.option(
+    "--peer-listen",
+    type=ADDRESS,
+    default="0.0.0.0:7500",
+    show_default=True,
+    help="Listen address for other members.",
+)
 @click.option(
     "--recover-single",
     is_flag=True,
-    help="After the loss of a majority: be the only voter of a later incarnation.",
+    help="Recover from quorum loss by making this member the only voter of a new "
+    "incarnation. Writes that this member has not received are lost.",
 )
-@click.option("--from-incarnation", type=click.IntRange(min=1), help="The one that is lost.")
-@click.option("--to-incarnation", type=click.IntRange(min=1), help="The one that begins.")
 @click.option(
-    "--floor-ts",
+    "--from-incarnation",
+    type=click.IntRange(min=1),
+    help="With --recover-single: the incarnation that lost its quorum.",
+)
+@click.option(
+    "--to-incarnation",
+    type=click.IntRange(min=1),
+    help="With --recover-single: the new incarnation. Must equal --incarnation.",
+)
+@click.option(
+    "--min-timestamp",
     type=click.IntRange(min=0),
-    help="Its timestamps start above this, too; microseconds.",
+    metavar="MICROSECONDS",
+    help="With --recover-single: start transaction timestamps above this value. Use the "
+    "highest ts_ceiling that any lost member reported.",
 )
 @click.option(
     "--log-format",
@@ -123,49 +191,63 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
     default="text",
     show_default=True,
     envvar="FAUNADB_LOG_FORMAT",
+    help="Format of the log on standard error.",
 )
 def serve(**options: Any) -> None:
     """Run a member of a cluster; an empty directory waits to be told or to be added."""
-    from faunadb.server.server import serve_member, settings_of  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli.serve_options import parse_serve_options  # noqa: PLC0415 - keeps --help fast
+    from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
 
-    settings = settings_of(options)
+    settings = parse_serve_options(options)
     run_program(lambda: uvloop.run(serve_member(settings)))
 
 
 @commands.command()
 @endpoint_options
-@click.option("--cluster-id", required=True)
-@click.option("--incarnation", required=True, type=int)
-def init(cluster_id: str, incarnation: int, **where: Any) -> None:
+@click.option("--cluster-id", required=True, help="Cluster ID with which the member was started.")
+@click.option(
+    "--incarnation", required=True, type=int, help="Incarnation with which the member was started."
+)
+def init(cluster_id: str, incarnation: int, **connection: Any) -> None:
     """Form the cluster at this empty member; say it to one member only."""
-    show(call(**where, path="/cluster/init", body=_body(cluster_id, incarnation)))
+    print_json(call(**connection, path="/cluster/init", body=_body(cluster_id, incarnation)))
 
 
 def _body(cluster_id: str, incarnation: int) -> dict[str, Any]:
     return {"cluster_id": cluster_id, "incarnation": incarnation}
 
 
-@commands.command("open")
+@commands.command("enable-writes")
 @endpoint_options
-@click.option("--voters", required=True, type=int, help="How many voters there must be.")
-def open_(voters: int, **where: Any) -> None:
+@click.option(
+    "--voters",
+    required=True,
+    type=int,
+    help="Fail unless the cluster has at least this many voters.",
+)
+def enable_writes(voters: int, **connection: Any) -> None:
     """Let clients write, once all voters are there."""
-    show(call(**where, path="/cluster/open", body={"voters": voters}))
+    print_json(call(**connection, path="/cluster/open", body={"voters": voters}))
 
 
 @commands.command()
 @endpoint_options
-def status(**where: Any) -> None:
+def status(**connection: Any) -> None:
     """Show what a member knows of itself and, at the leader, of the cluster."""
-    show(call(**where, path="/cluster"))
+    print_json(call(**connection, path="/cluster"))
 
 
 @commands.command()
 @endpoint_options
-@click.option("--to", type=int, default=None, help="Member id; the most caught-up one if left out.")
-def transfer(to: int | None, **where: Any) -> None:
+@click.option(
+    "--to",
+    type=int,
+    default=None,
+    help="ID of the new leader. Defaults to the most up-to-date voter.",
+)
+def transfer_leader(to: int | None, **connection: Any) -> None:
     """Hand leadership over."""
-    show(call(**where, path="/cluster/transfer", body={"to": to}))
+    print_json(call(**connection, path="/cluster/transfer", body={"to": to}))
 
 
 @commands.group()
@@ -177,80 +259,92 @@ def member() -> None:
 @endpoint_options
 @click.argument("member_id", type=int)
 @click.argument("name")
-def member_add(member_id: int, name: str, **where: Any) -> None:
+def member_add(member_id: int, name: str, **connection: Any) -> None:
     """Add a member as a learner."""
-    _change(where, {"op": "add_learner", "member": {"id": member_id, "name": name}})
+    _change_membership(connection, {"op": "add_learner", "member": {"id": member_id, "name": name}})
 
 
 @member.command("promote")
 @endpoint_options
 @click.argument("member_id", type=int)
-def member_promote(member_id: int, **where: Any) -> None:
+def member_promote(member_id: int, **connection: Any) -> None:
     """Make a learner that has caught up a voter."""
-    _change(
-        where, {"op": "promote", "member": {"id": member_id, "nonce": _nonce(where, member_id)}}
+    _change_membership(
+        connection,
+        {
+            "op": "promote",
+            "member": {"id": member_id, "nonce": _member_nonce(connection, member_id)},
+        },
     )
 
 
 @member.command("remove")
 @endpoint_options
 @click.argument("member_id", type=int)
-def member_remove(member_id: int, **where: Any) -> None:
+def member_remove(member_id: int, **connection: Any) -> None:
     """Remove a member; its id is never used again."""
-    _change(where, {"op": "remove", "member": {"id": member_id}})
+    _change_membership(connection, {"op": "remove", "member": {"id": member_id}})
 
 
 @member.command("swap")
 @endpoint_options
 @click.argument("learner_id", type=int)
 @click.argument("outgoing_id", type=int)
-def member_swap(learner_id: int, outgoing_id: int, **where: Any) -> None:
+def member_swap(learner_id: int, outgoing_id: int, **connection: Any) -> None:
     """Put a learner in a voter's place, in one change."""
-    nonce = _nonce(where, learner_id)
+    nonce = _member_nonce(connection, learner_id)
     incoming = {"id": learner_id, "nonce": nonce}
-    _change(where, {"op": "swap", "member": incoming, "outgoing": outgoing_id})
+    _change_membership(connection, {"op": "swap", "member": incoming, "outgoing": outgoing_id})
 
 
-def _change(where: dict[str, Any], body: dict[str, Any]) -> None:
+def _change_membership(connection: dict[str, Any], body: dict[str, Any]) -> None:
     """Ask for a change, on the condition that the configuration is the one that is seen now."""
-    configuration = committed(**where)["configuration"]
+    configuration = leader_status(**connection)["configuration"]
     body["if"] = {key: configuration["id"][key] for key in ("incarnation", "term", "index")}
-    show(call(**where, path="/cluster/membership", body=body))
+    print_json(call(**connection, path="/cluster/membership", body=body))
 
 
-def _nonce(where: dict[str, Any], member_id: int) -> str:
-    heard = {found["id"]: found["nonce"] for found in committed(**where)["members"]}
-    if not heard.get(member_id):
-        fail(1, "change_refused", f"the leader has not heard member {member_id} yet")
-    return str(heard[member_id])
+def _member_nonce(connection: dict[str, Any], member_id: int) -> str:
+    nonces = {report["id"]: report["nonce"] for report in leader_status(**connection)["members"]}
+    if not nonces.get(member_id):
+        fail(
+            1,
+            "change_refused",
+            f"member {member_id} has not connected to the leader yet; check that it is "
+            "running and was added, then retry",
+        )
+    return str(nonces[member_id])
 
 
 @commands.command()
 @click.argument("folder", type=click.Path(file_okay=False, path_type=Path))
-@click.option("--cluster-id", required=True, help="32 hex digits.")
+@click.option("--cluster-id", required=True, help="Cluster ID, as 32 hex digits.")
 @click.option(
     "--member",
     "members",
     multiple=True,
     required=True,
     metavar="NAME=HOST[,HOST]",
-    help="One for each member: folder name, and the hosts in its certificate.",
+    help="Name of a member's certificate directory, and the DNS names or IP addresses in "
+    "its certificate. Repeat for each member.",
 )
 def dev_ca(folder: Path, cluster_id: str, members: tuple[str, ...]) -> None:
     """Make a certificate authority and leaves for members as processes."""
     from faunadb.cli.dev_ca import write_dev_ca  # noqa: PLC0415 - keeps --help fast
 
-    named = {}
+    hosts_by_member = {}
     for text in members:
         name, equals, hosts = text.partition("=")
         if not equals or not hosts:
-            raise click.BadParameter(f"{text!r} is not NAME=HOST[,HOST]")
-        named[name] = hosts.split(",")
+            raise click.BadParameter(f"--member must have the form NAME=HOST[,HOST], got {text!r}")
+        hosts_by_member[name] = hosts.split(",")
     try:
-        write_dev_ca(folder, cluster_id, named, now=dt.datetime.fromtimestamp(time.time(), dt.UTC))
+        write_dev_ca(
+            folder, cluster_id, hosts_by_member, now=dt.datetime.fromtimestamp(time.time(), dt.UTC)
+        )
     except FileExistsError:
-        fail(1, "exists", f"{folder} has an authority already")
-    click.echo(f"wrote {folder}: {', '.join([*named, 'operator', 'backup'])}")
+        fail(1, "exists", f"{folder} already contains a CA; choose another directory")
+    click.echo(f"wrote {folder}: {', '.join([*hosts_by_member, 'operator', 'backup'])}")
 
 
 @commands.command()
@@ -259,7 +353,7 @@ def inspect(data_dir: Path) -> None:
     """Say what a stopped member's directory holds, without changing it."""
     from faunadb.cli.inspect_data import inspect_directory  # noqa: PLC0415 - keeps --help fast
 
-    run_program(lambda: show(inspect_directory(data_dir)))
+    run_program(lambda: print_json(inspect_directory(data_dir)))
 
 
 @commands.command(hidden=True)
@@ -282,15 +376,15 @@ for _command in BACKUP_COMMANDS:
 
 def run_program(program: Callable[[], None]) -> None:
     """Run a member; what it cannot survive becomes an exit code and one line of JSON."""
-    problem: BaseException | None = None
+    error: BaseException | None = None
     try:
         program()
     except* (Corrupt, Unavailable, OSError) as group:
-        problem = first_of(group)  # to fail here would bury the exit in a group
+        error = primary_exception(group)  # to fail here would bury the exit in a group
     except* asyncio.CancelledError:
         pass
-    if isinstance(problem, Corrupt):
-        fail(IDENTITY_OR_CORRUPTION, problem.reason, problem.detail)
-    if problem is not None:
-        reason = "in-use" if isinstance(problem, Unavailable) else "io"
-        fail(IO_ERROR, reason, str(problem))
+    if isinstance(error, Corrupt):
+        fail(IDENTITY_OR_CORRUPTION, error.reason, error.detail)
+    if error is not None:
+        reason = "in-use" if isinstance(error, Unavailable) else "io"
+        fail(IO_ERROR, reason, str(error))

@@ -27,12 +27,12 @@ HELLO_BYTES_MAX = 4096  # what a stranger may send
 FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # a forwarded query travels in one, too
 
 
-class Kind(IntEnum):
+class FrameType(IntEnum):
     """What a frame's body is."""
 
     HELLO = 1
     WELCOME = 2
-    REFUSAL = 3
+    REJECTION = 3
     PING = 4
     PONG = 5
     MESSAGE = 6  # consensus: `raft.messages`
@@ -40,19 +40,19 @@ class Kind(IntEnum):
     SNAPSHOT_BEGIN = 8  # msgpack of (digest, manifest)
     SNAPSHOT_CHUNK = 9  # u64 offset, then data
     SNAPSHOT_END = 10
-    SNAPSHOT_WANT = 11  # u64 offset: the receiver's answer to begin and chunk
+    SNAPSHOT_ACK = 11  # u64 offset: the receiver's answer to begin and chunk
     SNAPSHOT_DONE = 12  # one byte: 1 when it is durable and whole
 
 
-_KINDS = {int(kind): kind for kind in Kind}
+_FRAME_TYPES = {int(kind): kind for kind in FrameType}
 
 
 class Frame(msgspec.Struct, frozen=True, gc=False):
-    kind: Kind
+    kind: FrameType
     body: bytes
 
 
-def encode_frame(kind: Kind, body: bytes) -> bytes:
+def encode_frame(kind: FrameType, body: bytes) -> bytes:
     """Return the bytes of a frame. Refuses (assertion) what the other side would not take."""
     assert len(body) <= FRAME_BYTES_MAX
     return _HEADER.pack(len(body), crc32c(body, kind), kind) + body
@@ -62,32 +62,34 @@ class FrameReader:
     """Cuts a stream of bytes into frames; raises `Malformed`, after which it is of no use."""
 
     def __init__(self) -> None:
-        self._held = bytearray()
+        self._buffer = bytearray()
         self.body_bytes_max = HELLO_BYTES_MAX  # raised once the other side is known
 
     def feed(self, data: bytes) -> list[Frame]:
         """Return the frames that `data` completes."""
-        self._held += data
+        self._buffer += data
         frames: list[Frame] = []
-        at, size = 0, len(self._held)
-        while at + _HEADER.size <= size:
-            length, crc, kind = _HEADER.unpack_from(self._held, at)
+        offset, size = 0, len(self._buffer)
+        while offset + _HEADER.size <= size:
+            length, crc, kind = _HEADER.unpack_from(self._buffer, offset)
             if length > self.body_bytes_max:
-                raise Malformed(f"a frame of {length} bytes")
-            end = at + _HEADER.size + length
+                raise Malformed(
+                    f"frame of {length} bytes exceeds the limit of {self.body_bytes_max}"
+                )
+            end = offset + _HEADER.size + length
             if end > size:
                 break
-            body = bytes(memoryview(self._held)[at + _HEADER.size : end])
-            known = _KINDS.get(kind)
-            if known is None or crc32c(body, kind) != crc:
-                raise Malformed("a frame of unknown kind or with a wrong checksum")
-            frames.append(Frame(known, body))
-            at = end
-        del self._held[:at]
+            body = bytes(memoryview(self._buffer)[offset + _HEADER.size : end])
+            frame_type = _FRAME_TYPES.get(kind)
+            if frame_type is None or crc32c(body, kind) != crc:
+                raise Malformed("frame has an unknown type or a bad checksum")
+            frames.append(Frame(frame_type, body))
+            offset = end
+        del self._buffer[:offset]
         return frames
 
 
-class Purpose(StrEnum):
+class ConnectionPurpose(StrEnum):
     """What a connection is for."""
 
     MESSAGES = "messages"
@@ -110,11 +112,15 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     feature_level: int
     version: str
     to: MemberId = MemberId(0)
-    purpose: Purpose = Purpose.MESSAGES
+    purpose: ConnectionPurpose = ConnectionPurpose.MESSAGES
 
 
-def hello_of(
-    identity: Identity, name: str, version: str, to: int = 0, purpose: Purpose = Purpose.MESSAGES
+def make_hello(
+    identity: Identity,
+    name: str,
+    version: str,
+    to: int = 0,
+    purpose: ConnectionPurpose = ConnectionPurpose.MESSAGES,
 ) -> Hello:
     return Hello(
         wire_version=WIRE_VERSION,
@@ -131,7 +137,7 @@ def hello_of(
     )
 
 
-class Reason(StrEnum):
+class RejectReason(StrEnum):
     """Why a connection is refused; only the first five are for good."""
 
     WRONG_VERSION = "wrong wire version"
@@ -145,19 +151,19 @@ class Reason(StrEnum):
     BUSY = "busy, try later"
 
 
-class Refusal(msgspec.Struct, frozen=True, array_like=True):
-    reason: Reason
+class Rejection(msgspec.Struct, frozen=True, array_like=True):
+    reason: RejectReason
     detail: str
 
 
-def judge(
+def validate_hello(
     hello: Hello,
     own: Identity,
     configuration: Configuration | None,
     *,
     removed: bool,
     feature_level: int = 1,
-) -> Refusal | None:
+) -> Rejection | None:
     """Return why `hello` is refused, None when it is welcome.
 
     `configuration` is the one in force, None while we wait; `removed` comes from an *applied* one
@@ -165,25 +171,34 @@ def judge(
     may never commit.
     `feature_level` is the cluster's: who understands less could not read the log.
     """
-    if (refusal := _judge_version(hello, feature_level)) is not None:
-        return refusal
+    if (rejection := _validate_version(hello, feature_level)) is not None:
+        return rejection
     if hello.cluster_id != own.cluster_id:
-        return Refusal(Reason.WRONG_CLUSTER, f"we are {own.cluster_id.hex()}")
+        return Rejection(
+            RejectReason.WRONG_CLUSTER, f"this member belongs to cluster {own.cluster_id.hex()}"
+        )
     if not _same_incarnation(hello.incarnation, hello.incarnation_salt, own):
-        return Refusal(Reason.WRONG_INCARNATION, f"we are in {own.incarnation}")
+        return Rejection(
+            RejectReason.WRONG_INCARNATION, f"this member is in incarnation {own.incarnation}"
+        )
     if hello.to not in {0, own.member_id} or hello.member_id == own.member_id:
-        return Refusal(Reason.WRONG_MEMBER, f"this is member {own.member_id}")
+        return Rejection(RejectReason.WRONG_MEMBER, f"this is member {own.member_id}")
     if removed:
-        return Refusal(Reason.REMOVED, f"member {hello.member_id} was removed")
-    return _judge_membership(hello, configuration)
+        return Rejection(RejectReason.REMOVED, f"member {hello.member_id} was removed")
+    return _validate_nonce(hello, configuration)
 
 
-def _judge_version(hello: Hello, feature_level: int) -> Refusal | None:
+def _validate_version(hello: Hello, feature_level: int) -> Rejection | None:
     if hello.wire_version != WIRE_VERSION:
-        return Refusal(Reason.WRONG_VERSION, f"{hello.wire_version}, not {WIRE_VERSION}")
+        return Rejection(
+            RejectReason.WRONG_VERSION,
+            f"got wire version {hello.wire_version}, expected {WIRE_VERSION}",
+        )
     if hello.feature_level < feature_level:
-        understood = f"{hello.version} understands feature level {hello.feature_level}"
-        return Refusal(Reason.TOO_OLD, f"{understood}, and the data are of {feature_level}")
+        supported = f"{hello.version} supports feature level {hello.feature_level}"
+        return Rejection(
+            RejectReason.TOO_OLD, f"{supported}, but the cluster requires {feature_level}"
+        )
     return None
 
 
@@ -193,53 +208,55 @@ def _same_incarnation(number: int, salt: bytes, own: Identity) -> bool:
     return number == own.incarnation and (unknown or salt == own.incarnation_salt)
 
 
-def _judge_membership(hello: Hello, configuration: Configuration | None) -> Refusal | None:
+def _validate_nonce(hello: Hello, configuration: Configuration | None) -> Rejection | None:
     if configuration is None:
         return None
     peer = configuration.peer(hello.member_id)
     if peer is not None and peer.nonce and peer.nonce != hello.nonce:
-        text = f"member {hello.member_id} is the directory {peer.nonce.hex()}"
-        return Refusal(Reason.WRONG_NONCE, text)
+        text = f"member {hello.member_id} has the data directory with nonce {peer.nonce.hex()}"
+        return Rejection(RejectReason.WRONG_NONCE, text)
     return None
 
 
 _encoder = msgspec.msgpack.Encoder()
-_hellos: msgspec.msgpack.Decoder[Hello] = msgspec.msgpack.Decoder(Hello)
-_refusals: msgspec.msgpack.Decoder[Refusal] = msgspec.msgpack.Decoder(Refusal)
-_begins: msgspec.msgpack.Decoder[tuple[bytes, bytes]] = msgspec.msgpack.Decoder(tuple[bytes, bytes])
+_hello_decoder: msgspec.msgpack.Decoder[Hello] = msgspec.msgpack.Decoder(Hello)
+_rejection_decoder: msgspec.msgpack.Decoder[Rejection] = msgspec.msgpack.Decoder(Rejection)
+_begin_decoder: msgspec.msgpack.Decoder[tuple[bytes, bytes]] = msgspec.msgpack.Decoder(
+    tuple[bytes, bytes]
+)
 _OFFSET = struct.Struct("<Q")
 
 
-def encode_body(body: Hello | Refusal | tuple[bytes, bytes]) -> bytes:
+def encode_body(body: Hello | Rejection | tuple[bytes, bytes]) -> bytes:
     return _encoder.encode(body)
 
 
 def decode_hello(body: bytes) -> Hello:
     """Undo `encode_body`; raises `Malformed`."""
     try:
-        hello = _hellos.decode(body)
+        hello = _hello_decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not a hello: {error}") from error
+        raise Malformed(f"invalid hello: {error}") from error
     sizes = (len(hello.cluster_id), len(hello.nonce), len(hello.incarnation_salt))
     if sizes[:2] != (16, 16) or sizes[2] not in {0, 16} or hello.member_id < 1:
-        raise Malformed("a hello with ids of the wrong size")
+        raise Malformed("invalid hello: bad cluster ID, nonce, salt or member ID")
     return hello
 
 
-def decode_refusal(body: bytes) -> Refusal:
+def decode_rejection(body: bytes) -> Rejection:
     """Undo `encode_body`; raises `Malformed`."""
     try:
-        return _refusals.decode(body)
+        return _rejection_decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not a refusal: {error}") from error
+        raise Malformed(f"invalid rejection: {error}") from error
 
 
 def decode_begin(body: bytes) -> tuple[bytes, bytes]:
     """Return (digest, manifest) of a snapshot that is offered; raises `Malformed`."""
     try:
-        return _begins.decode(body)
+        return _begin_decoder.decode(body)
     except (msgspec.MsgspecError, RecursionError) as error:
-        raise Malformed(f"not the beginning of a snapshot: {error}") from error
+        raise Malformed(f"invalid SNAPSHOT_BEGIN frame: {error}") from error
 
 
 def encode_chunk(offset: int, data: bytes = b"") -> bytes:
@@ -249,5 +266,5 @@ def encode_chunk(offset: int, data: bytes = b"") -> bytes:
 def decode_chunk(body: bytes) -> tuple[int, bytes]:
     """Undo `encode_chunk`; raises `Malformed`."""
     if len(body) < _OFFSET.size:
-        raise Malformed("a chunk without an offset")
+        raise Malformed("snapshot frame is too short to contain an offset")
     return _OFFSET.unpack_from(body)[0], body[_OFFSET.size :]

@@ -12,14 +12,14 @@ import asyncio
 
 from faunadb.errors import Malformed
 from faunadb.net.channel import Channel
-from faunadb.net.frames import WIRE_VERSION, Frame, Hello, Kind, decode_hello
-from faunadb.net.tls import Credentials, carries_name, clusters_of
+from faunadb.net.frames import WIRE_VERSION, Frame, FrameType, Hello, decode_hello
+from faunadb.net.tls import Credentials, certificate_cluster_ids, certificate_matches_name
 from faunadb.raft.entries import MemberId
 
-HANDSHAKE_S = 5.0
+HANDSHAKE_TIMEOUT_S = 5.0
 
 
-class WaitingRoom:
+class JoinListener:
     """Listens on the peer port until somebody brings the incarnation's salt."""
 
     def __init__(
@@ -29,7 +29,7 @@ class WaitingRoom:
         self._credentials = credentials
         self._loop = asyncio.get_running_loop()
         self.salt = b""  # of the incarnation that this member belongs to, once it is known
-        self._visitors: set[Channel] = set()
+        self._channels: set[Channel] = set()
         self._server: asyncio.Server | None = None
 
     async def start(self, host: str, port: int) -> int:
@@ -39,7 +39,7 @@ class WaitingRoom:
             host,
             port,
             ssl=self._credentials.peer_server,
-            ssl_handshake_timeout=HANDSHAKE_S,
+            ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S,
             reuse_address=True,
         )
         bound: int = self._server.sockets[0].getsockname()[1]
@@ -49,27 +49,27 @@ class WaitingRoom:
         """Leave the port to the member that this one has become."""
         if self._server is not None:
             self._server.close()
-        for visitor in list(self._visitors):
-            visitor.abort()
+        for channel in list(self._channels):
+            channel.abort()
 
     # ------------------------------------------------------------ channel.Owner
 
-    def opened(self, channel: Channel) -> None:
-        self._visitors.add(channel)
+    def on_open(self, channel: Channel) -> None:
+        self._channels.add(channel)
 
-    def came(self, channel: Channel, frame: Frame) -> None:
-        if frame.kind is not Kind.HELLO:
-            raise Malformed("a connection begins with a hello")
+    def on_frame(self, channel: Channel, frame: Frame) -> None:
+        if frame.kind is not FrameType.HELLO:
+            raise Malformed("expected HELLO as the first frame")
         hello = decode_hello(frame.body)
-        if self._is_ours(hello, channel) and not self.salt:
+        if self._is_valid_hello(hello, channel) and not self.salt:
             self.salt = hello.incarnation_salt
         channel.close()
 
-    def lost(self, channel: Channel) -> None:
-        self._visitors.discard(channel)
+    def on_close(self, channel: Channel) -> None:
+        self._channels.discard(channel)
 
-    def _is_ours(self, hello: Hello, channel: Channel) -> bool:
-        leaf = channel.certificate
+    def _is_valid_hello(self, hello: Hello, channel: Channel) -> bool:
+        certificate = channel.certificate
         return (
             hello.wire_version == WIRE_VERSION
             and hello.cluster_id == self._cluster_id
@@ -77,6 +77,6 @@ class WaitingRoom:
             and hello.to == self._member
             and hello.member_id != self._member
             and bool(hello.incarnation_salt)
-            and self._cluster_id.hex() in clusters_of(leaf)
-            and carries_name(leaf, hello.name)
+            and self._cluster_id.hex() in certificate_cluster_ids(certificate)
+            and certificate_matches_name(certificate, hello.name)
         )

@@ -37,7 +37,7 @@ def server_context(tls_dir: Path, *, anonymous: bool = False) -> ssl.SSLContext:
     return context
 
 
-def front_context(tls_dir: Path) -> ssl.SSLContext:
+def api_server_context(tls_dir: Path) -> ssl.SSLContext:
     """Return a context that shows clients our leaf and asks nothing of theirs: they have secrets.
 
     The folder needs `tls.crt` and `tls.key` only.
@@ -45,7 +45,7 @@ def front_context(tls_dir: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols(["h2", "http/1.1"])
-    _load_leaf(context, tls_dir)
+    _load_key_pair(context, tls_dir)
     return context
 
 
@@ -60,7 +60,7 @@ class Credentials:
         self.client = client_context(tls_dir)
         self.peer_server = server_context(tls_dir)
         self.admin_server = server_context(tls_dir, anonymous=True)
-        self.front = front_context(client_tls_dir) if client_tls_dir is not None else None
+        self.api_server = api_server_context(client_tls_dir) if client_tls_dir is not None else None
 
     def reload(self) -> None:
         """Read the folders again: new leaf and new authorities count for new connections.
@@ -71,22 +71,22 @@ class Credentials:
         server_context(self._tls_dir)  # a context that fails half-way would serve nobody
         for context in (self.client, self.peer_server, self.admin_server):
             _load(context, self._tls_dir)
-        if self.front is not None and self._client_tls_dir is not None:
-            front_context(self._client_tls_dir)
-            _load_leaf(self.front, self._client_tls_dir)
+        if self.api_server is not None and self._client_tls_dir is not None:
+            api_server_context(self._client_tls_dir)
+            _load_key_pair(self.api_server, self._client_tls_dir)
 
 
-def clusters_of(certificate: dict[str, Any] | None) -> frozenset[str]:
+def certificate_cluster_ids(certificate: dict[str, Any] | None) -> frozenset[str]:
     """Return the cluster ids (hex) that a verified leaf may speak for; none without one."""
-    return _named_by(certificate, CLUSTER_URI)
+    return _uri_suffixes(certificate, CLUSTER_URI)
 
 
-def roles_of(certificate: dict[str, Any] | None) -> frozenset[str]:
+def certificate_roles(certificate: dict[str, Any] | None) -> frozenset[str]:
     """Return the roles that a verified leaf is limited to; none means that it is not limited."""
-    return _named_by(certificate, ROLE_URI)
+    return _uri_suffixes(certificate, ROLE_URI)
 
 
-def carries_name(certificate: dict[str, Any] | None, name: str) -> bool:
+def certificate_matches_name(certificate: dict[str, Any] | None, name: str) -> bool:
     """Return whether the host part of a member's `name` is in its leaf (no wildcards)."""
     host = split_name(name)[0]
     names = {
@@ -108,20 +108,20 @@ def split_name(name: str) -> tuple[str, int]:
     return host, int(port)
 
 
-def _named_by(certificate: dict[str, Any] | None, uri: str) -> frozenset[str]:
+def _uri_suffixes(certificate: dict[str, Any] | None, prefix: str) -> frozenset[str]:
     names = _alternative_names(certificate, "URI")
-    return frozenset(name.removeprefix(uri) for name in names if name.startswith(uri))
+    return frozenset(name.removeprefix(prefix) for name in names if name.startswith(prefix))
 
 
 def _alternative_names(certificate: dict[str, Any] | None, kind: str) -> list[str]:
     entries = (certificate or {}).get("subjectAltName", ())
-    return [value for found, value in entries if found == kind]
+    return [value for entry_kind, value in entries if entry_kind == kind]
 
 
 def _load(context: ssl.SSLContext, tls_dir: Path) -> None:
     context.load_verify_locations(tls_dir / "ca.crt")
-    _load_leaf(context, tls_dir)
+    _load_key_pair(context, tls_dir)
 
 
-def _load_leaf(context: ssl.SSLContext, tls_dir: Path) -> None:
+def _load_key_pair(context: ssl.SSLContext, tls_dir: Path) -> None:
     context.load_cert_chain(tls_dir / "tls.crt", tls_dir / "tls.key")

@@ -16,7 +16,7 @@ TERMINATION_MESSAGE = Path("/dev/termination-log")  # a kubelet makes it; elsewh
 
 def fail(code: int, reason: str, detail: str) -> NoReturn:
     """End the program: `reason` is one word for machines, `detail` a sentence for people."""
-    _say(reason, detail)
+    _report(reason, detail)
     sys.exit(code)
 
 
@@ -31,21 +31,21 @@ def finish(result: dict[str, Any]) -> None:
 
 def halt(code: int, reason: str, detail: str) -> NoReturn:
     """End the program at once, from wherever it is: what a callback raises, the loop swallows."""
-    _say(reason, detail)
+    _report(reason, detail)
     sys.stderr.flush()
     os._exit(code)
 
 
-def first_of(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def primary_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Return the first exception that is no group; corruption goes before all else."""
     leaves = [
-        first_of(found) if isinstance(found, BaseExceptionGroup) else found
-        for found in group.exceptions
+        primary_exception(exception) if isinstance(exception, BaseExceptionGroup) else exception
+        for exception in group.exceptions
     ]
     return next((leaf for leaf in leaves if isinstance(leaf, Corrupt)), leaves[0])
 
 
-def _say(reason: str, detail: str) -> None:
+def _report(reason: str, detail: str) -> None:
     line = json.dumps({"reason": reason, "detail": detail})
     sys.stderr.write(line + "\n")
     if TERMINATION_MESSAGE.exists():

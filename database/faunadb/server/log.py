@@ -10,7 +10,7 @@ import time
 import traceback
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from faunadb.histogram import Histogram
 
@@ -18,10 +18,12 @@ if TYPE_CHECKING:  # a worker, which has a log too, starts without members
     from faunadb.disk.wal.writer_thread import WalThread
     from faunadb.node.member import Member
 
-LOOK_EVERY_S = 0.2
-CALLS_TOLD = 12
-STALL_S = 0.1  # a heartbeat; five times as long costs a leader its role
-STALLS_EVERY_S = 5.0
+POLL_INTERVAL_S = 0.2
+STACK_FRAMES_MAX = 12
+STALL_THRESHOLD_S = 0.1  # a heartbeat; five times as long costs a leader its role
+STALL_LOG_INTERVAL_S = 5.0
+
+Level = Literal["info", "warning", "error"]
 
 
 class Logger:
@@ -30,67 +32,81 @@ class Logger:
     def __init__(self, log_format: str, name: str) -> None:
         self._json, self._name = log_format == "json", name
 
-    def line(self, event: str, **facts: object) -> None:
-        """Write one event with its facts."""
+    def event(self, event: str, *, level: Level = "info", **fields: object) -> None:
+        """Write one line for `event`, a stable snake_case name that operators can search for."""
         now = time.time()
         if self._json:
-            record = {"time": round(now, 3), "member": self._name, "event": event, **facts}
-            sys.stderr.write(json.dumps(record, default=str) + "\n")
+            record = {"time": round(now, 3), "level": level, "logger": self._name, "event": event}
+            sys.stderr.write(json.dumps(record | fields, default=str) + "\n")
             return
         clock = time.strftime("%H:%M:%S", time.localtime(now))
-        told = " ".join(f"{key}={value}" for key, value in facts.items())
-        sys.stderr.write(f"{clock} {event} {told}\n")
+        text = " ".join(f"{key}={value}" for key, value in fields.items())
+        sys.stderr.write(f"{clock} {level.upper():7} {event} {text}\n")
 
 
-class FaultLog:
+class InternalErrorLog:
     """Tells of mistakes of our own that queries met: for each place the 1st, 10th, 100th …"""
 
     def __init__(self, logger: Logger) -> None:
         self._logger = logger
-        self._times: Counter[tuple[str, int]] = Counter()  # as many as the code has lines at most
+        self._counts: Counter[tuple[str, int]] = Counter()  # as many as the code has lines at most
 
     def __call__(self, error: Exception) -> None:
         """Write one line with the way to the place."""
-        calls = traceback.extract_tb(error.__traceback__)
-        place = calls[-1].filename, calls[-1].lineno or 0
-        self._times[place] += 1
-        times = self._times[place]
-        if str(times).strip("0") == "1":
-            way = " < ".join(f"{Path(c.filename).name}:{c.lineno}" for c in calls[:-CALLS_TOLD:-1])
-            self._logger.line("query met a fault", error=repr(error)[:200], at=way, times=times)
+        frames = traceback.extract_tb(error.__traceback__)
+        location = frames[-1].filename, frames[-1].lineno or 0
+        self._counts[location] += 1
+        count = self._counts[location]
+        if str(count).strip("0") == "1":
+            stack = " < ".join(
+                f"{Path(c.filename).name}:{c.lineno}" for c in frames[:-STACK_FRAMES_MAX:-1]
+            )
+            self._logger.event(
+                "internal_error", level="error", error=repr(error)[:200], stack=stack, count=count
+            )
 
 
-async def log_changes(member: "Member", logger: Logger) -> None:
+async def log_raft_changes(member: "Member", logger: Logger) -> None:
     """Say whenever role, leader or membership change, and who turns out corrupt."""
-    seen: tuple[object, ...] = ()
+    previous: tuple[object, ...] = ()
     diverged: set[int] = set()
     while True:
         for other in sorted(member.diverged - diverged):
-            logger.line("diverged", other=other, why="its state differs from ours at one entry")
+            logger.event(
+                "state_hash_mismatch",
+                level="error",
+                peer=other,
+                message="the peer has a different state hash at the same log index",
+            )
         diverged |= member.diverged
         core = member.core
-        at, configuration = core.committed_configuration
-        now = (core.role, core.term, core.leader, at)
-        if now != seen:
-            seen = now
-            logger.line(
-                "consensus",
+        configuration_id, configuration = core.committed_configuration
+        current = (core.role, core.term, core.leader, configuration_id)
+        if current != previous:
+            previous = current
+            logger.event(
+                "raft_state_changed",
                 role=core.role.value,
                 term=core.term,
                 leader=core.leader,
-                commit=core.commit,
+                commit_index=core.commit,
                 voters=[peer.id for peer in configuration.voters],
                 learners=[peer.id for peer in configuration.learners],
             )
-        await asyncio.sleep(LOOK_EVERY_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
 
 async def log_stalls(wal: "WalThread", delays: Histogram, logger: Logger) -> None:
     """Say when the disk or the process stood still: the usual reasons for an election."""
     while True:
-        await asyncio.sleep(LOOK_EVERY_S)
-        sync_s = max(wal.syncs.take_longest_s(), wal.oldest_sync_age_s())
-        delay_s = delays.take_longest_s()
-        if max(sync_s, delay_s) >= STALL_S:
-            logger.line("stalled", log_sync_s=round(sync_s, 3), event_loop_s=round(delay_s, 3))
-            await asyncio.sleep(STALLS_EVERY_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
+        sync_s = max(wal.syncs.take_max_s(), wal.oldest_sync_age_s())
+        delay_s = delays.take_max_s()
+        if max(sync_s, delay_s) >= STALL_THRESHOLD_S:
+            logger.event(
+                "stall_detected",
+                level="warning",
+                wal_fsync_s=round(sync_s, 3),
+                event_loop_delay_s=round(delay_s, 3),
+            )
+            await asyncio.sleep(STALL_LOG_INTERVAL_S)

@@ -13,7 +13,7 @@ from faunadb.ports import Files
 from faunadb.raft.events import LogRead, ReadLog
 
 
-class StoredLogThread:
+class LogReaderThread:
     """Implements `node.ports.StoredLog`.
 
     `call_soon_threadsafe` is the loop's, `act` lets something happen to the member there.
@@ -31,16 +31,16 @@ class StoredLogThread:
         self._call_soon_threadsafe, self._act, self._on_fatal = call_soon_threadsafe, act, on_fatal
         self._thread = ThreadPoolExecutor(1, "log-reader")
 
-    def read(self, wanted: ReadLog, done: Callable[[LogRead], None]) -> None:
-        self._thread.submit(self._read, wanted, done)
+    def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
+        self._thread.submit(self._read, request, done)
 
     def close(self) -> None:
         """End the thread; what was asked and not begun is not answered."""
         self._thread.shutdown(cancel_futures=True)
 
-    def _read(self, wanted: ReadLog, done: Callable[[LogRead], None]) -> None:
+    def _read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
         try:
-            read = self._reader.read(wanted)
+            read = self._reader.read(request)
             self._call_soon_threadsafe(partial(self._act, partial(done, read)))
-        except BaseException as problem:  # noqa: BLE001 - nothing may end this thread silently
-            self._on_fatal(problem)
+        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+            self._on_fatal(error)

@@ -13,32 +13,34 @@ import asyncio
 from collections.abc import AsyncGenerator, Iterator
 
 from faunadb.api.ports import LogStream
-from faunadb.disk.wal.reader import Piece, oldest_index, read_committed
-from faunadb.node.admin.models import Refused
-from faunadb.node.driver import Node
+from faunadb.disk.wal.reader import EntryBatch, oldest_index, read_committed
+from faunadb.node.admin.models import AdminError
+from faunadb.node.driver import MemberDriver
 from faunadb.ports import Files
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
 from faunadb.raft.records import encode_records
 
-PIECE_ENTRIES_MAX = 500  # about 1 ms of the event loop
-PIECE_BYTES_MAX = 256 * 1024
+BATCH_ENTRIES_MAX = 500  # about 1 ms of the event loop
+BATCH_BYTES_MAX = 256 * 1024
 
 
-async def open_log(node: Node | None, files: Files, start: int) -> LogStream:
-    """Open the log at entry `start`. Raises `Refused`: the member waits, or the entry is gone."""
+async def open_log_stream(node: MemberDriver | None, files: Files, start: int) -> LogStream:
+    """Open the log at entry `start`. Raises `AdminError`: the member waits, or the entry is gone."""
     if node is None:
-        raise Refused("waiting", "the directory is empty: init it or add it as a learner")
+        raise AdminError(
+            "waiting", "the data directory is empty; initialize this member or add it as a learner"
+        )
     core, identity = node.member.core, node.member.identity
     through = core.commit
     chunks = _from_memory(core, Index(start - 1), through)
     if start <= core.base.index:
         await chunks.aclose()
-        older = read_committed(files, Index(start), PIECE_BYTES_MAX)
-        piece = await asyncio.to_thread(next, older, None)
-        if piece is None:
-            raise await _gone(core, files, start)
-        chunks = _from_disk(core, older, piece, through)
+        batches = read_committed(files, Index(start), BATCH_BYTES_MAX)
+        batch = await asyncio.to_thread(next, batches, None)
+        if batch is None:
+            raise await _compacted_error(core, files, start)
+        chunks = _from_disk(core, batches, batch, through)
     return LogStream(
         incarnation=identity.incarnation,
         incarnation_salt=identity.incarnation_salt.hex(),
@@ -47,26 +49,26 @@ async def open_log(node: Node | None, files: Files, start: int) -> LogStream:
     )
 
 
-async def _gone(core: Core, files: Files, start: int) -> Refused:
+async def _compacted_error(core: Core, files: Files, start: int) -> AdminError:
     """Say where the log begins: on disk, or in memory where the segments do not lead on."""
     first = core.base.index + 1
     oldest = await asyncio.to_thread(oldest_index, files)
     if oldest is not None and oldest > start:
         first = min(first, oldest)
-    return Refused("log_gone", f"the log begins at {first} here", first=first)
+    return AdminError("log_gone", f"the log is compacted; the first index is {first}", first=first)
 
 
 async def _from_disk(
-    core: Core, older: Iterator[Piece], piece: Piece | None, through: Index
+    core: Core, batches: Iterator[EntryBatch], batch: EntryBatch | None, through: Index
 ) -> AsyncGenerator[bytes, None]:
     after = Index(0)
-    while piece is not None and piece.entries[0].index <= through:
-        wanted = [entry for entry in piece.entries if entry.index <= through]
-        yield await asyncio.to_thread(encode_records, wanted)
-        after = wanted[-1].index
+    while batch is not None and batch.entries[0].index <= through:
+        entries = [entry for entry in batch.entries if entry.index <= through]
+        yield await asyncio.to_thread(encode_records, entries)
+        after = entries[-1].index
         if after >= core.base.index:
             break
-        piece = await asyncio.to_thread(next, older, None)
+        batch = await asyncio.to_thread(next, batches, None)
     async for chunk in _from_memory(core, after, through):
         yield chunk
 
@@ -74,7 +76,7 @@ async def _from_disk(
 async def _from_memory(core: Core, after: Index, through: Index) -> AsyncGenerator[bytes, None]:
     while core.base.index <= after < through:
         entries = core.committed_after(
-            after, through, entries_max=PIECE_ENTRIES_MAX, bytes_max=PIECE_BYTES_MAX
+            after, through, entries_max=BATCH_ENTRIES_MAX, bytes_max=BATCH_BYTES_MAX
         )
         yield encode_records(entries)
         after = entries[-1].index

@@ -20,13 +20,13 @@ from pathlib import Path
 MIB = 1024 * 1024
 WORKER_BYTES_MIN = 96 * MIB  # an idle one has 40
 WORKER_BYTES_MAX = 768 * MIB
-ENCRYPTED_BYTES = 512 * 1024
+TLS_CONNECTION_BYTES = 512 * 1024
 CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
-GIVE_BACK_S = 10.0
-REUSED_BYTES_MAX = 4 * MIB  # a larger buffer is mapped by itself
-SPARE_BYTES_MAX = 8 * MIB  # free at the end of a heap: the copies of a few chunks
+TRIM_INTERVAL_S = 10.0
+MMAP_THRESHOLD_BYTES = 4 * MIB  # a larger buffer is mapped by itself
+TRIM_THRESHOLD_BYTES = 8 * MIB  # free at the end of a heap: the copies of a few chunks
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
-_LIMITS = ("memory.max", "memory/memory.limit_in_bytes")  # of cgroup v2 and v1
+_CGROUP_LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")  # of cgroup v2 and v1
 
 
 def worker_bytes_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
@@ -36,29 +36,29 @@ def worker_bytes_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
 
 def encrypted_connections_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
     """Return how many clients may be connected by TLS."""
-    room = _container_bytes(cgroups) // 4 // ENCRYPTED_BYTES
-    return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, room))
+    count = _container_bytes(cgroups) // 4 // TLS_CONNECTION_BYTES
+    return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, count))
 
 
-def reuse_buffers() -> None:
+def configure_malloc() -> None:
     """Let the next message have the memory of the last; nothing where the C library cannot."""
     libc = ctypes.CDLL(None)
     if hasattr(libc, "mallopt"):
-        libc.mallopt(_M_MMAP_THRESHOLD, REUSED_BYTES_MAX)
-        libc.mallopt(_M_TRIM_THRESHOLD, SPARE_BYTES_MAX)
+        libc.mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES)
+        libc.mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
 
 
-async def give_back() -> None:
+async def trim_heap_periodically() -> None:
     """Return free memory to the system again and again; nothing where the C library cannot."""
     libc = ctypes.CDLL(None)
     while hasattr(libc, "malloc_trim"):
-        await asyncio.sleep(GIVE_BACK_S)
+        await asyncio.sleep(TRIM_INTERVAL_S)
         await asyncio.to_thread(libc.malloc_trim, 0)
 
 
 def _container_bytes(cgroups: Path) -> int:
     """Return the container's limit, a huge number when it has none."""
-    for name in _LIMITS:
+    for name in _CGROUP_LIMIT_FILES:
         try:
             text = (cgroups / name).read_text().strip()
         except OSError:

@@ -15,72 +15,102 @@ from prometheus_client.core import (
     Metric,
 )
 
-from faunadb.api.transport.server_state import Hub
-from faunadb.histogram import BOUNDS_S, Histogram
+from faunadb.api.transport.server_state import ServerState
+from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.node.admin.models import DiskReport
-from faunadb.node.cluster.snapshot_scheduler import Stage
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.raft.events import Role
 from faunadb.server.runtime import RunningMember
 
 
 class _Collector:
-    def __init__(self, running: RunningMember | None, hub: Hub, disk: DiskReport) -> None:
+    def __init__(self, running: RunningMember | None, hub: ServerState, disk: DiskReport) -> None:
         self._running, self._hub, self._disk = running, hub, disk
 
     def collect(self) -> Iterator[Metric]:
         hub, disk = self._hub, self._disk
-        yield _gauge("connections", "Client connections.", hub.connections)
-        yield _gauge("streams", "Open streams of events.", hub.streams.count)
-        yield _gauge("requests_in_flight", "Requests taken.", hub.requests_in_flight)
-        yield CounterMetricFamily("faunadb_requests", "Requests.", value=float(hub.requests_total))
-        yield CounterMetricFamily("faunadb_faults", "Answers 500.", value=float(hub.faults_total))
-        yield _seconds(
+        yield _gauge("connections", "Open client connections.", hub.connections)
+        yield _gauge("streams", "Open event streams.", hub.streams.count)
+        yield _gauge(
+            "requests_in_flight", "Requests accepted and not yet answered.", hub.requests_in_flight
+        )
+        yield CounterMetricFamily(
+            "faunadb_requests",
+            "Client requests received, including rejected ones.",
+            value=float(hub.requests_total),
+        )
+        yield CounterMetricFamily(
+            "faunadb_internal_errors",
+            "Requests that failed with HTTP status 500.",
+            value=float(hub.internal_errors_total),
+        )
+        yield _histogram(
             "request_duration",
-            "From the whole request to the beginning of its answer.",
+            "Time from receiving a complete request to starting its response.",
             hub.durations,
         )
-        yield _gauge("disk_free_bytes", "Free bytes of the file system.", disk.free_bytes)
-        yield _gauge("state_bytes", "Size of the state.", disk.state_bytes)
-        yield _gauge("log_bytes", "Size of the log's files.", disk.log_bytes)
+        yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
+        yield _gauge(
+            "db_size_bytes", "Size of the database, including MVCC history.", disk.state_bytes
+        )
+        yield _gauge("wal_size_bytes", "Total size of the WAL segment files.", disk.log_bytes)
         if self._running is not None:
-            yield from _member(self._running)
+            yield from _member_metrics(self._running)
 
 
-def _member(running: RunningMember) -> Iterator[Metric]:
+def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     member = running.node.member
     core = member.core
-    yield _gauge("term", "Term of consensus.", core.term)
-    yield _gauge("is_leader", "1 on the leader.", core.role is Role.LEADER)
-    yield _gauge("has_leader", "1 while a leader is known.", core.leader != 0)
-    yield _gauge("last_index", "Last index of the log.", core.last.index)
-    yield _gauge("commit_index", "Commit index.", core.commit)
-    yield _gauge("applied_index", "Last applied index.", member.state.applied)
-    yield _gauge("uncommitted_bytes", "Bytes proposed, not committed.", core.uncommitted_bytes)
-    yield _gauge("queries_pending", "Queries not answered.", member.gateway.pending_count)
-    yield _gauge("members_diverged", "Members whose state differs.", len(member.diverged))
-    yield _gauge("clocks_off", "Voters whose clock is off.", len(member.clocks_off))
-    yield _gauge("open_for_clients", "1 when clients may write.", member.state.is_open)
+    yield _gauge("term", "Current Raft term.", core.term)
+    yield _gauge("is_leader", "1 if this member is the leader.", core.role is Role.LEADER)
+    yield _gauge("has_leader", "1 if this member knows the leader.", core.leader != 0)
+    yield _gauge("last_index", "Index of the last entry in the Raft log.", core.last.index)
+    yield _gauge("commit_index", "Index of the last committed log entry.", core.commit)
+    yield _gauge("applied_index", "Index of the last applied log entry.", member.state.applied)
     yield _gauge(
-        "taking_snapshot", "1 while it takes one.", running.snapshots.stage is Stage.TAKING
+        "uncommitted_bytes",
+        "Size of the entries that this leader has proposed and not yet committed.",
+        core.uncommitted_bytes,
     )
-    yield _seconds(
-        "log_sync_duration", "Writing and syncing a batch of the log.", running.wal.syncs
+    yield _gauge(
+        "queries_pending", "Queries waiting for evaluation or commit.", member.router.pending_count
     )
-    yield _seconds("event_loop_delay", "How late a tick of consensus came.", running.node.delays)
+    yield _gauge(
+        "members_diverged",
+        "Members whose state hash differs from this member's.",
+        len(member.diverged),
+    )
+    yield _gauge(
+        "clock_skewed_members",
+        "Voters whose clock is more than 1 s off. Reported by the leader.",
+        len(member.clock_skewed_voters),
+    )
+    yield _gauge("accepting_writes", "1 if client writes are enabled.", member.state.is_open)
+    yield _gauge(
+        "snapshot_in_progress",
+        "1 while this member is taking a snapshot.",
+        running.snapshots.stage is SnapshotStage.TAKING,
+    )
+    yield _histogram(
+        "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs
+    )
+    yield _histogram(
+        "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.node.delays
+    )
 
 
-def _seconds(name: str, text: str, histogram: Histogram) -> Metric:
+def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
     counts = accumulate(histogram.counts)
-    bounds = (*map(str, BOUNDS_S), "+Inf")
+    bounds = (*map(str, BUCKET_BOUNDS_S), "+Inf")
     return HistogramMetricFamily(
         f"faunadb_{name}_seconds",
-        text,
+        help_text,
         buckets=list(zip(bounds, map(float, counts), strict=True)),
         sum_value=histogram.sum_s,
     )
 
 
-def render_metrics(running: RunningMember | None, hub: Hub, disk: DiskReport) -> bytes:
+def render_metrics(running: RunningMember | None, hub: ServerState, disk: DiskReport) -> bytes:
     """Return the text for a scrape."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(running, hub, disk))
@@ -88,5 +118,5 @@ def render_metrics(running: RunningMember | None, hub: Hub, disk: DiskReport) ->
     return generate_latest(registry)
 
 
-def _gauge(name: str, text: str, value: float) -> GaugeMetricFamily:
-    return GaugeMetricFamily(f"faunadb_{name}", text, value=float(value))
+def _gauge(name: str, help_text: str, value: float) -> GaugeMetricFamily:
+    return GaugeMetricFamily(f"faunadb_{name}", help_text, value=float(value))

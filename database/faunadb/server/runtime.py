@@ -4,7 +4,7 @@
     stop      transfer leadership, drain clients, end the log, sync, say that it was clean
     fatal     an error after which nothing may be said any more ends the process at once
 
-Trap: whatever touches the member goes through `Node.act`, one turn at a time.
+Trap: whatever touches the member goes through `MemberDriver.act`, one turn at a time.
 """
 
 import asyncio
@@ -25,33 +25,33 @@ from faunadb.fql.executor.cursors import KEY_BYTES
 from faunadb.net.tls import split_name
 from faunadb.node.admin.models import ClientCluster, ClientMember
 from faunadb.node.applied_state import AppliedState
-from faunadb.node.driver import Node
+from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
-from faunadb.node.query.engine import Language
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.request import Query, Reply
-from faunadb.node.query.subscriptions import Follower
+from faunadb.node.query.subscriptions import Subscriber
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
 from faunadb.raft.core import Core
 from faunadb.raft.events import Role, Token
 from faunadb.raft.state import CoreConfig, Restored
-from faunadb.server.bootstrap import Opening
+from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
-from faunadb.server.log import FaultLog, Logger
-from faunadb.server.log_reader_thread import StoredLogThread
+from faunadb.server.log import InternalErrorLog, Logger
+from faunadb.server.log_reader_thread import LogReaderThread
 from faunadb.server.settings import MemberSettings
-from faunadb.server.snapshot_manager import SnapshotKeeper, Transfer
-from faunadb.server.system import SystemChance, SystemClock
-from faunadb.store.changes import Stretch
+from faunadb.server.snapshot_manager import SnapshotManager, Transfer
+from faunadb.server.system import SystemClock, SystemRandom
+from faunadb.store.changes import KeyRange
 from faunadb.store.keyspace.ports import KeyValue
 
-TRANSFER_S = 1.0
+TRANSFER_TIMEOUT_S = 1.0
 # New containers before the collector looks: far more than all requests under way hold. They leave
 # next to no cycles, and what it finds costs a fifth of a write when it looks every 700.
-COLLECT_AFTER = (50_000, 20, 50)
+GC_THRESHOLDS = (50_000, 20, 50)
 POLL_S = 0.005
-FULL_BYTES = 1024 * 1024  # free at most; LMDB calls a write that only half fits an I/O error
-VOLUME_FULL = "No space left on the volume: enlarge it, or remove what else lies there."
+DISK_FULL_BYTES = 1024 * 1024  # free at most; LMDB calls a write that only half fits an I/O error
+VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated files from it."
 
 
 class RunningMember:
@@ -60,50 +60,50 @@ class RunningMember:
     def __init__(
         self,
         settings: MemberSettings,
-        opening: Opening,
+        opener: DirectoryOpener,
         opened: tuple[DataDirectory, Restored],
         peers: Peers,
         transfer: Transfer | None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        self._files = opening.files
+        self._files = opener.files
         self.directory, restored = opened
         identity = self.directory.identity
-        clock, chance = SystemClock(), SystemChance()
-        process = chance.bytes(16)
+        clock, random = SystemClock(), SystemRandom()
+        process = random.bytes(16)
         logger = Logger(settings.log_format, settings.name)
         key, incarnation = cursor_key(settings), incarnation_bytes(identity)
         self.workers = WorkerPool(
             worker_command(settings, incarnation),
             key,
-            self._where,
+            self._worker_state,
             clock,
             self._act,
-            ended=self._free_readers,
+            ended=self._release_stale_readers,
         )
         self.state = AppliedState(
             self.directory.engine,
-            Language(key, incarnation, chance.bytes, FaultLog(logger)),
+            QueryEngine(key, incarnation, random.bytes, InternalErrorLog(logger)),
             self.workers,
             clock,
             process,
         )
         self.wal = WalThread(
-            self.directory.wal, self._loop.call_soon_threadsafe, self._persisted, self.fatal
+            self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
         )
-        self._stored_log = StoredLogThread(
-            opening.files, self._loop.call_soon_threadsafe, self._act, self.fatal
+        self._stored_log = LogReaderThread(
+            opener.files, self._loop.call_soon_threadsafe, self._act, self.fatal
         )
         self._flusher = Flusher(
-            lambda: self.directory.engine, self.directory.disown_state, self.fatal
+            lambda: self.directory.engine, self.directory.invalidate_state, self.fatal
         )
-        self.snapshots = SnapshotKeeper(
+        self.snapshots = SnapshotManager(
             self.directory,
-            opening.files,
+            opener.files,
             self.wal,
             self._flusher,
             transfer=transfer,
-            swapped=self._swapped,
+            swapped=self._on_state_swapped,
             act=self._act,
             on_fatal=self.fatal,
         )
@@ -116,27 +116,27 @@ class RunningMember:
             peers=peers,
             snapshots=self.snapshots,
             clock=clock,
-            chance=chance,
+            random=random,
             process=process,
         )
-        self.node = Node(member, clock, self.fatal)
+        self.node = MemberDriver(member, clock, self.fatal)
 
     async def run(self) -> None:
         """Tick, work and keep snapshots until cancelled."""
         gc.freeze()  # code and schema stay: no need to look at them again and again
-        gc.set_threshold(*COLLECT_AFTER)
+        gc.set_threshold(*GC_THRESHOLDS)
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.node.tick_for_ever())
+            group.create_task(self.node.run_ticker())
             group.create_task(self.workers.run())
             group.create_task(self.snapshots.run())
 
-    async def hand_over(self) -> None:
+    async def transfer_leadership(self) -> None:
         """Give leadership to another voter, if there is one, before stopping."""
         member = self.node.member
         if member.leadership is None or len(member.core.configuration[1].voters) < 2:
             return
-        self.node.act(member.transfer)
-        deadline = self._loop.time() + TRANSFER_S
+        self.node.act(member.transfer_leadership)
+        deadline = self._loop.time() + TRANSFER_TIMEOUT_S
         while member.core.role is Role.LEADER and self._loop.time() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
 
@@ -148,19 +148,19 @@ class RunningMember:
         self._flusher.stop()
         self.directory.close_cleanly()
 
-    def fatal(self, problem: BaseException) -> None:
+    def fatal(self, error: BaseException) -> None:
         """Crash: nothing that this process would say after it can be believed.
 
         A state that is corrupt is built anew at the next start.
         """
-        sys.stderr.write("".join(traceback.format_exception(problem)))
-        code, reason, detail = IO_ERROR, type(problem).__name__.lower(), str(problem)
-        if isinstance(problem, Corrupt):
-            code, reason, detail = IDENTITY_OR_CORRUPTION, problem.reason, problem.detail
-            if problem.reason == "state":
-                self.directory.disown_state()
-        elif isinstance(problem, OSError) and self._free_bytes() < FULL_BYTES:
-            detail += f". {VOLUME_FULL}"
+        sys.stderr.write("".join(traceback.format_exception(error)))
+        code, reason, detail = IO_ERROR, type(error).__name__.lower(), str(error)
+        if isinstance(error, Corrupt):
+            code, reason, detail = IDENTITY_OR_CORRUPTION, error.reason, error.detail
+            if error.reason == "state":
+                self.directory.invalidate_state()
+        elif isinstance(error, OSError) and self._free_bytes() < DISK_FULL_BYTES:
+            detail += f". {VOLUME_FULL_HINT}"
         with contextlib.suppress(SystemExit):
             fail(code, reason, detail)
         sys.stderr.flush()
@@ -175,24 +175,24 @@ class RunningMember:
     def _act(self, event: Callable[[], None]) -> None:
         self.node.act(event)
 
-    def _persisted(self, tokens: Sequence[Token]) -> None:
+    def _on_persisted(self, tokens: Sequence[Token]) -> None:
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:
-                self._restart_recorded(token)
+                self._on_restart_recorded(token)
         if written:
             self.node.persisted(written)
 
-    def _restart_recorded(self, token: Token) -> None:
+    def _on_restart_recorded(self, token: Token) -> None:
         self.node.act(lambda: self.snapshots.restart_recorded(token))
 
-    def _swapped(self, kv: KeyValue) -> None:
+    def _on_state_swapped(self, kv: KeyValue) -> None:
         self.state.reopen(kv)
 
-    def _free_readers(self) -> None:
+    def _release_stale_readers(self) -> None:
         self.directory.engine.reader_check()
 
-    def _where(self) -> tuple[str, int]:
+    def _worker_state(self) -> tuple[str, int]:
         path: str = getattr(self.directory.engine, "path", "")
         return path, self.state.worker_number
 
@@ -205,30 +205,37 @@ class MemberDatabase:
         self.running: RunningMember | None = None
 
     @property
-    def node(self) -> Node | None:
+    def node(self) -> MemberDriver | None:
         return self.running.node if self.running is not None else None
 
     def submit(self, query: Query, reply: Reply) -> None:
         if self.running is None:
-            reply(TooManyPending("This member waits to be added to a cluster.", retry_after_s=1))
+            reply(
+                TooManyPending(
+                    "This member has not joined a cluster yet. Retry, or use another member.",
+                    retry_after_s=1,
+                )
+            )
         else:
             self.running.node.submit(query, reply)
 
     def read_here(self, query: Query, reply: Reply) -> None:
         running = self.running
-        assert running is not None, "a stream begins with a query"
+        assert running is not None, "a stream is opened by a query, which needs a running member"
         running.node.act(lambda: running.state.read_here(query, reply))
 
     def applied_ts(self) -> int:
         return self.running.state.last_ts if self.running is not None else 0
 
-    def watch(self, stretch: Stretch, follower: Follower) -> None:
-        assert self.running is not None, "a stream begins with a query"
-        self.running.state.followers.add(stretch, follower)
+    def watch(self, stretch: KeyRange, follower: Subscriber) -> None:
+        assert self.running is not None, (
+            "a stream is opened by a query, which needs a running member"
+        )
+        self.running.state.subscriptions.add(stretch, follower)
 
-    def unwatch(self, stretch: Stretch, follower: Follower) -> None:
+    def unwatch(self, stretch: KeyRange, follower: Subscriber) -> None:
         if self.running is not None:
-            self.running.state.followers.remove(stretch, follower)
+            self.running.state.subscriptions.remove(stretch, follower)
 
     def members(self) -> ClientCluster | None:
         """Return whom clients may ask; all members use the same client port."""
@@ -237,7 +244,7 @@ class MemberDatabase:
         if running is None or configuration is None:
             return None
         leader = running.node.member.leader
-        found = tuple(
+        members = tuple(
             ClientMember(
                 id=peer.id,
                 name=peer.name,
@@ -245,11 +252,11 @@ class MemberDatabase:
                 role="voter" if configuration.is_voter(peer.id) else "learner",
                 leader=peer.id == leader,
             )
-            for peer in configuration.everyone()
+            for peer in configuration.all_peers()
         )
         voters, member = len(configuration.voters), running.node.member
         cluster_id = member.identity.cluster_id.hex()
-        return ClientCluster(cluster_id, voters, len(found) - voters, found, member.now_us())
+        return ClientCluster(cluster_id, voters, len(members) - voters, members, member.now_us())
 
     def ping(self, scope: str) -> bool:
         if scope == "node":

@@ -14,30 +14,40 @@ from concurrent.futures import Executor
 from faunadb.disk.lmdb_engine import scrub
 from faunadb.disk.ports import Engine
 
-SLICE_PAIRS = 256
-EVERY_S = 0.25
-REST_S = 3600.0
+BATCH_PAIRS = 256
+BATCH_INTERVAL_S = 0.25
+SCAN_INTERVAL_S = 3600.0
 
 
 class Scrubber:
     """Walks over the present `engine`; `run` raises `Corrupt` when something does not match."""
 
     def __init__(
-        self, engine: Callable[[], Engine], *, every_s: float = EVERY_S, rest_s: float = REST_S
+        self,
+        engine: Callable[[], Engine],
+        *,
+        batch_interval_s: float = BATCH_INTERVAL_S,
+        scan_interval_s: float = SCAN_INTERVAL_S,
     ) -> None:
-        self._engine, self._every_s, self._rest_s = engine, every_s, rest_s
-        self.passes = 0
+        self._engine, self._batch_interval_s, self._scan_interval_s = (
+            engine,
+            batch_interval_s,
+            scan_interval_s,
+        )
+        self.completed_scans = 0
 
-    async def run(self, threads: Executor) -> None:
-        """Scrub until cancelled, on one of `threads`."""
+    async def run(self, executor: Executor) -> None:
+        """Scrub until cancelled, on one of `executor`."""
         loop = asyncio.get_running_loop()
-        at: bytes | None = b""
+        next_key: bytes | None = b""
         while True:
-            at = await loop.run_in_executor(threads, self._slice, at or b"")
-            if at is None:
-                self.passes += 1
-            await asyncio.sleep(self._rest_s if at is None else self._every_s)
+            next_key = await loop.run_in_executor(executor, self._scrub_batch, next_key or b"")
+            if next_key is None:
+                self.completed_scans += 1
+            await asyncio.sleep(
+                self._scan_interval_s if next_key is None else self._batch_interval_s
+            )
 
-    def _slice(self, start: bytes) -> bytes | None:
+    def _scrub_batch(self, start: bytes) -> bytes | None:
         with self._engine().read() as reader:
-            return scrub(reader, start, SLICE_PAIRS)
+            return scrub(reader, start, BATCH_PAIRS)

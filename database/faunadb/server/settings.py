@@ -20,7 +20,7 @@ class Address:
         """Read `host:port`. Raises ValueError with a sentence."""
         host, colon, port = text.rpartition(":")
         if not colon or not port.isdigit() or int(port) > 65535:
-            raise ValueError(f"{text!r} is not host:port")
+            raise ValueError(f"expected HOST:PORT, got {text!r}")
         return cls(host.strip("[]") or "0.0.0.0", int(port))  # noqa: S104 - asked for
 
     def __str__(self) -> str:
@@ -29,13 +29,13 @@ class Address:
 
 @dataclass(frozen=True)
 class RecoverSingle:
-    """Begin the member's own incarnation as its only voter, from `source` (SAFETY 25).
+    """Begin the member's own incarnation as its only voter, from `from_incarnation` (SAFETY 25).
 
-    Its timestamps start above `floor_us`, too: what is known of the lost members.
+    Its timestamps start above `min_timestamp_us`, too: what is known of the lost members.
     """
 
-    source: int
-    floor_us: int = 0
+    from_incarnation: int
+    min_timestamp_us: int = 0
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,6 @@ class MemberSettings:
     peer_listen: Address | None = None
     tls_dir: Path | None = None
     client_tls_dir: Path | None = None  # None: the client port is plain HTTP
-    seeds: tuple[str, ...] = ()
     pod_uid: str | None = None
     log_format: str = "text"
     recovery: RecoverSingle | None = None

@@ -1,50 +1,44 @@
-"""Snapshots of a running member: taken when due, sent to who is behind, installed when received.
+"""Background tasks that take, send, install and scrub the snapshots of a running member.
 
-Copying, hashing and verifying happen on one thread of their own; the event loop only hears of
-the end. One thing at a time: a copy that is taken, or one that is sent.
+`SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
+steps (copying, hashing, verifying) on one dedicated thread, so they never overlap and never block
+the event loop. Snapshots are sent to one member at a time.
 
-    install   the received directory is durable → the log records a restart → a state is built
-              from it → it is swapped in → the core is told (SAFETY 17; each step may be the last
-              before a crash)
-
-Trap: the engine that was swapped out is closed, so it must have no reader: the member has ended
-its views by then, and whatever else reads it does so on our one thread.
+Note: installing a snapshot closes the previous storage engine, which must have no readers by then.
+The member has already closed its read views, and every other reader runs on the snapshot thread.
 """
 
 import asyncio
-import errno
-from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Protocol
 
-from faunadb.disk.directory import Built, DataDirectory
+from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
-from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.space import Admission, Space, admit
-from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SEGMENT_BYTES
 from faunadb.errors import Corrupt
-from faunadb.node.cluster.snapshot_scheduler import Stage
-from faunadb.ports import Files, Log, LogRestart
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
+from faunadb.ports import Files, Log
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.server.scrubber import Scrubber
+from faunadb.server.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue
-
-LOG_ENTRIES_KEPT = 50_000  # in memory: ten seconds of a busy cluster cost no reading
-MARK_EVERY_BYTES = 1024 * 1024
 
 
 class Transfer(Protocol):
-    """Sends one snapshot over its own connection; returns whether it was received whole."""
+    """Sends a snapshot over a dedicated connection and returns whether the peer stored it."""
 
     def __call__(self, to: MemberId, snapshot: Snapshot) -> Awaitable[bool]: ...
 
 
-class SnapshotKeeper:
-    """Implements `member.SnapshotService`. `run` is to be a task of the program."""
+class SnapshotManager:
+    """The server's implementation of `SnapshotService`. `run` must be running as a task.
+
+    `transfer` is None for a member without peers. `swapped` receives the new state after an
+    install. `act` runs a callback in the member's context. `on_fatal` must end the process.
+    """
 
     def __init__(
         self,
@@ -58,214 +52,136 @@ class SnapshotKeeper:
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
     ) -> None:
-        self._directory, self._files, self._log, self._flusher = directory, files, log, flusher
+        self._policy = SnapshotPolicy(directory, files, log)
+        self._directory, self._flusher = directory, flusher
         self._transfer, self._swapped = transfer, swapped
-        self._act, self._fatal = act, on_fatal
-        self._threads = ThreadPoolExecutor(1, "snapshots")
+        self._act, self._on_fatal = act, on_fatal
+        self._executor = ThreadPoolExecutor(1, "snapshots")
         self._scrubber = Scrubber(lambda: directory.engine)
-        self._due = asyncio.Event()
-        self._asked: list[asyncio.Future[bool]] = []
-        self._sends: asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]] = asyncio.Queue(64)
-        self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
-        self._recorded: asyncio.Queue[int] = asyncio.Queue()  # the core installs one at a time
-        self._restarts = 0
-        self._is_taking = False
-        self._snapshot_written_bytes = -self._written_before()
-        self._marks = deque[tuple[Index, int]]([(Index(0), 0)])  # applied, and written by then
-        self._admission: Admission | None = None  # the first tick says
-        self.sending: MemberId = MemberId(0)
-        self._sent: Index | None = None  # the log goes on from there for who receives it
+        self._has_work = asyncio.Event()
+        self._take_requests: list[asyncio.Future[bool]] = []
+        self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
+        self._restarts = asyncio.Queue[Token]()  # bounded by Raft: one install at a time
 
-    def _written_before(self) -> int:
-        """Return how much log earlier lives of this member left behind the newest snapshot.
+    # ------------------------------------------------------------ SnapshotService
 
-        A member that is often restarted would never have one due, and keep its log for ever.
-        """
-        newest = self._directory.snapshots.newest()
-        return self._directory.wal.bytes_after(newest.id.index if newest else Index(0))
-
-    # ------------------------------------------------------------ what the member asks
-
-    def send(self, wanted: SendSnapshot, done: Callable[[bool], None]) -> None:
+    def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        """Queue a transfer. `done` is called once, with whether the peer stored the snapshot."""
         try:
-            self._sends.put_nowait((wanted, done))
+            self._sends.put_nowait((request, done))
         except asyncio.QueueFull:
-            done(False)  # noqa: FBT003 - the shape of the port
+            done(False)  # noqa: FBT003 - the callback takes a positional flag
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        self._restarts += 1
-        token = Token(meta.id.term, -self._restarts)
-        self._installs[token.sequence] = (meta, done)
-        self._log.submit(LogRestart(token, meta.id))
-
-    def restart_recorded(self, token: Token) -> None:
-        """The log recorded the restart that `install` asked for: the state can be built."""
-        self._recorded.put_nowait(token.sequence)
+        """Start replacing the state with a received snapshot. `done` is called after the swap."""
+        self._policy.begin_install(meta, done)
 
     @property
-    def stage(self) -> Stage:
-        if self._is_taking:
-            return Stage.TAKING
-        return Stage.DUE if self._admission and self._admission.snapshot_due else Stage.IDLE
+    def stage(self) -> SnapshotStage:
+        return self._policy.stage
 
-    def tick(self, applied: Index, *, has_turn: bool) -> Index:
-        engine, snapshots = self._directory.engine, self._directory.snapshots
-        space = Space(
-            older_snapshot=snapshots.older_bytes(),  # first: what goes meanwhile is free then
-            free=self._files.free_bytes(),
-            state=engine.data_bytes(),
-            log_since_snapshot=engine.written_bytes() - self._snapshot_written_bytes,
-            segment=SEGMENT_BYTES,
-            spare_ready=not self._directory.wal.needs_spare(),
-            copied=snapshots.copied_bytes() if self._is_taking else 0,
-        )
-        self._admission = admit(space)
-        begins = has_turn or not self._admission.snapshot_may_wait
-        if (self._admission.snapshot_due and begins) or self._admission.drop_older_snapshot:
-            self._due.set()
-        cut = snapshots.cut_index()
-        if self._sent is not None and self._admission.ordinary_writes:
-            cut = min(cut, self._sent)  # clients come first: who receives it would get another one
-        if cut:
-            self._log.cut(cut)
-        return self._short_absence(applied, engine.written_bytes())
-
-    def _short_absence(self, applied: Index, written: int) -> Index:
-        """Return the entry after which a member is not far behind: by number, and by size."""
-        marks = self._marks
-        if written < marks[-1][1]:  # another state was swapped in
-            marks.clear()
-        if not marks or written - marks[-1][1] >= MARK_EVERY_BYTES:
-            marks.append((applied, written))
-        while len(marks) > 1 and written - marks[1][1] >= LOG_MEMORY_BYTES:
-            marks.popleft()
-        index, then = marks[0]
-        large = index if written - then >= LOG_MEMORY_BYTES else 0
-        return Index(max(0, applied - LOG_ENTRIES_KEPT, large))
+    def tick(self, applied: Index, *, may_start: bool) -> Index:
+        """Start pending snapshot work. Return the last index that may leave the in-memory log."""
+        result = self._policy.tick(applied, may_start=may_start)
+        if result.has_work:
+            self._has_work.set()
+        return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
-        """Say whether the disk has space; deletes may use the last reserve (SAFETY 21)."""
-        admission = self._admission
-        if admission is None:
-            return True
-        return admission.reserved_writes if only_deletes else admission.ordinary_writes
+        return self._policy.may_write(only_deletes=only_deletes)
+
+    # ------------------------------------------------------------ for the server
+
+    def restart_recorded(self, token: Token) -> None:
+        """Continue an install after the WAL has persisted its restart record."""
+        self._restarts.put_nowait(token)
+
+    @property
+    def sending(self) -> MemberId:
+        """The member that is receiving a snapshot, or 0."""
+        return self._policy.sending_to
 
     def newest(self) -> SnapshotMeta | None:
-        """Return the newest snapshot for `GET /cluster`."""
-        found = self._directory.snapshots.newest()
-        return found.meta if found is not None else None
+        """Return the metadata of the newest retained snapshot, if there is one."""
+        snapshot = self._directory.snapshots.newest()
+        return snapshot.meta if snapshot is not None else None
 
     async def take_now(self) -> bool:
-        """Take a snapshot of what is applied now, unless the newest one is that already.
+        """Take a snapshot of the applied state, unless the newest one is already up to date.
 
-        Says False when the disk has no room for it, or the state grew too fast to be copied.
+        Return False if disk space is too low, the state grew too fast to be copied, or a received
+        snapshot is being installed.
         """
-        asked: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-        self._asked.append(asked)
-        self._due.set()
-        return await asked
+        request: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._take_requests.append(request)
+        self._has_work.set()
+        return await request
 
-    # ------------------------------------------------------------ the tasks
+    # ------------------------------------------------------------ background tasks
 
     async def run(self) -> None:
-        """Take, send, install and scrub until cancelled; what goes wrong is fatal."""
+        """Run the background tasks until cancelled. Corruption and I/O errors are fatal."""
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.TaskGroup() as group:
                 for work in (
-                    self._take_when_due(loop),
-                    self._send_when_asked(loop),
-                    self._install_when_recorded(loop),
-                    self._scrubber.run(self._threads),
+                    self._take_loop(loop),
+                    self._send_loop(loop),
+                    self._install_loop(loop),
+                    self._scrubber.run(self._executor),
                 ):
-                    group.create_task(self._guarded(work))
+                    group.create_task(self._report_fatal_errors(work))
         finally:
             self._directory.snapshots.stop()
-            self._threads.shutdown(wait=True)
+            self._executor.shutdown(wait=True)
 
-    async def _take_when_due(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _take_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            await self._due.wait()
-            self._due.clear()
-            asked, self._asked = self._asked, []
-            admission, taken = self._admission, False
-            if admission is not None and admission.drop_older_snapshot:
-                await loop.run_in_executor(self._threads, self._directory.snapshots.drop_older)
-            has_room = admission is not None and admission.ordinary_writes
-            if (admission is not None and admission.snapshot_due) or (asked and has_room):
-                taken = await loop.run_in_executor(self._threads, self._take)
-            for each in asked:
-                if not each.done():
-                    each.set_result(taken)
-            if not self._asked:
-                self._due.clear()  # ticks meanwhile judged by what was before; the next one knows
+            await self._has_work.wait()
+            self._has_work.clear()
+            requests, self._take_requests = self._take_requests, []
+            plan, result = self._policy.plan_work(requested=bool(requests)), None
+            if plan.drop_older:
+                await loop.run_in_executor(self._executor, self._policy.drop_older)
+            if plan.take:
+                result = await loop.run_in_executor(self._executor, self._policy.take)
+            for request in requests:
+                if not request.done():
+                    request.set_result(result is not None)
+            if not self._take_requests:
+                # Ticks during the work saw stale sizes. Let the next tick decide again.
+                self._has_work.clear()
 
-    async def _send_when_asked(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _send_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            wanted, done = await self._sends.get()
-            snapshot = self._directory.snapshots.find(wanted.index_min)
+            request, done = await self._sends.get()
+            snapshot = self._policy.find(request)
             if snapshot is None:
-                await loop.run_in_executor(self._threads, self._take)
-                snapshot = self._directory.snapshots.find(wanted.index_min)
+                await loop.run_in_executor(self._executor, self._policy.take)
+                snapshot = self._policy.find(request)
             ok = False
             if snapshot is not None and self._transfer is not None:
-                self.sending, self._sent = wanted.to, snapshot.id.index
+                self._policy.begin_send(request.to, snapshot)
                 try:
-                    ok = await self._transfer(wanted.to, snapshot)
+                    ok = await self._transfer(request.to, snapshot)
                 finally:
-                    self.sending, self._sent = MemberId(0), None
-            self._report(done, ok=ok)
+                    self._policy.end_send()
+            self._act(partial(done, ok))
 
-    async def _install_when_recorded(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _install_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
-            meta, done = self._installs[sequence := await self._recorded.get()]
-            built = await loop.run_in_executor(self._threads, self._directory.build_state, meta.id)
-            self._act(partial(self._swap, built, done))
-            del self._installs[sequence]
-            await loop.run_in_executor(self._threads, self._remove_old)
+            token = await self._restarts.get()
+            built = await loop.run_in_executor(self._executor, self._policy.build_state, token)
+            self._act(partial(self._policy.swap_state, token, built, self._swapped))
+            self._policy.end_install(token)
+            await loop.run_in_executor(self._executor, self._remove_old_state)
 
-    def _remove_old(self) -> None:
-        with self._flusher.paused():  # it may be syncing what is closed here
+    def _remove_old_state(self) -> None:
+        with self._flusher.paused():  # the flusher may be syncing the engine that is closed here
             self._directory.remove_old()
 
-    def _swap(self, built: Built, done: Callable[[], None]) -> None:
-        self._swapped(self._directory.swap_state(built))
-        self._snapshot_written_bytes = 0
-        done()
-
-    async def _guarded(self, work: Coroutine[None, None, None]) -> None:
+    async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:
         try:
             await work
-        except (Corrupt, OSError) as problem:
-            self._fatal(problem)
-
-    def _report(self, done: Callable[[bool], None], *, ok: bool) -> None:
-        self._act(lambda: done(ok))
-
-    def _take(self) -> bool:
-        if self._installs:
-            return False  # what is applied here is about to be replaced
-        self._is_taking = True
-        try:
-            return self._copy_and_verify()
-        finally:
-            self._is_taking = False
-
-    def _copy_and_verify(self) -> bool:
-        snapshots, engine = self._directory.snapshots, self._directory.engine
-        written = engine.written_bytes()
-        try:
-            snapshots.take(engine)
-        except CopyAborted:
-            if not snapshots.is_stopping:  # else the next start has the time for it
-                snapshots.discard_partial()
-            return False  # too many writes meanwhile; it is still due
-        except OSError as problem:
-            if problem.errno != errno.ENOSPC:
-                raise
-            snapshots.discard_partial()
-            return False
-        self._snapshot_written_bytes = written
-        snapshots.verify_all()
-        snapshots.prune()
-        return True
+        except (Corrupt, OSError) as error:
+            self._on_fatal(error)

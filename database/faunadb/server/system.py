@@ -14,7 +14,7 @@ class SystemClock:
         return time.time_ns() // 1000
 
 
-class SystemChance:
+class SystemRandom:
     """Implements `ports.Chance`; `bytes` are fit for secrets."""
 
     def __init__(self) -> None:

@@ -32,23 +32,23 @@ from faunadb.fql.runtime.budget import (
     Budget,
     OverBudget,
 )
-from faunadb.model.codec import Answer
-from faunadb.node.query.engine import At, Language
-from faunadb.node.query.feeds import DEADLINE_SHARE
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.feeds import DEADLINE_FRACTION
 from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
-from faunadb.node.routing.error_codec import encode_fault
-from faunadb.node.workers.protocol import LENGTH, Job, JobDone, decode_job, encode_frame
-from faunadb.server.log import FaultLog, Logger
+from faunadb.node.routing.error_codec import encode_refusal
+from faunadb.node.workers.protocol import LENGTH, Job, JobResult, decode_job, encode_frame
+from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.memory import worker_bytes_max
-from faunadb.server.system import SystemChance, SystemClock
+from faunadb.server.system import SystemClock, SystemRandom
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import SchemaOf
 
 _PR_SET_PDEATHSIG = 1
-_COMPUTES_S = 0.015  # between two rests
-_REST_SHARE = 1 / 3  # of the time computed
-_REST_S_MAX = 0.01
+_RUN_SLICE_S = 0.015  # between two rests
+_SLEEP_RATIO = 1 / 3  # of the time computed
+_SLEEP_S_MAX = 0.01
 
 
 def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
@@ -61,29 +61,29 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
     cursor_key = sys.stdin.buffer.read(KEY_BYTES)
-    language = Language(cursor_key, incarnation, SystemChance().bytes, FaultLog(logger))
+    language = QueryEngine(cursor_key, incarnation, SystemRandom().bytes, InternalErrorLog(logger))
     worker = _Worker(data_dir, language)
     thread = threading.Thread(target=worker.serve)
     thread.start()
-    _watch(worker, thread)
+    _supervise(worker, thread)
 
 
-def _watch(worker: "_Worker", thread: threading.Thread) -> None:
+def _supervise(worker: "_Worker", thread: threading.Thread) -> None:
     """Let nothing be held for long by a query that computes: neither a state nor a processor."""
     usleep = ctypes.PyDLL(None).usleep  # it keeps the interpreter's lock, so that all threads rest
-    used_s = rested_s = time.process_time()
+    used_s = last_sleep_s = time.process_time()
     while thread.is_alive():
-        worker.give_back_if_old()
+        worker.release_if_expired()
         before_s, used_s = used_s, time.process_time()
-        thread.join(SLICE_S / 2 if used_s == before_s else _COMPUTES_S)
+        thread.join(SLICE_S / 2 if used_s == before_s else _RUN_SLICE_S)
         if worker.is_evaluating and len(os.sched_getaffinity(0)) == 1:
-            owed_s = (time.process_time() - rested_s) * _REST_SHARE
-            usleep(round(min(owed_s, _REST_S_MAX) * 1e6))
-            rested_s = time.process_time()
+            sleep_s = (time.process_time() - last_sleep_s) * _SLEEP_RATIO
+            usleep(round(min(sleep_s, _SLEEP_S_MAX) * 1e6))
+            last_sleep_s = time.process_time()
 
 
 class _Worker:
-    def __init__(self, data_dir: Path, language: Language) -> None:
+    def __init__(self, data_dir: Path, language: QueryEngine) -> None:
         self._data_dir, self._language = data_dir, language
         self._engine: LmdbEngine | None = None
         self._schemas = SchemaCache()
@@ -94,54 +94,60 @@ class _Worker:
     def is_evaluating(self) -> bool:
         return self._reader is not None
 
-    def give_back_if_old(self) -> None:
+    def release_if_expired(self) -> None:
         """Let no state be held while a query computes; called from another thread."""
         reader = self._reader
         if reader is not None:
-            reader.give_back_if_old()
+            reader.release_if_expired()
 
     def serve(self) -> None:
         source, sink = sys.stdin.buffer, sys.stdout.buffer
-        while len(head := source.read(LENGTH.size)) == LENGTH.size:
-            job = decode_job(source.read(LENGTH.unpack(head)[0]))
+        while len(header := source.read(LENGTH.size)) == LENGTH.size:
+            job = decode_job(source.read(LENGTH.unpack(header)[0]))
             try:
                 done = self._evaluate(job)
             except OverBudget as over:
-                done = _refused(InvalidRequest(f"The query is {over}: it would take too long."))
+                done = _error_result(
+                    InvalidRequest(f"The query is {over}: it would take too long.")
+                )
             except MemoryError:
-                fault = InvalidRequest("The query needs more memory than it may have.")
-                done = _refused(fault, is_spent=True)
+                fault = InvalidRequest(
+                    "The query exceeded the memory limit. Process less data per query."
+                )
+                done = _error_result(fault, is_exhausted=True)
             except FaunaError as error:
-                done = _refused(error)
+                done = _error_result(error)
             sink.write(encode_frame(done))
             sink.flush()
 
-    def _evaluate(self, job: Job) -> JobDone:
+    def _evaluate(self, job: Job) -> JobResult:
         reader = self._reader = SlicedReader(self._open(job.state), SystemClock())
         schema_of = partial(self._schemas.at, reader, ts=job.ts)
         ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
         try:
             if job.query.feed is not None:
-                return JobDone(self._feed(job, schema_of, reader, ids))
+                return JobResult(self._feed(job, schema_of, reader, ids))
             budget = Budget(STEPS_IN_WORKER, deep=True)
             if job.term:
-                at = At(job.ts, budget, lambda: False, ids.draw)
-                found = self._language.write_on_state(
+                at = EvaluationParams(job.ts, budget, lambda: False, ids.generate)
+                result = self._language.evaluate_write_on_state(
                     job.query, self._schemas, reader, at, job.term
                 )
-                return JobDone(*found)
-            root = self._language.view(reader, schema_of, job.ts, ids.draw)
-            return JobDone(self._language.answer(job.query, root, budget)[0])
+                return JobResult(*result)
+            root = self._language.view(reader, schema_of, job.ts, ids.generate)
+            return JobResult(self._language.answer(job.query, root, budget)[0])
         finally:
             self._reader = None
             reader.close()
 
-    def _feed(self, job: Job, schema_of: SchemaOf, reader: SlicedReader, ids: IdSource) -> Answer:
+    def _feed(
+        self, job: Job, schema_of: SchemaOf, reader: SlicedReader, ids: IdSource
+    ) -> QueryResponse:
         """Return a page; it ends a little before the time that is left for it."""
         clock = SystemClock()
-        end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_SHARE
+        end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_FRACTION
         budget = Budget(STEPS_IN_WORKER, deep=True)
-        at = At(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.draw)
+        at = EvaluationParams(job.ts, budget, lambda: clock.monotonic_s() >= end_s, ids.generate)
         return self._language.feed(job.query, schema_of, reader, at)
 
     def _open(self, state: str) -> LmdbEngine:
@@ -150,11 +156,13 @@ class _Worker:
                 self._engine.close()
                 self._engine = None
             if not (self._data_dir / state / DATA_NAME).exists():
-                raise TooManyPending("The state was replaced by a snapshot; send the query again.")
+                raise TooManyPending(
+                    "A snapshot was installed while the query was waiting. Retry the query."
+                )
             self._engine = LmdbEngine(self._data_dir, state)
             self._schemas.clear()
         return self._engine
 
 
-def _refused(fault: FaunaError, *, is_spent: bool = False) -> JobDone:
-    return JobDone(refused=encode_fault(fault), is_spent=is_spent)
+def _error_result(fault: FaunaError, *, is_exhausted: bool = False) -> JobResult:
+    return JobResult(refusal=encode_refusal(fault), is_exhausted=is_exhausted)

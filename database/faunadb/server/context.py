@@ -1,0 +1,70 @@
+"""x"""
+
+from concurrent.futures import ThreadPoolExecutor
+
+from faunadb.disk.directory import DataDirectory
+from faunadb.disk.snapshots import Snapshot
+from faunadb.net.peers import PeerNetwork
+from faunadb.node.admin.models import AdminError, DiskReport, InitRequest, PeerRejectionReport
+from faunadb.node.admin.service import PeerInfo
+from faunadb.ports import Identity
+from faunadb.raft.entries import MemberId, SnapshotMeta
+from faunadb.raft.state import Restored
+from faunadb.server.bootstrap import DirectoryOpener
+from faunadb.server.runtime import RunningMember
+from faunadb.server.snapshot_transport import OutgoingSnapshot
+
+
+class MemberContext:
+    def __init__(self, opener: DirectoryOpener) -> None:
+        self.opener = opener
+        # Reads and writes snapshot files for transfers, off the event loop.
+        self.transfer_executor = ThreadPoolExecutor(1, "transfers")
+        # Set when `POST /cluster/init` has bootstrapped a cluster in the empty directory.
+        self.bootstrapped: tuple[DataDirectory, Restored] | None = None
+        # Both are None during recovery and while the data directory is empty.
+        self.network: PeerNetwork | None = None
+        self.running: RunningMember | None = None
+
+    def peer_info(self, member: MemberId) -> PeerInfo | None:
+        hello = self.network.last_hello(member) if self.network is not None else None
+        return PeerInfo(hello.nonce, hello.version, hello.feature_level) if hello else None
+
+    def disk(self) -> DiskReport:
+        state = self.running.directory.engine.data_bytes() if self.running else 0
+        wal = sum(file.stat().st_size for file in self.opener.path.glob("wal/*.wal"))
+        return DiskReport(self.opener.files.free_bytes(), state, wal)
+
+    def newest_snapshot(self) -> SnapshotMeta | None:
+        return self.running.snapshots.newest() if self.running is not None else None
+
+    def refused_by(self) -> tuple[PeerRejectionReport, ...]:
+        refused = self.network.rejections if self.network is not None else {}
+        return tuple(
+            PeerRejectionReport(member, rejection.reason.value, rejection.detail)
+            for member, rejection in sorted(refused.items())
+        )
+
+    async def bootstrap(self, asked: InitRequest) -> Identity:  # noqa: ARG002 - the caller compared it
+        if self.bootstrapped is not None:
+            raise AdminError(
+                "unavailable", "the member is still starting after initialization; retry"
+            )
+        self.bootstrapped = self.opener.bootstrap()
+        return self.bootstrapped[0].identity
+
+    def receiving_snapshot(self, member: MemberId) -> bool:
+        return self.running is not None and self.running.snapshots.sending == member
+
+    def open_snapshot(self, snapshot: Snapshot) -> OutgoingSnapshot:
+        assert self.running is not None
+        kept = self.running.directory.snapshots
+        return OutgoingSnapshot(self.opener.files, snapshot, self.transfer_executor, kept)
+
+    async def send_snapshot(self, to: MemberId, snapshot: Snapshot) -> bool:
+        assert self.network is not None
+        source = self.open_snapshot(snapshot)
+        try:
+            return await self.network.send_snapshot(to, source)
+        finally:
+            source.close()

@@ -1,0 +1,72 @@
+"""x"""
+
+from collections.abc import Callable
+
+from faunadb.disk.snapshots import Snapshot
+from faunadb.net.frames import Rejection, RejectReason
+from faunadb.node.driver import MemberDriver
+from faunadb.raft.entries import MemberId, Term
+from faunadb.raft.messages import InstallSnapshot, Message
+from faunadb.server.context import MemberContext
+from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, halt
+from faunadb.server.log import Logger
+
+
+class PeerInbox:
+    def __init__(
+        self, context: MemberContext, logger: Logger, on_removed: Callable[[], None]
+    ) -> None:
+        self._context, self._log, self._on_removed = context, logger, on_removed
+
+    @property
+    def _node(self) -> MemberDriver | None:
+        running = self._context.running
+        return running.node if running is not None else None
+
+    def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None:  # noqa: ARG002
+        if self._node is not None:
+            self._node.received(nonce, message)
+
+    def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None:
+        if self._node is not None:
+            self._node.received_node_message(sender, kind, body)
+
+    def on_lost(self, member: MemberId) -> None:
+        if self._node is not None:
+            self._node.peer_lost(member)
+
+    def on_disconnected(self, member: MemberId) -> None:
+        if self._node is not None:
+            self._node.disconnected(member)
+
+    def on_rejected(self, member: MemberId, rejection: Rejection) -> None:
+        self._log.event(
+            "peer_rejected",
+            level="warning",
+            rejected_by=member,
+            reason=rejection.reason.value,
+            detail=rejection.detail,
+        )
+        if rejection.reason is RejectReason.REMOVED:
+            self._on_removed()
+        elif rejection.reason is RejectReason.WRONG_NONCE:
+            halt(IDENTITY_OR_CORRUPTION, "wrong-nonce", f"member {member}: {rejection.detail}")
+
+    def is_removed(self, member: MemberId) -> bool:
+        configuration = self._context.running.state.configuration if self._context.running else None
+        if configuration is None or member > configuration.highest_member_id:
+            return False
+        return configuration.peer(member) is None
+
+    @property
+    def feature_level(self) -> int:
+        return self._context.running.state.feature_level if self._context.running is not None else 1
+
+    def on_snapshot(self, sender: MemberId, snapshot: Snapshot) -> None:
+        node, network = self._node, self._context.network
+        assert node is not None
+        assert network is not None
+        hello = network.last_hello(sender)
+        if hello is not None:
+            message = InstallSnapshot(sender, Term(snapshot.id.term), snapshot.meta)
+            node.received(hello.nonce, message)
