@@ -16,9 +16,9 @@ from collections.abc import Callable
 from functools import partial
 
 from faunadb.errors import DeadlineExceeded, InvalidRequest, Unauthorized
-from faunadb.fql.auth.database_scope import enter
+from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
-from faunadb.fql.wire.request_body import refuse_deep
+from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import (
     FEATURE_LEVEL,
     Payload,
@@ -29,9 +29,11 @@ from faunadb.model.codec import (
 )
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.leader import Tip
-from faunadb.node.query.engine import EvaluationParams, QueryEngine, fill_txn_time
-from faunadb.node.query.internal_error import INTERNAL_ERROR_ANSWER, INTERNAL_ERRORS
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query
+from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.query.subscriptions import Subscriptions
 from faunadb.node.tip import LeaderTip, Workers
 from faunadb.ports import Clock
@@ -191,11 +193,11 @@ class AppliedState:
             return True
         if query.schema is not None:
             return not query.schema.writes
-        if self._engine.is_large(query):
-            refuse_deep(query.body)
+        if is_large(query):
+            check_nesting(query.body)
             return False
         try:
-            prepared = self._engine.prepare(query, schema)
+            prepared = self._engine.programs.prepare(query, schema)
         except OverBudget:
             return False  # as for a large one
         return isinstance(prepared, QueryResponse) or prepared.program.read_only
@@ -261,7 +263,7 @@ class AppliedState:
                 return not_read_only
             except INTERNAL_ERRORS as error:
                 self._engine.on_internal_error(error)
-                return fill_txn_time(INTERNAL_ERROR_ANSWER, ts)
+                return fill_txn_time(INTERNAL_ERROR_RESPONSE, ts)
             return fill_txn_time(answer, ts) if isinstance(answer, QueryResponse) else answer
 
     def _answer(self, query: Query, root: QueryView) -> QueryResponse | NotReadOnly:
@@ -270,11 +272,13 @@ class AppliedState:
         if isinstance(entered, QueryResponse):
             return entered
         view, context = entered
-        if self._engine.is_large(query) or (query.schema and query.schema.writes):
+        if is_large(query) or (query.schema and query.schema.writes):
             return NotReadOnly()
         if query.schema is not None:
             return self._engine.schema(query.schema, view, budget, context)
-        prepared = self._engine.prepare(query, view.schema, typechecked=context.typechecked)
+        prepared = self._engine.programs.prepare(
+            query, view.schema, typechecked=context.typechecked
+        )
         if isinstance(prepared, QueryResponse):
             return prepared
         if not prepared.program.read_only:
@@ -282,9 +286,13 @@ class AppliedState:
         return self._engine.evaluate(prepared, view, budget, context)
 
     def _cached_changes(
-        self, stretch: KeyRange, after: EventPosition, through_ts: int, tick: Callable[[int], None]
+        self,
+        key_range: KeyRange,
+        after: EventPosition,
+        through_ts: int,
+        tick: Callable[[int], None],
     ) -> tuple[list[Change], bool] | None:
-        return self._change_cache.changes(stretch, after, self.last_ts, through_ts, tick)
+        return self._change_cache.changes(key_range, after, self.last_ts, through_ts, tick)
 
     def _schema_for(self, caller: Caller) -> Schema | None:
         """Return the schema of the database that a caller acts in; None when he is refused."""
@@ -295,7 +303,7 @@ class AppliedState:
             schema_of = partial(self._schema, reader, self.last_ts)
             root = self._engine.view(reader, schema_of, self.last_ts, _defer_id_to_leader)
             try:
-                return enter(root, caller.claim, caller.path)[0].schema
+                return select_database(root, caller.claim, caller.path)[0].schema
             except Unauthorized:
                 return None
             except INTERNAL_ERRORS as error:

@@ -39,7 +39,8 @@ from faunadb.model.codec import (
     Transaction,
     encode_payload,
 )
-from faunadb.node.cluster.clock import CEILING_AHEAD_US, TimestampCounter
+from faunadb.node.cluster.clock import CEILING_AHEAD_US, ClusterClock, TimestampCounter
+from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.node.query.request import Query
 from faunadb.node.routing.router import Done, NotLeader
@@ -137,19 +138,6 @@ class Tip(Protocol):
         ...
 
 
-class Room(Protocol):
-    """What the leader's disk and its log still take (SAFETY 21)."""
-
-    @property
-    def backlog_bytes(self) -> int:
-        """Return the bytes of the log that have not committed."""
-        ...
-
-    def may_write(self, *, only_deletes: bool) -> bool:
-        """Return whether the disk has space for such writes."""
-        ...
-
-
 class _Proposal(msgspec.Struct):
     term: Term
     request: RequestId | None
@@ -166,20 +154,20 @@ class Leader:
         *,
         term: Term,
         log_last: Callable[[], Index],
+        backlog_bytes: Callable[[], int],
         counter: TimestampCounter,
         ceiling_us: int,
         tip: Tip,
         clock: Clock,
-        now_us: Callable[[], int | None],
-        latest_us: Callable[[], int | None],
-        room: Room,
+        cluster_clock: ClusterClock,
+        admission: DiskAdmission,
     ) -> None:
         self.term = term
         self.read_index = ReadIndexBatcher()
-        self._counter, self._tip, self._clock, self._now_us = counter, tip, clock, now_us
-        self._latest_us, self._room = latest_us, room
+        self._counter, self._tip, self._clock = counter, tip, clock
+        self._cluster_clock, self._admission = cluster_clock, admission
         self._ceiling_us = ceiling_us  # the highest that is proposed in this term
-        self._log_last = log_last
+        self._log_last, self._backlog_bytes = log_last, backlog_bytes
         self._payloads: list[bytes] = []
         self._payload_bytes = 0
         self._proposals: dict[Index, _Proposal] = {}
@@ -245,8 +233,8 @@ class Leader:
         """Propose one step of what keeps the state in order."""
         if not self._has_lease:
             return
-        ts = self._counter.issue(self._now_us())
-        step = self._tip.background_step(ts, may_grow=self._room.may_write(only_deletes=False))
+        ts = self._counter.issue(self._cluster_clock.now_us())
+        step = self._tip.background_step(ts, may_grow=self._admission.may_write(only_deletes=False))
         if isinstance(step, RemoveVersions):
             self.propose(step)
         elif step is not None:
@@ -264,7 +252,7 @@ class Leader:
         The table of requests forgets by timestamps; a clock that is behind must not let in what
         was forgotten, nor refuse what is new (SAFETY 5, 11).
         """
-        return max(self._now_us() or 0, self._counter.last_us)
+        return max(self._cluster_clock.now_us() or 0, self._counter.last_us)
 
     @property
     def last(self) -> Index:
@@ -329,9 +317,9 @@ class Leader:
             return False
         time_us = self.time_us
         if not is_in_window(query.request, time_us, time_us) and not is_in_window(
-            query.request, time_us, max(time_us, self._latest_us() or 0)
+            query.request, time_us, max(time_us, self._cluster_clock.latest_us() or 0)
         ):
-            if self._now_us() is None and query.request.created_us > time_us:
+            if self._cluster_clock.now_us() is None and query.request.created_us > time_us:
                 done(NotLeader())  # it may be of today; ask again when the clocks were heard
                 return True
             if query.attempt > 1 and query.request.created_us < time_us:
@@ -357,7 +345,7 @@ class Leader:
             if not self._advance_past(query.last_txn_ts):
                 done(NotLeader())
                 return
-            ts = self._counter.issue(self._now_us())
+            ts = self._counter.issue(self._cluster_clock.now_us())
             evaluated = self._tip.evaluate(query, ts)
         except InvalidRequest as error:
             done(error)
@@ -372,7 +360,7 @@ class Leader:
         if not attempts_left:
             done(Contended("Transaction was aborted due to detection of concurrent modification."))
             return
-        ts = self._counter.issue(self._now_us())
+        ts = self._counter.issue(self._cluster_clock.now_us())
 
         def on_result(outcome: Evaluated | FaunaError) -> None:
             if self._resigned:
@@ -382,7 +370,7 @@ class Leader:
             elif self._clock.monotonic_s() >= deadline_s:
                 done(DeadlineExceeded("The deadline passed before the query was done."))
             else:
-                now = self._counter.issue(self._now_us())
+                now = self._counter.issue(self._cluster_clock.now_us())
                 if _is_request_id_expired(query, now):
                     done(DeadlineExceeded("A write has two minutes, and this one took longer."))
                     return
@@ -419,11 +407,11 @@ class Leader:
 
     def _admission_error(self, evaluated: Evaluated) -> TooManyPending | None:
         """Return why log or disk cannot take a write now; nothing of it is proposed."""
-        if self._room.backlog_bytes + self._payload_bytes > BACKLOG_BYTES_MAX:
+        if self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
             return TooManyPending("The cluster is behind with its writes.", retry_after_s=1)
-        if self._room.may_write(only_deletes=False):
+        if self._admission.may_write(only_deletes=False):
             return None
-        if evaluated.effects.only_deletes and self._room.may_write(only_deletes=True):
+        if evaluated.effects.only_deletes and self._admission.may_write(only_deletes=True):
             return None
         return TooManyPending(NO_SPACE_LEFT if evaluated.effects.only_deletes else NO_SPACE)
 
@@ -442,7 +430,7 @@ class Leader:
                 ceiling=self._ceiling_us,
                 writes=writes,
                 request=query.request,
-                answer=stored_answer,
+                response=stored_answer,
                 response_digest=digest,
             )
         )
@@ -457,7 +445,7 @@ class Leader:
     # -------------------------------------------------------------- time
 
     def _issue_read_timestamps(self, count: int) -> int:
-        first = self._counter.issue(self._now_us(), count)
+        first = self._counter.issue(self._cluster_clock.now_us(), count)
         self._ensure_ceiling_above(first + count - 1)
         return first
 
@@ -474,7 +462,7 @@ class Leader:
         next leader, of which this one has not heard. Raises `InvalidRequest` for the future.
         """
         if last_txn_ts > self._counter.last_us:
-            now_us = self._now_us()
+            now_us = self._cluster_clock.now_us()
             if now_us is None:
                 return False
             self._counter.raise_to(last_txn_ts, now_us)

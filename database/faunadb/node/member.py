@@ -10,15 +10,16 @@ so that their indexes are what the tip took them for.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
-
-import msgspec
 
 from faunadb.errors import Corrupt, FaunaError, InvalidRequest, Malformed
 from faunadb.model.codec import EnableWrites, HashPoint, RaiseFeatureLevel
-from faunadb.node.cluster.clock import ClockMedian, TimestampCounter
-from faunadb.node.cluster.disk_admission import FOR_ALL, FOR_DELETES, FOR_NOTHING, room_of_majority
+from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
+from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
 from faunadb.node.cluster.feature_level import FeatureLevels
+from faunadb.node.cluster.peer_health import choose_successor
+from faunadb.node.cluster.pending_reads import PendingReads
 from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader import Leader, Tip
@@ -64,16 +65,13 @@ from faunadb.raft.events import (
     TransferRequested,
 )
 from faunadb.raft.messages import Message
-from faunadb.raft.progress import ProgressView
+from faunadb.raft.state import NO_MEMBER
 
 TICK_S = 0.01
-NOBODY = MemberId(0)
 CAMPAIGN_TICKS_MAX = 200  # more than any election timeout
 STATUS_EVERY_TICKS = 100
-HEARD_TICKS_MAX = 50  # the shortest election timeout: who is silent longer may be gone
 TIMEOUT_CHECK_EVERY_TICKS = 10
 HASH_EVERY_TICKS = 3000
-COMPACT_EVERY_BYTES = 4 * 1024 * 1024  # applied; who catches up applies 100 MB in a second
 
 
 class State(Protocol):
@@ -150,7 +148,7 @@ class State(Protocol):
         ...
 
 
-class SnapshotService(Protocol):
+class SnapshotService(LocalDisk, Protocol):
     """Copies of the state and their transfers: `server/snapshot_manager.py`."""
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
@@ -163,17 +161,6 @@ class SnapshotService(Protocol):
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         """Take a copy that is due, in turn; return up to where the log should leave memory."""
         ...
-
-    def may_write(self, *, only_deletes: bool) -> bool:
-        """Return whether the disk has space for such writes (SAFETY 21)."""
-        ...
-
-
-class _WaitingRead(msgspec.Struct):
-    query: Query
-    point: ReadPoint
-    deadline_s: float
-    done: ReadDone
 
 
 class Member:
@@ -190,33 +177,28 @@ class Member:
         peers: Peers,
         snapshots: SnapshotService,
         clock: Clock,
-        chance: Random,
+        random: Random,
         process: bytes,
     ) -> None:
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
-        self.router = Router(self, clock, chance)
+        self.router = Router(self, clock, random)
         self.leadership: Leader | None = None
         self._log, self._peers, self._snapshots = log, peers, snapshots
         self._stored_log = stored_log
-        self._clock, self._chance, self._process = clock, chance, process
+        self._clock, self._random, self._process = clock, random, process
         self._effects = EffectRunner(core, log, peers, self)
-        self._median, self._levels = ClockMedian(), FeatureLevels()
-        self._offset_us: int | None = None  # cluster time minus our monotonic clock
-        self._reads_waiting: list[_WaitingRead] = []
+        self._cluster_clock = ClusterClock(core, clock)
+        self._admission = DiskAdmission(self.own_id, core, snapshots)
+        self._feature_levels = FeatureLevels()
+        self._snapshot_scheduler = SnapshotScheduler(self.own_id)
+        self._pending_reads = PendingReads()
         self._read_tokens = 0
         self._change_tokens = 0
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
         self._ticks = 0
         self._stall_ticks = 0
         self._replies = ReplyQueue(self.send, clock.monotonic_s)
-        self._rooms_said: dict[MemberId, int] = {}
-        self._room_of_majority = FOR_ALL
-        self._turns = SnapshotScheduler(self.own_id)
-        self._cut = Index(0)
-        self._uncut_bytes = 0
-        self._voters_of: Configuration | None = None
-        self._voter_ids: tuple[MemberId, ...] = ()
         self.diverged: set[MemberId] = set()  # members whose state differed from ours
         peers.set_peers(core.configuration[1])
 
@@ -233,16 +215,17 @@ class Member:
         if stall_ticks != self._stall_ticks:
             self._stall_ticks = stall_ticks
             self._effects.step(DiskState(free_bytes=1 << 62, stall_ticks=stall_ticks))
-        self._effects.step(Tick(self._chance.random()))
+        self._effects.step(Tick(self._random.random()))
         if self._ticks % STATUS_EVERY_TICKS == 1:
-            self._tell_clock()
-            self._raise_feature_level()
-        if self._ticks % STATUS_EVERY_TICKS == 1 or self._uncut_bytes >= COMPACT_EVERY_BYTES:
-            self._cut_log()
+            self.report_status()
+            self.maybe_transfer_leadership()
+            self._maybe_raise_feature_level()
+        if self._ticks % STATUS_EVERY_TICKS == 1 or self._snapshot_scheduler.compaction_check_due:
+            self._snapshot_and_compact()
         if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:
             self._replies.tick()
             self.router.tick()
-            self._forget_late_reads()
+            self._pending_reads.drop_expired(self._clock.monotonic_s())
             if self.leadership is not None:
                 self.leadership.tick()
                 self.leadership.run_background_step()
@@ -273,18 +256,18 @@ class Member:
                 self._on_read_point_request(sender, request)
             case ReadPoint() as point:
                 self.router.on_read_point(point)
-            case MemberStatus() as said:
-                self._clock_said(sender, said)
-            case ClusterTime() as told:
-                self._cluster_time_told(told)
+            case MemberStatus() as status:
+                self._on_member_status(sender, status)
+            case ClusterTime() as time:
+                self._on_cluster_time(time)
             case HashReport() as report:
                 self._compare_hash(sender, report)
             case SnapshotTicket(ticket):
-                self._turns.record_ticket(sender, ticket, self._clock.monotonic_s())
+                self._snapshot_scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
 
     def peer_lost(self, member: MemberId) -> None:
         """The connection to `member` was reset and a new one refused."""
-        self._effects.step(PeerLost(member, self._chance.random()))
+        self._effects.step(PeerLost(member, self._random.random()))
 
     def disconnected(self, member: MemberId) -> None:
         """A link to or from `member` broke; what was on its way may be lost."""
@@ -307,7 +290,7 @@ class Member:
         self._changes[self._change_tokens] = done
         self._effects.step(make_request(self._change_tokens))
 
-    def transfer_leadership(self, to: MemberId = NOBODY) -> None:
+    def transfer_leadership(self, to: MemberId = NO_MEMBER) -> None:
         """Hand leadership over, to the most caught-up voter when 0."""
         self._effects.step(TransferRequested(to))
 
@@ -316,7 +299,7 @@ class Member:
         """Return, on the leader, the voters whose clock is more than one second off (SAFETY 11)."""
         if self.leadership is None:
             return frozenset()
-        return self._median.skewed(peer.id for peer in self.core.configuration[1].voters)
+        return self._cluster_clock.skewed_voters()
 
     def campaign_now(self) -> None:
         """Let an election timeout pass at once: who is alone need not wait for anybody."""
@@ -346,7 +329,7 @@ class Member:
     @property
     def pending_read_count(self) -> int:
         """Return how many reads wait until their point is applied here."""
-        return len(self._reads_waiting)
+        return len(self._pending_reads)
 
     # ------------------------------------------------------------ what the gateway asks
 
@@ -355,7 +338,7 @@ class Member:
         """Return who leads; this member only once it can evaluate."""
         leader = self.core.leader
         if leader == self.own_id and self.leadership is None:
-            return NOBODY
+            return NO_MEMBER
         return leader
 
     def is_read_only(self, query: Query) -> bool:
@@ -374,7 +357,8 @@ class Member:
         if point.index <= self.state.applied:
             self.state.read_at(query, point.ts, deadline_s, done)
         else:
-            self._reads_waiting.append(_WaitingRead(query, point, deadline_s, done))
+            resume = partial(self.state.read_at, query, point.ts, deadline_s, done)
+            self._pending_reads.add(point.index, deadline_s, resume)
 
     def now_us(self) -> int:
         """Return the time that request ids of this member carry: the cluster's, 0 while unknown.
@@ -383,23 +367,10 @@ class Member:
         """
         if self.leadership is not None:
             return self.leadership.time_us or self._clock.wall_us()
-        if self._offset_us is not None:
-            return self._monotonic_us() + self._offset_us
-        return 0
+        return self._cluster_clock.follower_now_us()
 
     def send(self, to: MemberId, message: NodeMessage) -> bool:
         return self._peers.send_node(to, NODE_MESSAGE_KIND, encode_node_message(message))
-
-    # ------------------------------------------------------------ what a leadership asks
-
-    @property
-    def backlog_bytes(self) -> int:
-        return self.core.uncommitted_bytes
-
-    def may_write(self, *, only_deletes: bool) -> bool:
-        if self._room_of_majority < (FOR_DELETES if only_deletes else FOR_ALL):
-            return False
-        return self._snapshots.may_write(only_deletes=only_deletes)
 
     # ------------------------------------------------------------ what the core decides
 
@@ -408,7 +379,7 @@ class Member:
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
         self.state.apply(entries)
-        self._uncut_bytes += sum(len(entry.raw) for entry in entries)
+        self._snapshot_scheduler.record_applied(sum(len(entry.raw) for entry in entries))
         leadership = self.leadership
         if leadership is not None:
             leadership.end_view()
@@ -417,8 +388,8 @@ class Member:
             for entry in entries:
                 leadership.committed(entry.index, entry.term)
             leadership.read_index.applied(entries[-1].index)
-        if self._reads_waiting:
-            self._serve_waiting_reads()
+        if self._pending_reads:
+            self._resume_pending_reads()
 
     def read_ready(self, ready: ReadReady) -> None:
         if self.leadership is None:
@@ -446,11 +417,12 @@ class Member:
         if leading and self.leadership is None:
             self._become_leader()
         elif not leading:
-            self._median.reset()
-            self._levels.reset()
-            self._rooms_said.clear()
+            self._cluster_clock.reset()
+            self._feature_levels.reset()
+            self._admission.reset()
         self.router.leader_changed()
-        self._tell_clock()
+        self.report_status()
+        self.maybe_transfer_leadership()
 
     def configuration_changed(self, configuration: Configuration) -> None:
         self._peers.set_peers(configuration)
@@ -469,49 +441,85 @@ class Member:
             resigned, self.leadership = self.leadership, None
             resigned.resign()
 
-    # ------------------------------------------------------------ helpers, in order of use
+    # ------------------------------------------------------------ periodic work
+
+    def report_status(self) -> None:
+        """Report this member's wall clock, feature level and disk space to the leader.
+
+        The leader records its own status directly.
+        """
+        wall_us, level = self._clock.wall_us(), self.state.supported_feature_level
+        if self.leadership is not None:
+            self._admission.refresh()
+            self._cluster_clock.record(self.own_id, wall_us)
+            self._feature_levels.record(self.own_id, level)
+        elif self.core.leader:
+            status = MemberStatus(self.core.term, wall_us, level, self._admission.local_level())
+            self.send(self.core.leader, status)
+
+    def maybe_transfer_leadership(self) -> None:
+        """Transfer leadership if this leader's clock is skewed or its disk is limiting writes.
+
+        The successor must not have the same problem (safety rules 11 and 21).
+        """
+        if self.leadership is None:
+            return
+        excluded = self._cluster_clock.skewed_voters()
+        if self.own_id not in excluded:
+            short_of_space = self._admission.voters_short_of_space()
+            if short_of_space is None:
+                return
+            excluded |= short_of_space
+        successor = choose_successor(self.core, excluded)
+        if successor is not None:
+            self.transfer_leadership(successor)
+
+    def _maybe_raise_feature_level(self) -> None:
+        if self.leadership is None:
+            return
+        configuration, current = self.core.configuration[1], self.state.feature_level
+        level = self._feature_levels.next_level(self.own_id, configuration, current)
+        if level is not None:
+            self.leadership.propose(RaiseFeatureLevel(level))
+
+    def _snapshot_and_compact(self) -> None:
+        """Announce the snapshot ticket, start a snapshot if it is granted, and compact the log."""
+        scheduler = self._snapshot_scheduler
+        ticket = scheduler.ticket(self._snapshots.stage, self._clock.monotonic_s())
+        if ticket is not None:
+            for voter in scheduler.ticket_recipients(self.core.configuration[1]):
+                self.send(voter, SnapshotTicket(ticket))
+        through = self._snapshots.tick(self.state.applied, may_start=ticket == GRANTED)
+        if scheduler.advance_compaction(through):
+            self._effects.step(LogCompacted(through))
+
+    # ------------------------------------------------------------ helpers
 
     def _flush_state(self) -> None:
         self.state.flush()
         for index, state_hash in self.state.take_hashes():
-            if self.core.leader not in {NOBODY, self.own_id}:
+            if self.core.leader not in {NO_MEMBER, self.own_id}:
                 self.send(self.core.leader, HashReport(index, state_hash))
 
     def _become_leader(self) -> None:
         tail = self.core.entries_after(self.state.applied)
-        self._median.reset()
-        self._levels.reset()
+        self._cluster_clock.reset()
+        self._feature_levels.reset()
         self.leadership = Leader(
             term=self.core.term,
             log_last=lambda: self.core.last.index,
+            backlog_bytes=lambda: self.core.uncommitted_bytes,
             counter=TimestampCounter(self.state.highest_us(tail)),
             ceiling_us=self.state.highest_us(tail),
             tip=self.state.tip(self.core.term, tail),
             clock=self._clock,
-            now_us=self._now_us,
-            latest_us=self._latest_us,
-            room=self,
+            cluster_clock=self._cluster_clock,
+            admission=self._admission,
         )
         if self.state.has_lease(self._process):
             self.leadership.lease_granted()
         else:
             self.leadership.lease(self.own_id, self._process)
-
-    def _now_us(self) -> int | None:
-        return self._median.now_us(self._voters(), self._monotonic_us())
-
-    def _latest_us(self) -> int | None:
-        return self._median.latest_us(self._voters(), self._monotonic_us())
-
-    def _voters(self) -> tuple[MemberId, ...]:
-        _, configuration = self.core.configuration
-        if configuration is not self._voters_of:
-            self._voters_of = configuration
-            self._voter_ids = tuple([peer.id for peer in configuration.voters])
-        return self._voter_ids
-
-    def _monotonic_us(self) -> int:
-        return int(self._clock.monotonic_s() * 1_000_000)
 
     def _on_log_read(self, read: LogRead) -> None:
         if read.to == self.own_id and not read.entries:
@@ -520,95 +528,29 @@ class Member:
 
     def _on_snapshot_installed(self, meta: SnapshotMeta) -> None:
         self._effects.step(SnapshotPersisted(meta))
-        self._serve_waiting_reads()
+        self._resume_pending_reads()
 
-    def _tell_clock(self) -> None:
-        """Say clock and room to the leader, who hands over if its own are amiss (SAFETY 11, 21)."""
-        wall_us = self._clock.wall_us()
-        if self.leadership is None:
-            if self.core.leader:
-                said = MemberStatus(
-                    self.core.term, wall_us, self.state.supported_feature_level, self._own_room()
-                )
-                self.send(self.core.leader, said)
-            return
-        self._room_of_majority = self._count_room(FOR_ALL)
-        self._median.record(self.own_id, wall_us, self._monotonic_us())
-        self._levels.record(self.own_id, self.state.supported_feature_level)
-        off = self.clock_skewed_voters
-        if self.own_id in off:
-            self._hand_over_to_another_than(off)
-        elif (own := self._own_room()) < self._count_room(own):
-            short = {voter for voter in self._voters() if self._rooms_said.get(voter, own) <= own}
-            self._hand_over_to_another_than(off | short)
+    def _on_member_status(self, sender: MemberId, status: MemberStatus) -> None:
+        """Record a member's status on the leader, and reply with the cluster time once it is known.
 
-    def _own_room(self) -> int:
-        if self._snapshots.may_write(only_deletes=False):
-            return FOR_ALL
-        return FOR_DELETES if self._snapshots.may_write(only_deletes=True) else FOR_NOTHING
-
-    def _count_room(self, own: int) -> int:
-        """Return the room of a majority if ours is `own`."""
-        silent = [view.member for view in self.core.progress() if _is_silent(view)]
-        said = self._rooms_said | {self.own_id: own}
-        return room_of_majority(self.core.configuration[1], said, silent)
-
-    def _hand_over_to_another_than(self, off: frozenset[int]) -> None:
-        """Leadership goes to a voter that is heard; the most caught-up one whose clock is right.
-
-        Two clocks that are off would hand it to and fro; so it is better kept than given to one.
+        The report that first completes a majority of clocks triggers a reply to every member.
         """
-        voters = {peer.id for peer in self.core.configuration[1].voters} - off
-        able = [
-            view for view in self.core.progress() if view.member in voters and not _is_silent(view)
-        ]
-        if able:
-            self.transfer_leadership(max(able, key=lambda view: view.match).member)
-
-    def _clock_said(self, sender: MemberId, said: MemberStatus) -> None:
-        if self.leadership is None or said.term != self.core.term:
+        if self.leadership is None or status.term != self.core.term:
             return
-        self._levels.record(sender, said.feature_level)
-        self._rooms_said[sender] = said.room
-        self._room_of_majority = self._count_room(FOR_ALL)
-        known = self._now_us() is not None
-        self._median.record(sender, said.wall_us, self._monotonic_us())
-        if self._now_us() is None:
+        self._feature_levels.record(sender, status.feature_level)
+        self._admission.record(sender, status.admission)
+        was_known = self._cluster_clock.now_us() is not None
+        self._cluster_clock.record(sender, status.wall_us)
+        if self._cluster_clock.now_us() is None:
             return
-        everyone = [peer.id for peer in self.core.configuration[1].all_peers()]
-        for peer in [sender] if known else everyone:
+        all_peers = [peer.id for peer in self.core.configuration[1].all_peers()]
+        for peer in [sender] if was_known else all_peers:
             if peer != self.own_id:
                 self.send(peer, ClusterTime(self.core.term, self.leadership.time_us))
 
-    def _raise_feature_level(self) -> None:
-        """Once all members understand more than the cluster uses, it may use that."""
-        if self.leadership is None:
-            return
-        members = [peer.id for peer in self.core.configuration[1].all_peers()]
-        common = self._levels.common([self.own_id, *members])
-        if common > self.state.feature_level:
-            self.leadership.propose(RaiseFeatureLevel(common))
-
-    def _cluster_time_told(self, told: ClusterTime) -> None:
-        first, self._offset_us = self._offset_us is None, told.now_us - self._monotonic_us()
-        if first:
-            self.router.leader_changed()  # writes without a request id waited for it
-
-    def _cut_log(self) -> None:
-        self._uncut_bytes = 0
-        cut = self._snapshots.tick(self.state.applied, may_start=self._queue_for_snapshot())
-        if cut > self._cut:
-            self._cut = cut
-            self._effects.step(LogCompacted(cut))
-
-    def _queue_for_snapshot(self) -> bool:
-        """Show our ticket, and say whether it is our turn. No commit waits for a learner's disk."""
-        ticket = self._turns.ticket(self._snapshots.stage, self._clock.monotonic_s())
-        if ticket is not None and self.own_id in self._voters():
-            for voter in self._voters():
-                if voter != self.own_id:
-                    self.send(voter, SnapshotTicket(ticket))
-        return ticket == GRANTED
+    def _on_cluster_time(self, time: ClusterTime) -> None:
+        if self._cluster_clock.sync_with_leader(time.now_us):
+            self.router.leader_changed()  # resend the writes that needed a time for their ID
 
     def _on_forward(self, sender: MemberId, forward: Forward) -> None:
         deadline_s = self._clock.monotonic_s() + forward.query.timeout_ms / 1000
@@ -636,19 +578,9 @@ class Member:
         except InvalidRequest as error:
             done(ReadPoint(request.call, 0, 0, encode_refusal(error)))
 
-    def _serve_waiting_reads(self) -> None:
-        applied = self.state.applied
-        ready = [read for read in self._reads_waiting if read.point.index <= applied]
-        if ready:
-            self._reads_waiting = [r for r in self._reads_waiting if r.point.index > applied]
-        for read in ready:
-            self.state.read_at(read.query, read.point.ts, read.deadline_s, read.done)
-
-    def _forget_late_reads(self) -> None:
-        """Let go of reads that the gateway has answered: the log may hang for long."""
-        if self._reads_waiting:
-            now = self._clock.monotonic_s()
-            self._reads_waiting = [r for r in self._reads_waiting if r.deadline_s > now]
+    def _resume_pending_reads(self) -> None:
+        for resume in self._pending_reads.take_ready(self.state.applied):
+            resume()
 
     def _compare_hash(self, sender: MemberId, report: HashReport) -> None:
         """Two members that differ at the same entry: one is corrupt, and a person must look."""
@@ -663,8 +595,3 @@ def _forward_response(call: int, outcome: Outcome | NotLeader) -> Forwarded:
     if isinstance(outcome, FaunaError):
         return Forwarded(call, error=encode_refusal(outcome))
     return Forwarded(call, answer=outcome)
-
-
-def _is_silent(view: ProgressView) -> bool:
-    """Say whether a follower, or its disk, has not answered for an election timeout."""
-    return max(view.ticks_since_contact, view.stall_ticks) >= HEARD_TICKS_MAX

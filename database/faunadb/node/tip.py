@@ -17,9 +17,11 @@ from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.model.codec import Payload, QueryResponse, RemoveVersions, Transaction
 from faunadb.model.schema import Schema
 from faunadb.node.leader import Evaluated, KnownRequest
-from faunadb.node.query.engine import QueryEngine, fill_txn_time
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
+from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.request import Query
+from faunadb.node.query.responses import fill_txn_time
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import changes_schema, seal
@@ -71,7 +73,7 @@ class LeaderTip:
         generate_id: Callable[[int], int],
     ) -> None:
         self._term, self._kv, self._overlay = term, kv, overlay
-        self._engine, self._workers, self._draw_id = engine, workers, generate_id
+        self._engine, self._workers, self._generate_id = engine, workers, generate_id
         self._clock = clock
         self._flush = flush  # a worker sees the store only
         self._schemas = SchemaCache()
@@ -82,7 +84,7 @@ class LeaderTip:
         self._open_view: _TipView | None = None
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
-        if self._engine.is_large(query):
+        if is_large(query):
             raise OverBudget
         root, budget = self._root(ts), Budget(STEPS_ON_LOOP)
         base = self._overlay.last
@@ -90,7 +92,7 @@ class LeaderTip:
 
     def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
         try:
-            view = self._root(ts).fill_index() if may_grow else None
+            view = self._root(ts).catalog.advance_index_build() if may_grow else None
             if view is not None:
                 return Evaluated(NO_ANSWER, view.effects(self._overlay.last, self._term))
         except (
@@ -152,13 +154,13 @@ class LeaderTip:
     def close(self) -> None:
         """Leadership is lost, and with it perhaps what this view has seen."""
         self.end_view()
-        self._engine.forget()
+        self._engine.programs.clear()
 
     def _root(self, ts: int) -> QueryView:
         """Return a view of the tip, in the root database."""
         reader = self._view().tip
         schema_of = partial(self._schema, reader, ts)
-        return self._engine.view(reader, schema_of, ts, self._draw_id)
+        return self._engine.view(reader, schema_of, ts, self._generate_id)
 
     def _view(self) -> "_TipView":
         if self._open_view is None:

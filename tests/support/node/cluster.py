@@ -14,13 +14,14 @@ from typing import Any
 
 from faunadb.errors import FaunaError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
-from faunadb.model.codec import Answer, RequestId
+from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.applied_state import AppliedState
-from faunadb.node.cluster.snapshot_scheduler import Stage
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.node.leader import Evaluated
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.query.engine import At, Language, fill
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.request import Outcome, Query
+from faunadb.node.query.responses import fill_txn_time
 from faunadb.ports import Identity, LogRestart
 from faunadb.raft.core import Core, restore
 from faunadb.raft.entries import (
@@ -47,7 +48,7 @@ from support.store import MemoryKeyValue
 BEGAN_US = 1_800_000_000_000_000
 LEAD_TICKS_MAX = 400
 TURNS_MAX = 10_000  # a pump that does not come to rest loops
-Came = Callable[[tuple[Answer, Effects] | FaunaError], None]
+Came = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
 
 
 class Clock:
@@ -87,7 +88,7 @@ class HeldLog:
         assert isinstance(write, Write)
         self.unsynced.append(write.token)
 
-    def cut(self, through: Index) -> None:
+    def compact(self, through: Index) -> None:
         """Nothing is on a disk."""
 
     def oldest_sync_age_s(self) -> float:
@@ -100,7 +101,7 @@ class HeldLog:
 class HeldWorkers:
     """Long queries wait until the test evaluates them, against the state of that moment."""
 
-    def __init__(self, kv: KeyValue, language: Language) -> None:
+    def __init__(self, kv: KeyValue, language: QueryEngine) -> None:
         self._kv, self._language = kv, language
         self.jobs: deque[tuple[Query, int, int, Came]] = deque()
         self._ids = IdSource(1000)
@@ -113,7 +114,7 @@ class HeldWorkers:
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[Answer, Effects] | FaunaError) -> None:
+        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
             done(outcome if isinstance(outcome, FaunaError) else Evaluated(*outcome))
 
         self.jobs.append((query, ts, term, came))
@@ -123,10 +124,10 @@ class HeldWorkers:
         query: Query,
         ts: int,
         deadline_s: float,
-        done: Callable[[Answer | FaunaError], None],
+        done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[Answer, Effects] | FaunaError) -> None:
-            done(outcome if isinstance(outcome, FaunaError) else fill(outcome[0], ts))
+        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
+            done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
 
         self.jobs.append((query, ts, 0, came))
 
@@ -135,12 +136,12 @@ class HeldWorkers:
         query, ts, term, came = self.jobs.popleft()
         with self._kv.read() as reader:
             schemas, budget = SchemaCache(), Budget(STEPS_IN_WORKER)
-            at = At(ts, budget, lambda: False, self._ids.draw)
+            at = EvaluationParams(ts, budget, lambda: False, self._ids.generate)
             if term:
-                found = self._language.write_on_state(query, schemas, reader, at, term)
+                found = self._language.evaluate_write_on_state(query, schemas, reader, at, term)
             else:
                 schema_of = partial(schemas.at, reader, ts=ts)
-                view = self._language.view(reader, schema_of, ts, at.draw_id)
+                view = self._language.view(reader, schema_of, ts, at.generate_id)
                 if query.feed is None:
                     answer = self._language.answer(query, view, budget)[0]
                 else:
@@ -155,7 +156,7 @@ class Snapshots:
     def __init__(self) -> None:
         self.takes_writes = self.takes_deletes = True
         self.ticks = 0
-        self.stage = Stage.IDLE
+        self.stage = SnapshotStage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.takes_deletes if only_deletes else self.takes_writes
@@ -166,9 +167,9 @@ class Snapshots:
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
         raise AssertionError("no log is ever cut")
 
-    def tick(self, applied: Index, *, has_turn: bool) -> Index:
-        if has_turn:
-            self.stage = Stage.TAKING
+    def tick(self, applied: Index, *, may_start: bool) -> Index:
+        if may_start:
+            self.stage = SnapshotStage.TAKING
         self.ticks += 1
         return Index(0)
 
@@ -191,7 +192,7 @@ class Host:
         self.sent: list[Message | tuple[int, bytes]] = []
         chance = Chance(peer.id)
         process = chance.bytes(16)
-        self.language = Language(b"k" * 32, b"i" * 24, chance.bytes, cluster.broke)
+        self.language = QueryEngine(b"k" * 32, b"i" * 24, chance.bytes, cluster.broke)
         self.workers = HeldWorkers(kv, self.language)
         self.snapshots = Snapshots()
         self.state = AppliedState(kv, self.language, self.workers, self.clock, process)
@@ -208,7 +209,7 @@ class Host:
             peers=self,
             snapshots=self.snapshots,
             clock=self.clock,
-            chance=chance,
+            random=chance,
             process=process,
         )
 
@@ -233,8 +234,8 @@ class Host:
 
     def upgrade(self) -> None:
         """Go on as the next version of the program would."""
-        self.state.settle()
-        self.state.understands += 1
+        self.state.flush()
+        self.state.supported_feature_level += 1
         self.state.reopen(self.kv)
 
     def submit(self, query: Query) -> list[Outcome]:
@@ -252,7 +253,7 @@ class Host:
     def data(self, text: str, **options: Any) -> Any:
         """Return the value of a query that succeeds."""
         answer = self.ask(text, **options)
-        assert isinstance(answer, Answer), answer
+        assert isinstance(answer, QueryResponse), answer
         assert 200 == answer.http_status, answer
         return json.loads(answer.data)
 
@@ -308,7 +309,7 @@ class Cluster:
             for host in self.hosts:
                 host.deliver()
                 host.sync()
-                host.member.end_of_turn()
+                host.member.flush_batch()
             if not any(host.is_busy for host in self.hosts):
                 return
         raise AssertionError("the members never come to rest")
@@ -328,7 +329,7 @@ class Cluster:
             if leading:
                 leader = leading[-1]
                 if open_for_clients and not leader.state.is_open:
-                    leader.member.open()
+                    leader.member.enable_writes()
                 self.tick(10)
                 return leader
         raise AssertionError("nobody leads")

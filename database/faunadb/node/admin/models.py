@@ -1,6 +1,6 @@
 """What a member says about itself and is told to do, as values: the bodies of the admin API.
 
-Field names are the JSON of `docs/admin-api.md`. `api/admin.py` encodes them, the node fills them;
+Field names are the JSON of `docs/reference/admin-api.md`. `api/admin.py` encodes them, the node fills them;
 neither knows the other. Ids of 16 bytes are 32 lower-case hex digits here.
 
 Trap: `configuration` and `members` are only ever *committed* truth, read after a confirmed
@@ -190,8 +190,8 @@ AdminErrorCode = Literal[
 ]
 
 
-class Refused(Exception):
-    """An administrative request was not done; the codes are those of `docs/admin-api.md`."""
+class AdminError(Exception):
+    """An administrative request was not done; the codes are those of `docs/reference/admin-api.md`."""
 
     def __init__(
         self,

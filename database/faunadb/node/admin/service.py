@@ -1,4 +1,4 @@
-"""What an operator is told by a member, and what it may tell a member to do (docs/admin-api.md).
+"""What an operator is told by a member, and what it may tell a member to do (docs/reference/admin-api.md).
 
 The configuration that is shown is only ever the committed one, read after a confirmed round
 (SAFETY 24); who cannot confirm says so with None. Compare-and-set is the core's: here it is
@@ -209,10 +209,10 @@ class MemberAdmin:
                 "outcome_unknown", "the change was proposed and is not decided"
             ) from None
         report = self._configuration(member)
-        if response.refused:
+        if response.error:
             stale = response.at != expected_id
             code: AdminErrorCode = "configuration_changed" if stale else "change_refused"
-            raise AdminError(code, response.refused, configuration=report)
+            raise AdminError(code, response.error, configuration=report)
         return report
 
     async def transfer(self, request: TransferLeaderRequest) -> MemberName:

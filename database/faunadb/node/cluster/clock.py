@@ -13,6 +13,9 @@ from collections.abc import Iterable, Mapping
 from faunadb.errors import InvalidRequest
 from faunadb.model.times import format_time
 from faunadb.model.values import Time
+from faunadb.ports import Clock
+from faunadb.raft.core import Core
+from faunadb.raft.entries import Configuration, MemberId
 
 CEILING_AHEAD_US = 1_000_000
 LAST_TXN_TS_AHEAD_MAX_US = 60_000_000
@@ -71,6 +74,64 @@ class ClockMedian:
         by_member: Mapping[int, int] = self._offset_us
         offsets = sorted(by_member[member] for member in members if member in by_member)
         return offsets if len(offsets) * 2 > len(members) else None
+
+
+class ClusterClock:
+    """The cluster time as one member knows it.
+
+    The leader computes it from the wall clocks that the voters report. Every other member
+    extrapolates it from the last value that it received from a leader.
+    """
+
+    def __init__(self, core: Core, clock: Clock) -> None:
+        self._core, self._clock = core, clock
+        self._median = ClockMedian()
+        self._leader_offset_us: int | None = None  # the leader's time minus our monotonic time
+        self._configuration: Configuration | None = None  # the source of `_voter_ids`
+        self._voter_ids: tuple[MemberId, ...] = ()
+
+    def record(self, member: MemberId, wall_us: int) -> None:
+        """Record a member's current wall-clock time on the leader."""
+        self._median.record(member, wall_us, self._monotonic_us())
+
+    def reset(self) -> None:
+        """Discard the recorded clocks when this member gains or loses leadership."""
+        self._median.reset()
+
+    def now_us(self) -> int | None:
+        """Return the lower median of the voters' clocks, or None until a majority has reported."""
+        return self._median.now_us(self._voters(), self._monotonic_us())
+
+    def latest_us(self) -> int | None:
+        """Return the upper median of the voters' clocks, or None until a majority has reported."""
+        return self._median.latest_us(self._voters(), self._monotonic_us())
+
+    def skewed_voters(self) -> frozenset[int]:
+        """Return the voters whose clock is more than one second from the median."""
+        return self._median.skewed(self._voters())
+
+    def sync_with_leader(self, leader_now_us: int) -> bool:
+        """Adopt the time that the leader sent, and return whether it is the first one received."""
+        is_first = self._leader_offset_us is None
+        self._leader_offset_us = leader_now_us - self._monotonic_us()
+        return is_first
+
+    def follower_now_us(self) -> int:
+        """Return the cluster time on a follower, or 0 if no leader has sent it yet."""
+        if self._leader_offset_us is None:
+            return 0
+        return self._monotonic_us() + self._leader_offset_us
+
+    def _voters(self) -> tuple[MemberId, ...]:
+        """Return the same tuple until the configuration changes, so `ClockMedian` can cache."""
+        _, configuration = self._core.configuration
+        if configuration is not self._configuration:
+            self._configuration = configuration
+            self._voter_ids = tuple([peer.id for peer in configuration.voters])
+        return self._voter_ids
+
+    def _monotonic_us(self) -> int:
+        return int(self._clock.monotonic_s() * 1_000_000)
 
 
 class TimestampCounter:

@@ -1,24 +1,104 @@
-"""For which writes has a majority of the voters room on its disks (SAFETY 21)?
+"""Disk-space admission control for writes.
 
-A follower takes whatever its leader sends, so it is the leader that must refuse. One follower that
-fills up ends and stops nobody; a majority that did would take the cluster with it.
+The leader accepts a write only if its own disk and a majority of the voters have enough free
+space for it (safety rule 21 in `docs/internals/safety.md`). The leader has to decide, because a
+follower appends whatever it is sent. One follower that fills its disk exits without affecting
+the cluster, but a majority that did so would cause an outage.
 
-Trap: the room of a voter that is silent is of no use, and yet silence alone is no full disk.
+Note: the free space of an unresponsive voter cannot help to commit a write, but being
+unresponsive is no evidence of a full disk. `majority_admission` accounts for both.
 """
 
 from collections.abc import Collection, Mapping
+from enum import IntEnum
+from typing import Protocol
 
+from faunadb.node.cluster.peer_health import is_unresponsive
+from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.quorum import joint_value
 
-FOR_NOTHING, FOR_DELETES, FOR_ALL = range(3)
+
+class WriteAdmission(IntEnum):
+    """The writes that a disk has space for. The values are ordered and are sent between members."""
+
+    NONE = 0
+    DELETES_ONLY = 1
+    ALL = 2
 
 
-def room_of_majority(
-    configuration: Configuration, said: Mapping[MemberId, int], silent: Collection[MemberId]
+class LocalDisk(Protocol):
+    """The free space of this member's data volume."""
+
+    def may_write(self, *, only_deletes: bool) -> bool:
+        """Return whether there is space for any write, or with `only_deletes` for deletes."""
+        ...
+
+
+class DiskAdmission:
+    """Tracks the admission level of each voter and decides which writes the leader accepts."""
+
+    def __init__(self, own_id: MemberId, core: Core, disk: LocalDisk) -> None:
+        self._own_id, self._core, self._disk = own_id, core, disk
+        self._reported: dict[MemberId, int] = {}
+        self._majority_level: int = WriteAdmission.ALL
+
+    def may_write(self, *, only_deletes: bool) -> bool:
+        """Return whether both a majority of the voters and the local disk can take a write."""
+        required = WriteAdmission.DELETES_ONLY if only_deletes else WriteAdmission.ALL
+        return self._majority_level >= required and self._disk.may_write(only_deletes=only_deletes)
+
+    def local_level(self) -> WriteAdmission:
+        """Return the admission level of this member's disk."""
+        if self._disk.may_write(only_deletes=False):
+            return WriteAdmission.ALL
+        if self._disk.may_write(only_deletes=True):
+            return WriteAdmission.DELETES_ONLY
+        return WriteAdmission.NONE
+
+    def record(self, member: MemberId, level: int) -> None:
+        """Record the `WriteAdmission` value that another member reported."""
+        self._reported[member] = level
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Recompute the majority's level, which changes when a voter becomes unresponsive."""
+        # The local disk counts as ALL here because `may_write` checks it on every call.
+        self._majority_level = self._majority_with(WriteAdmission.ALL)
+
+    def reset(self) -> None:
+        """Discard the reported levels when this member stops being the leader."""
+        self._reported.clear()
+
+    def voters_short_of_space(self) -> set[MemberId] | None:
+        """Return the voters that are not known to have more space than this leader.
+
+        None means that a leadership transfer would not help, because the majority accepts no more
+        writes than the local disk does.
+        """
+        local = self.local_level()
+        if local >= self._majority_with(local):
+            return None
+        voters = self._core.configuration[1].voters
+        return {peer.id for peer in voters if self._reported.get(peer.id, local) <= local}
+
+    def _majority_with(self, local: WriteAdmission) -> int:
+        unresponsive = [view.member for view in self._core.progress() if is_unresponsive(view)]
+        reported = self._reported | {self._own_id: local}
+        return majority_admission(self._core.configuration[1], reported, unresponsive)
+
+
+def majority_admission(
+    configuration: Configuration,
+    reported: Mapping[MemberId, int],
+    unresponsive: Collection[MemberId],
 ) -> int:
-    """Return one of `FOR_…`. Who said nothing has room; who is silent, the least that any has."""
+    """Return the most permissive `WriteAdmission` value that a majority of the voters supports.
+
+    A voter that has not reported yet counts as `ALL`. An unresponsive voter counts as the lowest
+    level of any voter.
+    """
     voters = [peer.id for peer in configuration.voters]
     outgoing = [peer.id for peer in configuration.voters_outgoing]
-    rooms = {voter: said.get(voter, FOR_ALL) for voter in voters + outgoing}
-    return joint_value(voters, outgoing, rooms | dict.fromkeys(silent, min(rooms.values())))
+    levels = {voter: reported.get(voter, WriteAdmission.ALL) for voter in voters + outgoing}
+    return joint_value(voters, outgoing, levels | dict.fromkeys(unresponsive, min(levels.values())))

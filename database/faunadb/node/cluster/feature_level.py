@@ -10,6 +10,8 @@ and a leader that is not in it: it applies what it proposes until its removal co
 
 from collections.abc import Iterable
 
+from faunadb.raft.entries import Configuration, MemberId
+
 
 class FeatureLevels:
     """What the members said in this term."""
@@ -34,3 +36,10 @@ class FeatureLevels:
         (2, 0)
         """
         return min(self._reported.get(member, 0) for member in members)
+
+    def next_level(
+        self, leader: MemberId, configuration: Configuration, current: int
+    ) -> int | None:
+        """Return the level to propose, or None unless every member supports more than `current`."""
+        common = self.common([leader, *(peer.id for peer in configuration.all_peers())])
+        return common if common > current else None

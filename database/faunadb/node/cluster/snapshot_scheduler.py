@@ -10,12 +10,15 @@ waits for ever.
 
 from enum import Enum, auto
 
-from faunadb.raft.entries import MemberId
+from faunadb.raft.entries import Configuration, Index, MemberId
 
 GRANTED = 0  # the ticket of who has the turn: before all others
 PROPAGATION_S = 0.5  # for a ticket to reach the others
 TICKET_TTL_S = 2.5  # a ticket that is not shown again is void
 WAIT_S_MAX = 1800.0  # behind a copy that hangs
+# Check for log compaction early once this many bytes were applied. A member that is catching up
+# can apply 100 MB between two regular checks.
+COMPACT_EVERY_BYTES = 4 * 1024 * 1024
 
 
 class SnapshotStage(Enum):
@@ -33,6 +36,8 @@ class SnapshotScheduler:
         self._own_id = own
         self._own_ticket: tuple[int, float] | None = None
         self._peer_tickets: dict[MemberId, tuple[int, float]] = {}
+        self._compacted_through = Index(0)
+        self._applied_bytes = 0  # since the last compaction check
 
     def record_ticket(self, member: MemberId, ticket: int, now_s: float) -> None:
         """Another member showed its ticket."""
@@ -57,6 +62,33 @@ class SnapshotScheduler:
             return own
         self._own_ticket = None  # after a copy that fails, the others come first
         return GRANTED
+
+    def ticket_recipients(self, configuration: Configuration) -> list[MemberId]:
+        """Return the members that need this member's ticket: the other voters.
+
+        A learner announces no ticket, because no commit waits for a learner's disk.
+        """
+        voters = [peer.id for peer in configuration.voters]
+        if self._own_id not in voters:
+            return []
+        return [voter for voter in voters if voter != self._own_id]
+
+    def record_applied(self, size_bytes: int) -> None:
+        """Count applied log bytes toward the next compaction check."""
+        self._applied_bytes += size_bytes
+
+    @property
+    def compaction_check_due(self) -> bool:
+        """Whether so much was applied that the check should not wait for its regular interval."""
+        return self._applied_bytes >= COMPACT_EVERY_BYTES
+
+    def advance_compaction(self, through: Index) -> bool:
+        """Record a compaction check, and return whether `through` is a new compaction point."""
+        self._applied_bytes = 0
+        if through <= self._compacted_through:
+            return False
+        self._compacted_through = through
+        return True
 
     def _next_ticket(self) -> int:
         return 1 + max((ticket for ticket, _ in self._peer_tickets.values()), default=GRANTED)

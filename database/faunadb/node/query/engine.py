@@ -6,37 +6,38 @@ of the query is an answer like any other: it is computed at a view and held like
 Trap: a program is cached with the schema version that its proof of reading only stands on.
 """
 
-import string
-from collections import OrderedDict
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import Any
 
 import msgspec
 
 from faunadb.errors import Forbidden, QueryError, Unauthorized
-from faunadb.fql.auth.access_providers import payload_of
+from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
-from faunadb.fql.auth.database_scope import enter, settled
-from faunadb.fql.compile import compile_query, compiler_of
+from faunadb.fql.auth.database_scope import select_database, with_inherited_settings
+from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP, run
-from faunadb.fql.executor.computed_index import computer
+from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
-from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from faunadb.fql.runtime.view import View
-from faunadb.fql.schema_api.endpoints import SchemaAsked, Told, answer_schema, describe
-from faunadb.fql.syntax.error_summary import Source, draw, summary, until_full
-from faunadb.fql.typecheck.checker import TypeCheckResult, type_query
-from faunadb.fql.wire.request_body import ValueInQueryRefused, decode_request
-from faunadb.fql.wire.tagged import Format, encode_error, encode_result, fill_transaction_time
+from faunadb.fql.schema_api.endpoints import (
+    SchemaRequest,
+    SchemaResponse,
+    handle_schema_request,
+    schema_error_message,
+)
+from faunadb.fql.syntax.error_summary import SourceText, limit_output, render_diagnostic
+from faunadb.fql.wire.tagged import encode_result
 from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import EMPTY_SCHEMA, ROOT, Schema
-from faunadb.node.query.feeds import CachedChanges, FeedContext, answer_feed
-from faunadb.node.query.internal_error import INTERNAL_ERROR_ANSWER, INTERNAL_ERRORS
+from faunadb.model.schema import ROOT, Schema
+from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
+from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.program_cache import PreparedQuery, ProgramCache
 from faunadb.node.query.request import Query
+from faunadb.node.query.responses import Stats, error_response, unauthorized_response
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.index_entries import Compute
 from faunadb.store.keyspace.ports import Reader
@@ -44,42 +45,9 @@ from faunadb.store.metadata import read_metadata
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView, SchemaOf
 
-PROGRAMS_CACHED_MAX = 4096
 CONTEXTS_CACHED_MAX = 64
-PREPARED_KEPT_MAX = 256  # reads that wait for their read point: 16 MiB of bodies at most
 _json = msgspec.json.Encoder().encode
 _ROLES_THAT_SEE_FUNCTION_BODIES = frozenset({"admin", "server", "server-readonly"})
-_FORMATS = {form.value: form for form in Format}
-BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger one takes longer than the step budget
-TEXT_MARKS_ON_LOOP_MAX = 4096  # commas, dots, brackets: compiling takes microseconds for each
-_NO_MARKS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_ "))
-
-
-class PreparedQuery(msgspec.Struct, frozen=True):
-    """A query that is compiled for one schema, with its values."""
-
-    text: str
-    program: Program
-    values: tuple[Any, ...]
-    arguments: dict[str, Any]
-    format: Format
-    checked: TypeCheckResult | None = None  # where types are checked
-
-
-class Stats(msgspec.Struct):
-    """What an answer tells about its cost; field names are Fauna's.
-
-    How long it took is known when it is sent, to whoever has a clock.
-    """
-
-    compute_ops: int
-    read_ops: int
-    write_ops: int
-    query_time_ms: int = 0
-    contention_retries: int = 0
-    storage_bytes_read: int = 0
-    storage_bytes_write: int = 0
-    rate_limits_hit: tuple[str, ...] = ()
 
 
 class EvaluationParams(msgspec.Struct, frozen=True):
@@ -102,92 +70,17 @@ class QueryEngine:
         self,
         cursor_key: bytes,
         incarnation: bytes,
-        draw: Callable[[int], bytes],
+        random_bytes: Callable[[int], bytes],
         on_internal_error: Callable[[Exception], object],
     ) -> None:
         make_context = partial(
-            Context, cursor_key=cursor_key, incarnation=incarnation, random_bytes=draw
+            Context, cursor_key=cursor_key, incarnation=incarnation, random_bytes=random_bytes
         )
         self._context_for = lru_cache(CONTEXTS_CACHED_MAX)(
             lambda role, hints: make_context(role=role, hints=hints)
         )
         self.on_internal_error = on_internal_error
-        self._compile = lru_cache(PROGRAMS_CACHED_MAX)(_compile)
-        # By the id of the body, which is held here and so keeps its id.
-        self._prepared: OrderedDict[
-            int, tuple[bytes, tuple[Any, ...], PreparedQuery | QueryResponse]
-        ]
-        self._prepared = OrderedDict()
-        self._schema_key = _SchemaKey.of(EMPTY_SCHEMA)  # of the schema that was asked for last
-
-    def prepare(
-        self,
-        query: Query,
-        schema: Schema,
-        steps_max: int = STEPS_ON_LOOP,
-        *,
-        typechecked: bool = False,
-    ) -> PreparedQuery | QueryResponse:
-        """Decode and compile; what does not compile is answered.
-
-        Raises `InvalidRequest`, and `OverBudget` for a text that is too long for the event loop.
-
-        `typechecked` is the database's setting, for a query that says nothing itself.
-
-        The member that takes a query asks twice, whether it only reads and then to evaluate it:
-        the answer is kept for the second time.
-        """
-        typecheck = typechecked if query.typecheck_unspecified else query.typecheck
-        key = (query.format, typecheck, schema.scope, schema.version)
-        body = query.body
-        known = self._prepared.pop(id(body), None)
-        if known is not None and known[1] == key:
-            return known[2]
-        try:
-            prepared = self._prepare(query, schema, steps_max, typecheck=typecheck)
-        except (
-            INTERNAL_ERRORS
-        ) as error:  # whoever takes a query compiles it first, outside of `answer`
-            self.on_internal_error(error)
-            prepared = INTERNAL_ERROR_ANSWER
-        if self.is_large(query):
-            return prepared  # in a worker, which asks once
-        if len(self._prepared) >= PREPARED_KEPT_MAX:
-            self._prepared.popitem(last=False)
-        self._prepared[id(body)] = body, key, prepared
-        return prepared
-
-    def forget(self) -> None:
-        """Forget all programs: those of schemas that never commit may share a version with one
-        that does, because the next leader may issue the same timestamp."""
-        self._compile.cache_clear()
-        self._prepared.clear()
-
-    def _prepare(
-        self, query: Query, schema: Schema, steps_max: int, *, typecheck: bool
-    ) -> PreparedQuery | QueryResponse:
-        form, text = _FORMATS[query.format], ""
-        try:
-            request = decode_request(query.body, form)
-            text = request.text
-            if steps_max <= STEPS_ON_LOOP and _is_long(text):
-                raise OverBudget
-            program = self._compile(text, self._key(schema), tuple(request.arguments))
-            checked = type_query(request, schema) if typecheck else None
-        except QueryError as error:
-            text = error.text if isinstance(error, ValueInQueryRefused) else text
-            return error_answer(error, summary(error, Source(text)), form, schema.version)
-        return PreparedQuery(text, program, request.values, request.arguments, form, checked)
-
-    def _key(self, schema: Schema) -> "_SchemaKey":
-        if self._schema_key.schema is not schema:
-            self._schema_key = _SchemaKey.of(schema)
-        return self._schema_key
-
-    @staticmethod
-    def is_large(query: Query) -> bool:
-        """Return whether the mere decoding belongs into a worker."""
-        return len(query.body) > BODY_BYTES_ON_LOOP_MAX
+        self.programs = ProgramCache(on_internal_error)
 
     @staticmethod
     def view(
@@ -241,7 +134,7 @@ class QueryEngine:
             return self._feed(query, schema_of, reader, params)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
-            return INTERNAL_ERROR_ANSWER
+            return INTERNAL_ERROR_RESPONSE
 
     def _feed(
         self, query: Query, schema_of: SchemaOf, reader: Reader, params: EvaluationParams
@@ -265,7 +158,7 @@ class QueryEngine:
             cached_changes=params.cached_changes,
         )
         return QueryResponse(
-            200, answer_feed(query.feed, feed_context), "", params.ts, schema.version
+            200, build_feed_response(query.feed, feed_context), "", params.ts, schema.version
         )
 
     def enter(
@@ -284,7 +177,7 @@ class QueryEngine:
         if is_root_builtin and not caller.path:
             return view, self._context(query, view)
         try:
-            view, secret = enter(view, caller.claim, caller.path)
+            view, secret = select_database(view, caller.claim, caller.path)
             context = self._context(query, view)
             if is_root_builtin:
                 return view, context
@@ -292,14 +185,14 @@ class QueryEngine:
             compiler = compiler_of(view.schema)
             return view, authenticate(view, context, compiler, secret, scope, budget.steps_max)
         except Unauthorized as error:
-            return _unauthorized(error)
+            return unauthorized_response(error)
 
     def _context(self, query: Query, view: QueryView) -> Context:
         caller = query.caller
         context = self._context_for(caller.role, query.hints)
         if caller.claim is not None:
-            context = msgspec.structs.replace(context, payload=payload_of(caller.claim))
-        return settled(context, view.ancestors) if view.ancestors else context
+            context = msgspec.structs.replace(context, payload=jwt_payload(caller.claim))
+        return with_inherited_settings(context, view.ancestors) if view.ancestors else context
 
     def answer(
         self, query: Query, view: QueryView, budget: Budget
@@ -313,7 +206,7 @@ class QueryEngine:
             return self._answer(query, view, budget)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
-            return INTERNAL_ERROR_ANSWER, view
+            return INTERNAL_ERROR_RESPONSE, view
 
     def answer_and_effects(
         self, query: Query, view: QueryView, budget: Budget, base: tuple[int, int], term: int
@@ -324,7 +217,7 @@ class QueryEngine:
             return answer, used.effects(base, term)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
-            return INTERNAL_ERROR_ANSWER, Effects(base, term, view.snapshot_ts, ReadSet())
+            return INTERNAL_ERROR_RESPONSE, Effects(base, term, view.snapshot_ts, ReadSet())
 
     def _answer(
         self, query: Query, view: QueryView, budget: Budget
@@ -335,7 +228,7 @@ class QueryEngine:
         view, context = entered
         if query.schema is not None:
             return self.schema(query.schema, view, budget, context), view
-        prepared = self.prepare(
+        prepared = self.programs.prepare(
             query, view.schema, budget.steps_max, typechecked=context.typechecked
         )
         if isinstance(prepared, QueryResponse):
@@ -343,7 +236,7 @@ class QueryEngine:
         return self.evaluate(prepared, view, budget, context), view
 
     def schema(
-        self, request: SchemaAsked, view: View, budget: Budget, context: Context
+        self, request: SchemaRequest, view: View, budget: Budget, context: Context
     ) -> QueryResponse:
         """Answer for the schema's files; what has files to read is for a worker.
 
@@ -353,13 +246,13 @@ class QueryEngine:
             raise OverBudget
         version = view.schema.version
         try:
-            response = answer_schema(
+            response = handle_schema_request(
                 request, view, context, compiler_of(view.schema), budget.steps_max
             )
         except Forbidden as error:
-            response = Told(error.http_status, {"message": str(error)})
+            response = SchemaResponse(error.http_status, {"message": str(error)})
         except QueryError as error:
-            response = Told(error.http_status, {"message": describe(error)})
+            response = SchemaResponse(error.http_status, {"message": schema_error_message(error)})
         changed = _json({"changed": response.changed})
         return QueryResponse(response.status, _json(response.body), "", 0, version, changed)
 
@@ -386,7 +279,7 @@ class QueryEngine:
             summary_text = summarize_error(error, text, schema, include_stored=sees_functions)
             compute_ops = 1 + budget.spent // STEPS_PER_COMPUTE_OP
             stats = Stats(compute_ops, error.read_ops, 0, storage_bytes_read=view.bytes_read)
-            return error_answer(error, summary_text, prepared.format, schema.version, stats)
+            return error_response(error, summary_text, prepared.format, schema.version, stats)
         summary_text = summarize_log(outcome.log, text, schema, include_stored=sees_functions)
         stats = Stats(
             outcome.stats.compute_ops,
@@ -399,62 +292,12 @@ class QueryEngine:
         checked = prepared.checked
         if checked is None:
             return answer
-        warnings = until_full(
-            draw(warning, Source(text), "warning") for warning in checked.warnings
+        warnings = limit_output(
+            render_diagnostic(warning, SourceText(text), "warning") for warning in checked.warnings
         )
         summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
         return msgspec.structs.replace(answer, summary=summary_text, static_type=checked.type)
 
 
-def _is_long(text: str) -> bool:
-    """Return whether compiling takes longer than a turn of the event loop; strings are quick."""
-    most = TEXT_MARKS_ON_LOOP_MAX
-    return len(text) > most and len(text.translate(_NO_MARKS)) > most
-
-
-def _unauthorized(error: Unauthorized) -> QueryResponse:
-    body = _json({"code": error.code, "message": str(error)})
-    return QueryResponse(error.http_status, body, "", 0, 0)
-
-
-def error_answer(
-    error: QueryError,
-    summary_text: str,
-    form: Format,
-    schema_version: int,
-    stats: Stats | None = None,
-) -> QueryResponse:
-    """Return the answer that an error of a query is; `summary_text` is its summary."""
-    return QueryResponse(
-        error.http_status,
-        encode_error(error, form),
-        summary_text,
-        0,
-        schema_version,
-        _json(stats or Stats(0, 0, 0)),
-    )
-
-
-def fill_txn_time(answer: QueryResponse, ts: int) -> QueryResponse:
-    """Put the time of the transaction into an answer."""
-    return msgspec.structs.replace(answer, data=fill_transaction_time(answer.data, ts), txn_ts=ts)
-
-
-class _SchemaKey(tuple[int, int]):  # noqa: SLOT001 - a tuple cannot have any
-    """A schema as part of a cache key: equal for equal (scope, version)."""
-
-    schema: Schema
-
-    @classmethod
-    def of(cls, schema: Schema) -> "_SchemaKey":
-        made = cls((schema.scope, schema.version))
-        made.schema = schema
-        return made
-
-
 def _computer(schema: Schema) -> Compute:
-    return computer(schema, compiler_of(schema))
-
-
-def _compile(text: str, key: _SchemaKey, names: tuple[str, ...]) -> Program:
-    return compile_query(text, key.schema, names)
+    return index_field_evaluator(schema, compiler_of(schema))

@@ -18,9 +18,9 @@ import msgspec
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP
-from faunadb.fql.executor.computed_index import computer
+from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.executor.cursors import decode_event_source
-from faunadb.fql.executor.set_events import Happened, Parts, happened, parts_of
+from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event, decompose_source
 from faunadb.fql.executor.sets import IndexSet, SingleSet
 from faunadb.fql.runtime.authorization import may_list
 from faunadb.fql.runtime.budget import Budget, OverBudget
@@ -75,14 +75,14 @@ class FeedContext(msgspec.Struct, frozen=True):
 
 
 class _ResolvedSource(msgspec.Struct, frozen=True):
-    parts: Parts
-    stretch: KeyRange
-    place: EventPosition
+    parts: SourceParts
+    key_range: KeyRange
+    position: EventPosition
     index: IndexDefinition | None
     head: bytes  # of the index's entries
 
 
-def answer_feed(request: FeedRequest, feed: FeedContext) -> bytes:
+def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
     """Return a page of events, or for `page_size` 0 an `OpenedStream` in MessagePack.
 
     Raises `InvalidRequest` for a source that cannot be followed (any more), and `OverBudget`.
@@ -94,8 +94,8 @@ def answer_feed(request: FeedRequest, feed: FeedContext) -> bytes:
             raise OverBudget("stack") from None
         raise InvalidRequest("The source of events nests too deep.") from None
     if not request.page_size:
-        stretch = source.stretch
-        return msgspec.msgpack.encode(OpenedStream(stretch.start, stretch.end, source.place))
+        key_range = source.key_range
+        return msgspec.msgpack.encode(OpenedStream(key_range.start, key_range.end, source.position))
     page = _Page(request, feed, source)
     page.fill()
     return page.encoded()
@@ -109,7 +109,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         feed.view_at(feed.ts),
         feed.context,
         compiler_of(feed.schema),
-        left=feed.budget.steps_max,
+        steps_left=feed.budget.steps_max,
     )
     try:
         source, start = decode_event_source(rt, request.token)
@@ -117,12 +117,12 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
         dot = "" if request.stream else "."
         raise InvalidRequest(f"Invalid request body: invalid event source provided{dot}") from None
     created = EventPosition(feed.ts if start is None else start, ORDINAL_MAX)
-    place = created if request.start is None else EventPosition(*request.start)
-    if request.stream and place.ts < created.ts:
+    position = created if request.start is None else EventPosition(*request.start)
+    if request.stream and position.ts < created.ts:
         raise InvalidRequest(
             "Invalid stream start time: Stream start time can not be before the stream create time."
         )
-    parts = parts_of(source)
+    parts = decompose_source(source)
     noun = "stream" if request.stream else "event source"
     if parts.coll not in feed.schema.collections:
         raise InvalidRequest(f"Error evaluating provided {noun}, the collection does not exist.")
@@ -130,17 +130,17 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     if is_opening and not may_list(rt, parts.coll):
         raise InvalidRequest(f"Error evaluating provided {noun}, {_permission_message(rt, parts)}")
     feed.budget.spent = feed.budget.steps_max - rt.steps_left
-    return _resolve_source(rt, parts, place)
+    return _resolve_source(rt, parts, position)
 
 
-def _permission_message(rt: Runtime, parts: Parts) -> str:
+def _permission_message(rt: Runtime, parts: SourceParts) -> str:
     """Say to who may read nothing of a source what making it would have said."""
     if isinstance(parts.base, SingleSet):
         return "Insufficient privileges to create a stream on the source document."
     return permission_denied(collection_name(rt, parts.coll)).message
 
 
-def _resolve_source(rt: Runtime, parts: Parts, place: EventPosition) -> _ResolvedSource:
+def _resolve_source(rt: Runtime, parts: SourceParts, position: EventPosition) -> _ResolvedSource:
     """Find the keys that the source's base stands for."""
     scope, base = rt.schema.scope, parts.base
     match base:
@@ -149,12 +149,12 @@ def _resolve_source(rt: Runtime, parts: Parts, place: EventPosition) -> _Resolve
             assert index is not None, "decoding looked for it"
             terms = [resolved(term, Time.from_micros(rt.view.snapshot_ts)) for term in base.terms]
             head = keys.terms_prefix(scope, index.id, terms)
-            return _ResolvedSource(parts, terms_key_range(head), place, index, head)
+            return _ResolvedSource(parts, terms_key_range(head), position, index, head)
         case SingleSet(value=Doc() as doc):
             return _ResolvedSource(
-                parts, document_key_range(scope, doc.coll, doc.id), place, None, b""
+                parts, document_key_range(scope, doc.coll, doc.id), position, None, b""
             )
-    return _ResolvedSource(parts, collection_key_range(scope, parts.coll), place, None, b"")
+    return _ResolvedSource(parts, collection_key_range(scope, parts.coll), position, None, b"")
 
 
 # ---------------------------------------------------------------- the page
@@ -165,12 +165,12 @@ class _Page:
 
     def __init__(self, request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -> None:
         self._request, self._feed, self._source = request, feed, source
-        self._position = source.place
+        self._position = source.position
         self._events: list[bytes] = []
         self._bytes = self._reads = self._bytes_read = 0
         self._has_next = False
         self._compiler = compiler_of(feed.schema)
-        self._compute = computer(feed.schema, self._compiler)
+        self._compute = index_field_evaluator(feed.schema, self._compiler)
 
     def fill(self) -> None:
         """Look at one change after the other until the page is full or nothing is left."""
@@ -223,7 +223,7 @@ class _Page:
         A stream does rather than wait for a worker; and in a worker there is no more to be had.
         """
         budget = self._feed.budget
-        advanced = self._position > self._source.place
+        advanced = self._position > self._source.position
         return (
             advanced
             and (self._request.stream or budget.deep)
@@ -238,11 +238,13 @@ class _Page:
             return [change for change in found if change.position > self._position], True
         feed = self._feed
         if feed.cached_changes is not None:
-            cached = feed.cached_changes(self._source.stretch, self._position, feed.ts, self._spend)
+            cached = feed.cached_changes(
+                self._source.key_range, self._position, feed.ts, self._spend
+            )
             if cached is not None:
                 return cached
         return changes_since(
-            feed.reader, self._source.stretch, self._position, feed.ts, self._spend
+            feed.reader, self._source.key_range, self._position, feed.ts, self._spend
         )
 
     def _process_change(self, change: Change) -> None:
@@ -252,7 +254,9 @@ class _Page:
         views = feed.view_at(change.ts - 1), feed.view_at(change.ts)
         before, after = map(self._runtime, views)
         try:
-            found = happened(self._source.parts, change.doc_id, before, after, self._in_base_set)
+            found = compute_event(
+                self._source.parts, change.doc_id, before, after, self._in_base_set
+            )
             data = None
             if found is not None:
                 data = fill_transaction_time(encode_result(found.data, Format.TAGGED), change.ts)
@@ -262,7 +266,7 @@ class _Page:
             raise QueryError("stack_overflow", "A document is too deep.") from None
         finally:
             steps = feed.budget.steps_max - before_spent
-            self._spend(2 * steps - before.left - after.left)
+            self._spend(2 * steps - before.steps_left - after.steps_left)
         reads, bytes_read = before.reads + after.reads, sum(view.bytes_read for view in views)
         self._reads += reads
         self._bytes_read += bytes_read
@@ -271,16 +275,16 @@ class _Page:
             steps = feed.budget.spent - before_spent
             self._add(found, data, _stats(steps, reads, bytes_read))
 
-    def _add(self, found: Happened, data: bytes, stats: bytes) -> None:
-        event = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
+    def _add(self, found: SetEvent, data: bytes, stats: bytes) -> None:
+        set_event = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
             found.kind.encode(),
             data,
             self._position.ts,
             _encode(encode_position(*self._position)),
             stats,
         )
-        self._events.append(event)
-        self._bytes += len(event)
+        self._events.append(set_event)
+        self._bytes += len(set_event)
 
     def _add_error(self, error: QueryError, ts: int) -> None:
         """End the page with an error at `ts`."""
@@ -299,8 +303,8 @@ class _Page:
         source, feed = self._source, self._feed
         if source.index is None:
             return True
-        site = IndexContext(feed.schema.scope, self._collection(), self._compute, feed.ts)
-        entries = compute_entries(site, source.index, document)
+        index_context = IndexContext(feed.schema.scope, self._collection(), self._compute, feed.ts)
+        entries = compute_entries(index_context, source.index, document)
         return any(prefix.startswith(source.head) for prefix in entries)
 
     def _collection(self) -> CollectionDefinition:

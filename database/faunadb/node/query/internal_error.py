@@ -32,5 +32,5 @@ _BODY = msgspec.json.encode(
         " was applied; the log of the member says where it failed.",
     }
 )
-INTERNAL_ERROR_ANSWER = QueryResponse(500, _BODY, "", 0, 0)
+INTERNAL_ERROR_RESPONSE = QueryResponse(500, _BODY, "", 0, 0)
 """The answer to such a query."""

@@ -10,8 +10,8 @@ from collections.abc import Callable
 import msgspec
 
 from faunadb.errors import FaunaError
-from faunadb.fql.auth.credentials import Claim
-from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.fql.auth.credentials import SecretClaim
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.query.feed_request import FeedRequest
 
@@ -29,7 +29,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
 
     role: str = "admin"  # of the root secret: admin | server | .. | @role/Name | @doc/Coll/ID
     path: tuple[str, ...] = ()  # names of databases, down from that of the secret
-    claim: Claim | None = None
+    claim: SecretClaim | None = None
     requested_role: str = ""  # the scope that a claim's secret came with, as `role`
 
 
@@ -46,7 +46,7 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     request: RequestId | None = None
     attempt: int = 1  # above 1: an earlier sending may still be on its way somewhere
     feed: FeedRequest | None = None  # events of a source instead of a program: `body` is empty
-    schema: SchemaAsked | None = None  # of the schema's files instead of a program
+    schema: SchemaRequest | None = None  # of the schema's files instead of a program
     hints: bool = False  # tell what makes it read more than it needs
     typecheck_unspecified: bool = False  # the database's setting counts; `typecheck` is False then
 

@@ -33,19 +33,19 @@ class Subscriptions:
         """Return whether anybody follows."""
         return bool(self._by_prefix)
 
-    def add(self, stretch: KeyRange, subscriber: Subscriber) -> None:
+    def add(self, key_range: KeyRange, subscriber: Subscriber) -> None:
         """Tell `subscriber` of all transactions that are applied from now on."""
-        self._by_prefix.setdefault(stretch.head, {}).setdefault(stretch, {})[subscriber] = None
+        self._by_prefix.setdefault(key_range.head, {}).setdefault(key_range, {})[subscriber] = None
 
-    def remove(self, stretch: KeyRange, subscriber: Subscriber) -> None:
+    def remove(self, key_range: KeyRange, subscriber: Subscriber) -> None:
         """Tell him no more; nothing when he was not there."""
-        stretches = self._by_prefix.get(stretch.head, {})
-        subscribers = stretches.get(stretch, {})
+        key_ranges = self._by_prefix.get(key_range.head, {})
+        subscribers = key_ranges.get(key_range, {})
         subscribers.pop(subscriber, None)
         if not subscribers:
-            stretches.pop(stretch, None)
-        if not stretches:
-            self._by_prefix.pop(stretch.head, None)
+            key_ranges.pop(key_range, None)
+        if not key_ranges:
+            self._by_prefix.pop(key_range.head, None)
 
     def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
         """The transaction at `ts` microseconds is in the state."""
@@ -56,8 +56,8 @@ class Subscriptions:
             if raw is not None and key[:HEAD_BYTES] in self._by_prefix:
                 written.setdefault(key[:HEAD_BYTES], []).append(key)
         for head, keys in written.items():
-            for stretch, subscribers in self._by_prefix[head].items():
-                changes = changes_in(ts, keys, stretch)
+            for key_range, subscribers in self._by_prefix[head].items():
+                changes = changes_in(ts, keys, key_range)
                 if changes:
                     for subscriber in subscribers:
                         subscriber.on_changes(changes)
@@ -65,7 +65,7 @@ class Subscriptions:
     def state_replaced(self) -> None:
         """The whole state was replaced."""
         by_prefix, self._by_prefix = self._by_prefix, {}
-        for stretches in by_prefix.values():
-            for subscribers in stretches.values():
+        for key_ranges in by_prefix.values():
+            for subscribers in key_ranges.values():
                 for subscriber in subscribers:
                     subscriber.on_state_replaced()

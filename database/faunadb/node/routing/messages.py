@@ -10,7 +10,7 @@ import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
-from faunadb.node.cluster.disk_admission import FOR_ALL
+from faunadb.node.cluster.disk_admission import WriteAdmission
 from faunadb.node.query.request import Query
 
 
@@ -57,7 +57,7 @@ class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
     term: int
     wall_us: int
     feature_level: int = 1
-    room: int = FOR_ALL
+    admission: int = WriteAdmission.ALL  # an int, so that unknown values still decode
 
 
 class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):

@@ -34,6 +34,7 @@ from faunadb.node.routing.messages import (
 )
 from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
+from faunadb.raft.state import NO_MEMBER
 
 QUERIES_PENDING_MAX = 8192  # queries of clients that this member has taken and not answered
 CALL_ID_BYTES = 7  # of the first number of a process: two processes never meet, none overflows
@@ -91,7 +92,7 @@ class _Pending(msgspec.Struct):
     deadline_s: float
     read_only: bool
     hold_until_s: float  # without a leader: give up then with 429
-    sent_to: MemberId = MemberId(0)
+    sent_to: MemberId = NO_MEMBER
     proposed: bool = False  # somebody may have proposed it: 440 and 429 are no longer true
     send_count: int = 0  # to leaders; what a later one refuses an earlier one may have proposed
 
@@ -106,11 +107,11 @@ class _ReadBatch(msgspec.Struct, frozen=True):
 class Router:
     """Takes queries, finds who can answer them, and answers exactly once."""
 
-    def __init__(self, local: LocalMember, clock: Clock, chance: Random) -> None:
-        self._local, self._clock, self._chance = local, clock, chance
+    def __init__(self, local: LocalMember, clock: Clock, random: Random) -> None:
+        self._local, self._clock, self._random = local, clock, random
         self._pending: dict[int, _Pending] = {}
         # A leader may answer what an earlier process of this member asked: no number comes twice.
-        self._calls = int.from_bytes(chance.bytes(CALL_ID_BYTES), "big")
+        self._calls = int.from_bytes(random.bytes(CALL_ID_BYTES), "big")
         self._unsent: list[int] = []  # no leader, or not connected to it
         self._reads: list[int] = []  # want a read point at the end of this turn
         self._read_batches: dict[int, _ReadBatch] = {}
@@ -307,7 +308,7 @@ class Router:
                 del self._pending[call]
                 call = self._next_call()
                 self._pending[call] = pending
-            pending.sent_to = MemberId(0)
+            pending.sent_to = NO_MEMBER
             self._unsent.append(call)
 
     def _resend(self) -> None:
@@ -337,7 +338,7 @@ class Router:
             now_us = self._local.now_us()
             if not now_us:
                 return False
-            request_id = RequestId(now_us, self._chance.bytes(16))
+            request_id = RequestId(now_us, self._random.bytes(16))
             pending.query = msgspec.structs.replace(pending.query, request=request_id)
         return True
 

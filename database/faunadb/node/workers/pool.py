@@ -36,8 +36,8 @@ import msgspec
 from faunadb.errors import DeadlineExceeded, FaunaError, Malformed, TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import Evaluated
-from faunadb.node.query.engine import fill_txn_time
 from faunadb.node.query.request import Query
+from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,

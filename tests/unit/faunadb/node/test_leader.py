@@ -122,12 +122,18 @@ class Led:
             ceiling_us=NOW_US,
             tip=self.tip,
             clock=self.clock,
-            now_us=lambda: self.wall_us or None,
-            latest_us=lambda: self.wall_us or None,
-            room=self,
+            backlog_bytes=lambda: self.backlog_bytes,
+            cluster_clock=self,
+            admission=self,
         )
         if granted:
             self.leader.lease_granted()
+
+    def now_us(self) -> int | None:
+        return self.wall_us or None
+
+    def latest_us(self) -> int | None:
+        return self.wall_us or None
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.has_reserve if only_deletes else self.has_space

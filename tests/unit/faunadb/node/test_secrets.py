@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from faunadb.errors import InvalidRequest
-from faunadb.fql.auth.credentials import claim_of, key_secret
+from faunadb.fql.auth.credentials import decode_secret, key_secret
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller
 from support.node import Cluster, Host
@@ -19,7 +19,7 @@ LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 
 
 def as_key(secret: str, text: str, **options: Any) -> Any:
-    claim = claim_of(secret)
+    claim = decode_secret(secret)
     assert claim is not None
     caller = Caller("", claim=claim)
     return msgspec.structs.replace(query(text), caller=caller, **options)

@@ -3,6 +3,7 @@
 import pytest
 
 from faunadb.node.cluster.snapshot_scheduler import (
+    COMPACT_EVERY_BYTES,
     GRANTED,
     PROPAGATION_S,
     WAIT_S_MAX,
@@ -11,8 +12,7 @@ from faunadb.node.cluster.snapshot_scheduler import (
 )
 from faunadb.raft.entries import MemberId
 from support.node import Cluster, Host
-
-SECONDS = 100  # in ticks
+from support.node.helpers import SECONDS
 
 
 def all_due(size: int) -> Cluster:
@@ -57,3 +57,13 @@ def test_nobody_waits_for_ever_behind_a_copy_that_hangs() -> None:
         served.append(GRANTED == turns.ticket(SnapshotStage.DUE, now_s))
 
     assert [False, False, False, True] == served
+
+
+def test_who_applies_much_does_not_wait_to_cut_its_log(one: Host) -> None:
+    """It asks with the next tick what may leave memory, and once."""
+    before = one.snapshots.ticks
+    for _ in range(COMPACT_EVERY_BYTES // 60_000 + 1):
+        one.data(f'A.create({{big: "{"y" * 60_000}"}}).id')
+    one.cluster.tick(3)
+
+    assert before + 1 == one.snapshots.ticks

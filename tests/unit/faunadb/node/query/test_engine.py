@@ -1,4 +1,4 @@
-"""One query is decoded once by the member that takes it."""
+"""Responses of the query engine to programs and schema requests."""
 
 from typing import Any
 
@@ -6,82 +6,18 @@ import msgspec
 import pytest
 
 from faunadb.errors import InvalidRequest
-from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
-from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
-from faunadb.model.schema import EMPTY_SCHEMA
-from faunadb.node.query.engine import PREPARED_KEPT_MAX, PreparedQuery, QueryEngine
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.request import Caller, Query
 from support.fql.memory_view import MemoryDatabase
 from support.node.cluster import raised
-
-LATER_SCHEMA = msgspec.structs.replace(EMPTY_SCHEMA, version=7)
 
 
 @pytest.fixture
 def language() -> QueryEngine:
     return QueryEngine(b"k" * 32, b"i" * 24, bytes, raised)
-
-
-def test_the_second_look_at_a_query_costs_nothing(language: QueryEngine) -> None:
-    """The gateway adds a request id between the two looks; the body stays the same object."""
-    query = Query(b'{"query":"1 + 1"}')
-    named = msgspec.structs.replace(query, attempt=2)
-
-    first = language.prepare(query, EMPTY_SCHEMA)
-
-    assert isinstance(first, PreparedQuery)
-    assert first is language.prepare(named, EMPTY_SCHEMA)
-
-
-def test_what_waits_for_its_second_look_is_bounded(language: QueryEngine) -> None:
-    """Reads of one turn all wait for their read point, the oldest of too many are not kept."""
-    queries = [Query(b'{"query":"%d"}' % n) for n in range(PREPARED_KEPT_MAX + 1)]
-    first = [language.prepare(query, EMPTY_SCHEMA) for query in queries]
-
-    again = [language.prepare(query, EMPTY_SCHEMA) for query in queries[1:]]
-    assert all(a is b for a, b in zip(first[1:], again, strict=True))
-    assert first[-1] is not language.prepare(queries[-1], EMPTY_SCHEMA), "kept for one look"
-    assert first[0] is not language.prepare(queries[0], EMPTY_SCHEMA)
-
-
-def test_another_schema_or_format_is_another_look(language: QueryEngine) -> None:
-    """The proof of reading only stands on one schema version."""
-    query = Query(b'{"query":"1 + 1"}')
-    first = language.prepare(query, EMPTY_SCHEMA)
-
-    assert first is not language.prepare(query, LATER_SCHEMA)
-    simple = language.prepare(msgspec.structs.replace(query, format="simple"), EMPTY_SCHEMA)
-    assert isinstance(simple, PreparedQuery)
-    assert "simple" == simple.format
-
-
-def test_a_long_text_is_compiled_elsewhere(language: QueryEngine) -> None:
-    """It would hold the event loop for a tenth of a second; a worker has the time."""
-    query = Query(b'{"query":"[%s]"}' % b",".join([b"1"] * 10_000))
-
-    with pytest.raises(OverBudget):
-        language.prepare(query, EMPTY_SCHEMA)
-    assert isinstance(language.prepare(query, EMPTY_SCHEMA, STEPS_IN_WORKER), PreparedQuery)
-
-
-def test_equal_bodies_of_two_requests_are_two_looks(language: QueryEngine) -> None:
-    """Only the same object is the same request."""
-    body = '{"query":"1 + 1"}'
-    first = language.prepare(Query(body.encode()), EMPTY_SCHEMA)
-
-    assert first is not language.prepare(Query(body.encode()), EMPTY_SCHEMA)
-
-
-def test_what_does_not_compile_is_an_answer(language: QueryEngine) -> None:
-    """With the place in its summary; a body that is no request is refused instead."""
-    answer = language.prepare(Query(b'{"query":"let x = "}'), EMPTY_SCHEMA)
-
-    assert isinstance(answer, QueryResponse)
-    assert 400 == answer.http_status
-    assert "at *query*:1:8" in answer.summary
-    with pytest.raises(InvalidRequest):
-        language.prepare(Query(b"{"), EMPTY_SCHEMA)
 
 
 def answered(language: QueryEngine, query: Query) -> QueryResponse:
@@ -123,7 +59,7 @@ def test_a_member_of_the_version_before_reads_a_query() -> None:
 
 def test_the_environment_is_for_admins_and_servers(language: QueryEngine) -> None:
     """Editors ask for it with a key that may read the schema."""
-    asked = Query(b"", schema=SchemaAsked("environment"))
+    asked = Query(b"", schema=SchemaRequest("environment"))
     told = msgspec.json.decode(answered(language, asked).data)
 
     assert "TimeModule" == told["globals"]["Time"]
