@@ -89,7 +89,7 @@ class AppliedState:
         self._kv = kv
         self._machine = StateMachine(kv, self.supported_feature_level)
         self._applied = Index(self._machine.record.applied[1])
-        assert not self._unflushed, "settled before the store is replaced"
+        assert not self._unflushed, "flush before replacing the store"
         self._schemas = SchemaCache()
         self._latest_schemas: dict[int, Schema] = {}  # by database, as of what is applied
         self.subscriptions.state_replaced()
@@ -223,7 +223,7 @@ class AppliedState:
 
     def read_here(self, query: Query, done: Callable[[Outcome], None]) -> None:
         """Answer a query for events as of the last transaction that is applied here."""
-        assert query.feed is not None, "a program needs a read point"
+        assert query.feed is not None, "only feed requests may skip the read point"
 
         def on_outcome(outcome: Outcome | NotReadOnly) -> None:
             assert not isinstance(outcome, NotReadOnly)
@@ -328,7 +328,7 @@ class AppliedState:
     def _generate_id(self, now_us: int) -> int:
         if self._ids is None:
             lease = self._lease(self._process)
-            assert lease is not None, "a leader evaluates only once it holds a worker number"
+            assert lease is not None, "a leader must lease a worker number before it evaluates"
             self._ids = IdSource(lease.worker)
         return self._ids.generate(now_us)
 

@@ -25,6 +25,8 @@ Arguments = TypeVarTuple("Arguments")
 
 CATCH_UP_TICKS_MAX = 5  # a loop that was blocked does not make up for all of the time it lost
 
+_STOPPED_MESSAGE = "This member has left the cluster. Send the query to another member."
+
 
 class MemberDriver:
     """Carries events to `member` on the running loop; `fatal` ends the process."""
@@ -44,7 +46,7 @@ class MemberDriver:
 
     def submit(self, query: Query, reply: Reply) -> None:
         if self._stopped:
-            reply(TooManyPending("This member has left the cluster: ask another.", retry_after_s=1))
+            reply(TooManyPending(_STOPPED_MESSAGE, retry_after_s=1))
         else:
             self.act(self.member.submit, query, reply)
 

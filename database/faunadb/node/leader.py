@@ -50,16 +50,42 @@ from faunadb.store.effects import Effects
 from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
 
 PROPOSALS_PENDING_MAX = 8192
-ANSWER_BYTES_MAX = 16 * 1024 * 1024  # it travels in one message, if another member was asked
+RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # it travels in one message, if another member was asked
 BACKLOG_BYTES_MAX = 32 * 1024 * 1024  # half of what the core takes: it refuses a whole turn
 
 NO_SPACE = (
-    "A disk that the cluster needs is nearly full: only deletes are accepted. "
-    "Give the members larger volumes: deleting documents does not shrink their files."
+    "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
+    "Expand the members' volumes. Deleting documents does not shrink the data files."
 )
 NO_SPACE_LEFT = (
-    "A disk that the cluster needs is full: nothing can be written, not even a delete. "
-    "Give the members larger volumes."
+    "The write was rejected because a member's disk is full; even deletes are not accepted. "
+    "Expand the members' volumes."
+)
+BACKLOG_FULL = (
+    f"The leader has more than {BACKLOG_BYTES_MAX >> 20} MiB of uncommitted writes. Retry later."
+)
+_TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
+_WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
+_RESPONSE_TOO_LARGE = (
+    f"The result of a query that writes is limited to {RESPONSE_BYTES_MAX >> 20} MiB. "
+    "Nothing was written. Return less data."
+)
+_WRITE_TOO_SLOW = (
+    f"The write exceeded the {REQUEST_HORIZON_US // 1_000_000} s limit and was not applied. "
+    "Split it into smaller transactions."
+)
+_COMMIT_TIMED_OUT = (
+    "The write was proposed but did not commit before its deadline, so its outcome is unknown. "
+    "Check whether it was applied before you send it again."
+)
+_RETRY_TOO_OLD = (
+    "The outcome of this request is unknown: it is a retry, and its request ID is older than the "
+    f"{REQUEST_HORIZON_US // 1_000_000} s deduplication window. "
+    "Check whether the write was applied before you send it again."
+)
+_RESPONSE_NOT_STORED = (
+    "This request was already applied, but its response was not stored. "
+    "Do not send it again; read the data to see the result."
 )
 
 
@@ -185,7 +211,7 @@ class Leader:
         elif self._clock.monotonic_s() >= deadline_s:
             done(DeadlineExceeded("The deadline passed before the query began."))
         elif len(self._proposals) >= PROPOSALS_PENDING_MAX:
-            done(TooManyPending("The leader has too many writes in flight.", retry_after_s=1))
+            done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
         elif not self._has_lease:
             self._waiting_for_lease.append(lambda: self.write(query, deadline_s, done))
         elif not self._handle_retry(query, deadline_s, done):
@@ -285,7 +311,7 @@ class Leader:
             if proposal.waiting and now >= proposal.deadline_s:
                 waiting, proposal.waiting = proposal.waiting, []
                 for done in waiting:
-                    done(OutcomeUnknown("The write was proposed and has not committed in time."))
+                    done(OutcomeUnknown(_COMMIT_TIMED_OUT))
 
     def resign(self) -> None:
         """Leadership is lost: all that waits is told, and may be sent again under its id."""
@@ -323,7 +349,7 @@ class Leader:
                 done(NotLeader())  # it may be of today; ask again when the clocks were heard
                 return True
             if query.attempt > 1 and query.request.created_us < time_us:
-                done(OutcomeUnknown("It was sent before, too long ago to say what came of it."))
+                done(OutcomeUnknown(_RETRY_TOO_OLD))
             else:
                 done(_request_id_out_of_range(query.request, time_us))
             return True
@@ -335,7 +361,7 @@ class Leader:
             proposal.waiting.append(done)
             proposal.deadline_s = max(proposal.deadline_s, deadline_s)
         elif known.answer is None:
-            done(OutcomeUnknown("This request was applied before; its answer was not kept."))
+            done(OutcomeUnknown(_RESPONSE_NOT_STORED))
         else:
             self._reply_when_confirmed(known.answer, done)
         return True
@@ -368,11 +394,11 @@ class Leader:
             elif isinstance(outcome, FaunaError):
                 done(outcome)
             elif self._clock.monotonic_s() >= deadline_s:
-                done(DeadlineExceeded("The deadline passed before the query was done."))
+                done(DeadlineExceeded("The deadline passed before the query finished."))
             else:
                 now = self._counter.issue(self._cluster_clock.now_us())
                 if _is_request_id_expired(query, now):
-                    done(DeadlineExceeded("A write has two minutes, and this one took longer."))
+                    done(DeadlineExceeded(_WRITE_TOO_SLOW))
                     return
                 if self._handle_retry(query, deadline_s, done):
                     return  # another sending of it was faster
@@ -395,9 +421,9 @@ class Leader:
             self._ensure_ceiling_above(ts)
             self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.answer, ts), done)
         elif _is_too_large(evaluated.answer):
-            done(InvalidRequest("A query that writes returns 16 MiB at most; nothing was written."))
+            done(InvalidRequest(_RESPONSE_TOO_LARGE))
         elif not self._tip.is_open:
-            done(TooManyPending("The cluster is not open for writes yet.", retry_after_s=1))
+            done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
         elif (refusal := self._admission_error(evaluated)) is not None:
@@ -408,7 +434,7 @@ class Leader:
     def _admission_error(self, evaluated: Evaluated) -> TooManyPending | None:
         """Return why log or disk cannot take a write now; nothing of it is proposed."""
         if self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
-            return TooManyPending("The cluster is behind with its writes.", retry_after_s=1)
+            return TooManyPending(BACKLOG_FULL, retry_after_s=1)
         if self._admission.may_write(only_deletes=False):
             return None
         if evaluated.effects.only_deletes and self._admission.may_write(only_deletes=True):
@@ -480,7 +506,7 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
 
 
 def _is_too_large(answer: QueryResponse) -> bool:
-    return len(answer.data) + 4 * len(answer.summary) > ANSWER_BYTES_MAX
+    return len(answer.data) + 4 * len(answer.summary) > RESPONSE_BYTES_MAX
 
 
 def _is_request_id_expired(query: Query, now_us: int) -> bool:
@@ -496,8 +522,8 @@ def _is_request_id_expired(query: Query, now_us: int) -> bool:
 def _request_id_out_of_range(request: RequestId, time_us: int) -> InvalidRequest:
     offset_s = (request.created_us - time_us) // 1_000_000
     return InvalidRequest(
-        f"The request id was drawn {abs(offset_s)} s {'after' if offset_s > 0 else 'before'} the"
-        " cluster's time: draw one for each query, and see whether your clock is right."
+        f"The request ID is dated {abs(offset_s)} s {'after' if offset_s > 0 else 'before'} the"
+        " cluster's time. Generate a new ID for each query, and check the client's clock."
     )
 
 

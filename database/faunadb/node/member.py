@@ -303,7 +303,7 @@ class Member:
 
     def campaign_now(self) -> None:
         """Let an election timeout pass at once: who is alone need not wait for anybody."""
-        assert len(self.core.configuration[1].voters) == 1, "others may still be heard"
+        assert len(self.core.configuration[1].voters) == 1, "only a sole voter may skip the wait"
         for _ in range(CAMPAIGN_TICKS_MAX):
             if self.core.role in {Role.CANDIDATE, Role.LEADER}:
                 return
@@ -523,7 +523,7 @@ class Member:
 
     def _on_log_read(self, read: LogRead) -> None:
         if read.to == self.own_id and not read.entries:
-            raise Corrupt("log", f"entry {read.after + 1} was there at the start and is gone")
+            raise Corrupt("log", f"entry {read.after + 1} existed at startup but is now missing")
         self._effects.step(read)
 
     def _on_snapshot_installed(self, meta: SnapshotMeta) -> None:

@@ -48,7 +48,11 @@ TRANSFER_TIMEOUT_S = 2.0
 POLL_S = 0.005
 READY_LAG_ENTRIES_MAX = 1000
 CATCH_UP_TIMEOUT_MS = 10_000
-_NULL_QUERY = b'{"query": "null"}'  # proven read-only
+_NULL_QUERY = b'{"query": "null"}'  # the cheapest read-only query
+_EMPTY_DIRECTORY = (
+    "the data directory is empty; initialize a cluster or add this member as a learner"
+)
+_NOT_COMMITTED = "the change was proposed but has not committed; check GET /cluster for the outcome"
 
 
 class StartupIdentity(msgspec.Struct, frozen=True):
@@ -148,11 +152,19 @@ class MemberAdmin:
             self._startup.cluster_id,
             self._startup.incarnation,
         ):
-            raise AdminError("invalid_request", "this member was started for another cluster id")
+            raise AdminError(
+                "invalid_request",
+                f"this member was started with cluster ID {self._startup.cluster_id.hex()} and "
+                f"incarnation {self._startup.incarnation}; the request must use the same values",
+            )
         member = self._member
         identity = member.identity if member else await self._server.bootstrap(request)
         if (identity.cluster_id, identity.incarnation) != (cluster_id, request.incarnation):
-            raise AdminError("already_initialized", "the directory belongs to another cluster")
+            raise AdminError(
+                "already_initialized",
+                f"the data directory belongs to cluster {identity.cluster_id.hex()}, "
+                f"incarnation {identity.incarnation}",
+            )
         return InitReport(
             cluster_id=identity.cluster_id.hex(),
             incarnation=identity.incarnation,
@@ -168,7 +180,9 @@ class MemberAdmin:
         _, committed = member.core.committed_configuration
         if committed.voters_outgoing or len(committed.voters) < request.voters:
             raise AdminError(
-                "voters_missing", f"{len(committed.voters)} of {request.voters} voters are there"
+                "voters_missing",
+                f"the cluster has {len(committed.voters)} of {request.voters} required voters; "
+                "retry when the membership changes are complete",
             )
         node.act(member.enable_writes)
         await self._wait_until(lambda: member.state.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
@@ -182,7 +196,8 @@ class MemberAdmin:
         ):
             raise AdminError(
                 "configuration_changed",
-                f"this is incarnation {identity.incarnation}, not {expected.incarnation}",
+                f"the cluster's incarnation ({identity.incarnation}) or its salt differs from the "
+                f"expected one ({expected.incarnation}); read GET /cluster and retry",
                 configuration=self._configuration(member),
             )
         peer = Peer(
@@ -205,9 +220,7 @@ class MemberAdmin:
         try:
             response = await asyncio.wait_for(future, CHANGE_TIMEOUT_S)
         except TimeoutError:
-            raise AdminError(
-                "outcome_unknown", "the change was proposed and is not decided"
-            ) from None
+            raise AdminError("outcome_unknown", _NOT_COMMITTED) from None
         report = self._configuration(member)
         if response.error:
             stale = response.at != expected_id
@@ -233,7 +246,7 @@ class MemberAdmin:
         """
         self._require_recovered()
         if self.node is None:
-            raise AdminError("waiting", "the directory is empty: init it or add it as a learner")
+            raise AdminError("waiting", _EMPTY_DIRECTORY)
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
 
         def resolve(outcome: Outcome) -> None:
@@ -243,7 +256,7 @@ class MemberAdmin:
         self.node.submit(Query(_NULL_QUERY, timeout_ms=CATCH_UP_TIMEOUT_MS), resolve)
         outcome = await future
         if isinstance(outcome, FaunaError):
-            raise AdminError("unavailable", f"no read point: {outcome}")
+            raise AdminError("unavailable", f"cannot catch up with the leader: {outcome}")
 
     def ready(self) -> str:
         """Return "" when this member serves, else why not, in a word.
@@ -269,7 +282,9 @@ class MemberAdmin:
     def _require_recovered(self) -> None:
         """Say nothing of a directory that is still being read: who has data must not seem empty."""
         if self.recovering:
-            raise AdminError("unavailable", "the state is being rebuilt from snapshot and log")
+            raise AdminError(
+                "unavailable", "the state is being rebuilt from snapshot and log; retry later"
+            )
 
     def _waiting_report(self) -> ClusterReport:
         return ClusterReport(
@@ -303,14 +318,16 @@ class MemberAdmin:
     def _require_leader(self) -> tuple[MemberDriver, Member]:
         self._require_recovered()
         if self.node is None:
-            raise AdminError("waiting", "the directory is empty: init it or add it as a learner")
+            raise AdminError("waiting", _EMPTY_DIRECTORY)
         member = self.node.member
         if member.leadership is None:
             leader = _member_name(member.core.leader, member.core.configuration[1])
             if leader is None or leader.id == member.own_id:
-                raise AdminError("unavailable", "no leader is known")
+                raise AdminError("unavailable", "no leader is known; retry after the election")
             raise AdminError(
-                "not_leader", f"member {leader.id} leads in term {member.core.term}", leader=leader
+                "not_leader",
+                f"member {leader.id} is the leader in term {member.core.term}",
+                leader=leader,
             )
         return self.node, member
 
@@ -337,8 +354,10 @@ class MemberAdmin:
         while not condition():
             if asyncio.get_running_loop().time() > deadline:
                 if timeout_code == "unavailable":
-                    raise AdminError("unavailable", "it did not happen within an election timeout")
-                raise AdminError("outcome_unknown", "proposed, and the outcome is not known")
+                    raise AdminError(
+                        "unavailable", f"no new leader was elected within {timeout_s:g} s"
+                    )
+                raise AdminError("outcome_unknown", _NOT_COMMITTED)
             await asyncio.sleep(POLL_S)
 
     def _configuration(self, member: Member) -> ConfigurationReport:

@@ -92,7 +92,7 @@ def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
     except RecursionError:
         if not feed.budget.deep:
             raise OverBudget("stack") from None
-        raise InvalidRequest("The source of events nests too deep.") from None
+        raise InvalidRequest("The event source is nested too deeply.") from None
     if not request.page_size:
         key_range = source.key_range
         return msgspec.msgpack.encode(OpenedStream(key_range.start, key_range.end, source.position))
@@ -146,7 +146,7 @@ def _resolve_source(rt: Runtime, parts: SourceParts, position: EventPosition) ->
     match base:
         case IndexSet():
             index = base.definition(rt)
-            assert index is not None, "decoding looked for it"
+            assert index is not None, "decoding the token verified that the index exists"
             terms = [resolved(term, Time.from_micros(rt.view.snapshot_ts)) for term in base.terms]
             head = keys.terms_prefix(scope, index.id, terms)
             return _ResolvedSource(parts, terms_key_range(head), position, index, head)
@@ -234,8 +234,8 @@ class _Page:
         """Return changes behind the place, and whether those are all."""
         notified = self._request.changes
         if notified is not None:
-            found = [Change(*change) for change in notified]
-            return [change for change in found if change.position > self._position], True
+            changes = [Change(*change) for change in notified]
+            return [change for change in changes if change.position > self._position], True
         feed = self._feed
         if feed.cached_changes is not None:
             cached = feed.cached_changes(
@@ -254,16 +254,16 @@ class _Page:
         views = feed.view_at(change.ts - 1), feed.view_at(change.ts)
         before, after = map(self._runtime, views)
         try:
-            found = compute_event(
+            event = compute_event(
                 self._source.parts, change.doc_id, before, after, self._in_base_set
             )
             data = None
-            if found is not None:
-                data = fill_transaction_time(encode_result(found.data, Format.TAGGED), change.ts)
+            if event is not None:
+                data = fill_transaction_time(encode_result(event.data, Format.TAGGED), change.ts)
         except RecursionError:
             if not feed.budget.deep:
                 raise OverBudget("stack") from None
-            raise QueryError("stack_overflow", "A document is too deep.") from None
+            raise QueryError("stack_overflow", "A document is nested too deeply.") from None
         finally:
             steps = feed.budget.steps_max - before_spent
             self._spend(2 * steps - before.steps_left - after.steps_left)
@@ -271,20 +271,20 @@ class _Page:
         self._reads += reads
         self._bytes_read += bytes_read
         self._position = change.position
-        if found is not None and data is not None:
+        if event is not None and data is not None:
             steps = feed.budget.spent - before_spent
-            self._add(found, data, _stats(steps, reads, bytes_read))
+            self._add(event, data, _stats(steps, reads, bytes_read))
 
-    def _add(self, found: SetEvent, data: bytes, stats: bytes) -> None:
-        set_event = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
-            found.kind.encode(),
+    def _add(self, event: SetEvent, data: bytes, stats: bytes) -> None:
+        encoded = b'{"type":"%s","data":%s,"txn_ts":%d,"cursor":%s,"stats":%s}' % (
+            event.kind.encode(),
             data,
             self._position.ts,
             _encode(encode_position(*self._position)),
             stats,
         )
-        self._events.append(set_event)
-        self._bytes += len(set_event)
+        self._events.append(encoded)
+        self._bytes += len(encoded)
 
     def _add_error(self, error: QueryError, ts: int) -> None:
         """End the page with an error at `ts`."""

@@ -28,8 +28,8 @@ INTERNAL_ERRORS = (
 _BODY = msgspec.json.encode(
     {
         "code": "internal_error",
-        "message": "The database failed on this query by a fault of its own. Nothing of the query"
-        " was applied; the log of the member says where it failed.",
+        "message": "The query failed because of an internal error in the database. Nothing was"
+        " applied. See the member's log for details.",
     }
 )
 INTERNAL_ERROR_RESPONSE = QueryResponse(500, _BODY, "", 0, 0)

@@ -36,8 +36,8 @@ def decode_refusal(data: bytes) -> FaunaError:
     try:
         name, text = msgspec.msgpack.decode(data, type=tuple[str, str])
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Malformed(f"not a refusal: {error}") from error
+        raise Malformed(f"cannot decode a refusal: {error}") from error
     error_type = _ERROR_TYPES.get(name)
     if error_type is None:
-        raise Malformed(f"unknown refusal {name!r}")
+        raise Malformed(f"unknown refusal type {name!r}")
     return error_type(text)

@@ -106,4 +106,4 @@ def decode_node_message(body: bytes | memoryview) -> NodeMessage:
     try:
         return _decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not a message of a node: {error}") from error
+        raise Malformed(f"cannot decode a node message: {error}") from error

@@ -123,7 +123,8 @@ class Router:
     def submit(self, query: Query, reply: Reply) -> None:
         """Take a query and call `reply` once with its outcome."""
         if len(self._pending) >= QUERIES_PENDING_MAX:
-            reply(TooManyPending("This member has too many queries in flight.", retry_after_s=1))
+            message = f"This member has {QUERIES_PENDING_MAX} queries in flight. Retry later."
+            reply(TooManyPending(message, retry_after_s=1))
             return
         try:
             read_only = self._local.is_read_only(query)
@@ -210,12 +211,10 @@ class Router:
         for call, pending in list(self._pending.items()):
             if call in unsent and not pending.proposed:
                 if now >= pending.hold_until_s:
-                    self._finish(
-                        call, _unanswered_error(pending, now, "The cluster has no leader now.")
-                    )
+                    self._finish(call, _unanswered_error(pending, now, "No leader is reachable."))
             elif now >= pending.deadline_s + OUTCOME_GRACE_S:
                 self._finish(
-                    call, _unanswered_error(pending, now, "The leader did not answer in time.")
+                    call, _unanswered_error(pending, now, "The leader did not respond in time.")
                 )
         if self._unsent and self._local.leader:
             self._resend()
@@ -248,7 +247,10 @@ class Router:
         remaining_ms = int((pending.deadline_s - self._clock.monotonic_s()) * 1000)
         if remaining_ms <= 0:
             self._finish(
-                call, _unanswered_error(pending, self._clock.monotonic_s(), "Too late to begin.")
+                call,
+                _unanswered_error(
+                    pending, self._clock.monotonic_s(), "The deadline passed before forwarding."
+                ),
             )
             return
         query = msgspec.structs.replace(pending.query, timeout_ms=remaining_ms)
@@ -347,13 +349,15 @@ def _parse_refusal(data: bytes) -> FaunaError:
     try:
         return decode_refusal(data)
     except Malformed as error:
-        return OutcomeUnknown(f"The leader's answer cannot be read: {error}")
+        return OutcomeUnknown(f"Cannot decode the leader's response: {error}")
 
 
 def _unanswered_error(pending: _Pending, now_s: float, reason: str) -> FaunaError:
     """Say what is true: never applied, or unknown."""
     if not pending.read_only and (pending.proposed or pending.sent_to):
-        return OutcomeUnknown(f"{reason} The outcome is unknown.")
+        return OutcomeUnknown(
+            f"{reason} The outcome is unknown: check whether the write was applied."
+        )
     if now_s >= pending.deadline_s:
         return DeadlineExceeded(f"{reason} Nothing was applied.")
     return TooManyPending(f"{reason} Nothing was applied.", retry_after_s=1)

@@ -57,7 +57,7 @@ NORMAL_PRIORITY_S = 60.0
 T = TypeVar("T")
 _DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
 _WORKER_DIED_MESSAGE = (
-    "The worker process ended while it evaluated the query; it may need too much memory."
+    "The worker process exited while evaluating the query. The query may need too much memory."
 )
 
 
@@ -153,7 +153,8 @@ class WorkerPool:
         try:
             self._waiting.put_nowait(task)
         except asyncio.QueueFull:
-            done(TooManyPending("Too many long queries are waiting.", retry_after_s=1))
+            message = f"{JOBS_WAITING_MAX} long queries are waiting for a worker. Retry later."
+            done(TooManyPending(message, retry_after_s=1))
 
     async def _serve(self, share: int) -> None:
         """One worker after the other, each for as many jobs as it survives."""
@@ -170,7 +171,7 @@ class WorkerPool:
                     try:
                         worker = worker or await self._spawn()
                     except OSError as error:
-                        outcome = TooManyPending(f"No worker can be started: {error}")
+                        outcome = TooManyPending(f"Cannot start a worker process: {error}")
                     else:
                         outcome = await self._run_job(worker, task, share)
                         if worker.is_exhausted:

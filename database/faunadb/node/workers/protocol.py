@@ -59,7 +59,7 @@ def decode_job(body: bytes) -> Job:
     try:
         return msgspec.msgpack.decode(body, type=Job)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not a job: {error}") from error
+        raise Malformed(f"cannot decode a worker job: {error}") from error
 
 
 def decode_result(body: bytes) -> JobResult:
@@ -67,4 +67,4 @@ def decode_result(body: bytes) -> JobResult:
     try:
         return msgspec.msgpack.decode(body, type=JobResult)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not an outcome: {error}") from error
+        raise Malformed(f"cannot decode a worker result: {error}") from error

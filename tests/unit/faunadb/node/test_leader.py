@@ -24,7 +24,13 @@ from faunadb.model.codec import (
 )
 from faunadb.model.codec import decode_payload as decode
 from faunadb.node.cluster.clock import TimestampCounter
-from faunadb.node.leader import ANSWER_BYTES_MAX, BACKLOG_BYTES_MAX, Evaluated, KnownRequest, Leader
+from faunadb.node.leader import (
+    BACKLOG_BYTES_MAX,
+    RESPONSE_BYTES_MAX,
+    Evaluated,
+    KnownRequest,
+    Leader,
+)
 from faunadb.node.query.request import Outcome, Query
 from faunadb.node.routing.router import NotLeader
 from faunadb.raft.entries import Index, Term
@@ -398,7 +404,7 @@ def test_a_write_that_took_longer_than_ids_are_known() -> None:
 def test_an_answer_that_no_message_can_carry_is_no_write() -> None:
     """The member that was asked may be another."""
     led = Led()
-    long = msgspec.structs.replace(OK, data=bytes(ANSWER_BYTES_MAX + 1))
+    long = msgspec.structs.replace(OK, data=bytes(RESPONSE_BYTES_MAX + 1))
     led.tip.result = Evaluated(long, WRITE)
 
     assert [InvalidRequest] == kinds(led.ask())

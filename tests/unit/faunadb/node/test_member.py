@@ -192,7 +192,7 @@ def test_a_request_id_that_may_have_been_forgotten_is_refused(one: Host) -> None
     refused = [one.ask('A.create({name: "x"})', request=each) for each in (old, future)]
 
     assert [InvalidRequest] * 2 == [type(answer) for answer in refused]
-    assert "drawn 121 s before the cluster's time" in str(refused[0])
+    assert "dated 121 s before the cluster's time" in str(refused[0])
     assert "s after the cluster's time" in str(refused[1])
     assert 0 == one.data("A.all().count()")
 

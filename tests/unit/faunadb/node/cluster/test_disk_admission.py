@@ -4,7 +4,7 @@ import pytest
 
 from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse
-from faunadb.node.leader import BACKLOG_BYTES_MAX, NO_SPACE, NO_SPACE_LEFT
+from faunadb.node.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SPACE_LEFT
 from faunadb.store.catalog_writes import SYNC_BUILD_DOCUMENTS_MAX
 from support.node import Cluster, Host
 from support.node.cluster import query
@@ -147,7 +147,7 @@ def test_a_log_that_does_not_commit_refuses_what_is_large(three: Cluster) -> Non
         host.log.hangs = False
     three.tick(20)
 
-    assert {"The cluster is behind with its writes."} == {refused(answer) for answer in early}
+    assert {BACKLOG_FULL} == {refused(answer) for answer in early}
     assert 0 < len(early) < 25
     assert {200, TooManyPending} == set(statuses([found[0] for found in answers]))
     assert leader.member.leadership is not None
