@@ -11,7 +11,7 @@ export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
 .PHONY: help run down dev requirements tools test-fast test test-extended check unit process e2e \
-	sim mutation fuzz fuzz-guided bench
+	docs references sim mutation fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -29,7 +29,7 @@ $(VENV)/.installed: pyproject.toml constraints.txt
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "dev: installing the packages of constraints.txt"
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt hatchling editables
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[operator,test]'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[operator,test,docs]'
 	@touch $@
 
 requirements:
@@ -46,6 +46,12 @@ test: ## what CI runs: test-fast, simulator, mutation, process and end-to-end te
 
 test-extended: ## exhaustive variants; PARTS="process e2e-operator e2e-data e2e-platform" selects
 	@$(PYTHON) tools/run_tests.py $(if $(PARTS),dev tools $(addprefix extended-,$(PARTS)),test-extended)
+
+docs: dev ## build the manual into site/ and check its links
+	@$(PYTHON) tools/run_tests.py docs
+
+references: dev ## regenerate the reference pages that are derived from the source
+	@$(BIN)/python tools/generate_references.py
 
 check: dev ## one stage: formatting, lint, types, import contracts, test selection
 	@$(PYTHON) tools/run_tests.py check

@@ -88,6 +88,7 @@ STAGES: dict[str, list[Command]] = {
         (".venv/bin/lint-imports", "--no-cache"),
         (PYTHON, "tools/unselected_tests.py"),
     ],
+    "docs": [(PYTHON, "-m", "mkdocs", "build", "--strict")],
     "unit": [_pytest("unit", "-n", "auto")],
     "unit-coverage": [
         _pytest("unit", "-n", "auto", wrapper=WITH_COVERAGE),
@@ -102,7 +103,7 @@ STAGES: dict[str, list[Command]] = {
 }
 SUITES = {
     "test-fast": ["dev", "check", "unit"],
-    "test": ["dev", "check", "tools", "unit-coverage", "sim", "mutation", "process", "e2e"],
+    "test": ["dev", "check", "docs", "tools", "unit-coverage", "sim", "mutation", "process", "e2e"],
     "test-extended": ["dev", "tools", *EXTENDED],
 }
 

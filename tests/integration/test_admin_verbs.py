@@ -14,7 +14,7 @@ def test_a_verb_goes_on_to_the_leader(three: Cluster) -> None:
     leader, (told, heir) = three.leader(), three.followers()
     asked = ["--endpoint", told.place.admin_endpoint, "--tls-dir", str(told.operator_tls)]
 
-    run_program("transfer", "--to", str(heir.place.id), *asked)
+    run_program("transfer-leader", "--to", str(heir.place.id), *asked)
     wait_until(heir.leads, "the heir leads")
     said = run_program("member", "remove", str(leader.place.id), *asked).stdout
     voters = {peer["id"] for peer in json.loads(said)["configuration"]["voters"]}

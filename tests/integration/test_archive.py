@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.backup.archive_format import Held, held
+from faunadb.backup.archive_format import ArchiveListing, parse_listing
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.server.bootstrap import describe as describe_member
 from faunadb.state_machine import describe
@@ -50,7 +50,7 @@ class ArchiveProcess:
         self._words = [
             *("archive", "--members", members, "--cluster-id", of.cluster_id),
             *("--tls-dir", str(of.folder / "tls" / "backup"), "--store", f"file://{store}"),
-            *("--listen", self._listen, "--every-s", "2"),
+            *("--listen", self._listen, "--flush-interval", "2"),
         ]
         self._log = LOGS / of.folder.name / "archive.log"
         self._process: subprocess.Popen[bytes] | None = None
@@ -110,8 +110,8 @@ def restored(store: Path, of: Cluster, data: Path, *more: str, place: Place) -> 
     return done.returncode, json.loads(said.rstrip().rpartition("\n")[2])
 
 
-def folder_held(store: Path, of: Cluster) -> Held:
-    return held(str(path) for path in (store / of.cluster_id / "log").glob("*/*"))
+def folder_held(store: Path, of: Cluster) -> ArchiveListing:
+    return parse_listing(str(path) for path in (store / of.cluster_id / "log").glob("*/*"))
 
 
 def state_of(member: MemberProcess) -> tuple[int, str]:
@@ -234,7 +234,7 @@ def check_time(of: Cluster, store: Path, folder: Path, first: int, newest: int) 
         member.kill()
 
 
-def check_refusals(of: Cluster, store: Path, folder: Path, found: Held) -> None:
+def check_refusals(of: Cluster, store: Path, folder: Path, found: ArchiveListing) -> None:
     place = find_places(1)[0]
     last = found.last
     removed = next(s for s in reversed(found.segments[1:-1]))

@@ -122,14 +122,14 @@ def test_a_backup_becomes_a_cluster(people: Cluster, s3: S3Server) -> None:
     assert 501 == json.loads(manifest.read_text())["documents"]["Person"]
     assert "restore" == made["verified"]
     assert made["member"] in {m.place.name for m in people.followers()}
-    assert {"snapshot", "download", "upload", "restore"} <= {
+    assert {"snapshot_request", "download", "upload", "restore"} <= {
         json.loads(line)["event"] for line in done.stderr.splitlines()
     }
     with cluster(3, formed=False) as restored:
         first = restored[1]
         first.kill()
         floor = made["txn_ts"] + 60_000_000
-        words = restore_words(people, "b1", first, *store(s3), "--floor-ts", str(floor))
+        words = restore_words(people, "b1", first, *store(s3), "--min-timestamp", str(floor))
         foretold = result_of(run_program(*words, "--dry-run"))
         assert not (first.data_dir / "IDENTITY").exists()
         done_ = result_of(run_program(*words))
@@ -213,7 +213,7 @@ def test_in_place_what_came_after_is_gone_and_cannot_come_back(
         later = replace(former, arguments=words, data_dir=members.folder / "data-2", process=None)
         members.members.append(later)
         restore = restore_words(members, "b1", later, *store(s3, "backups/in-place"))
-        restored = result_of(run_program(*restore, "--floor-ts", str(told)))
+        restored = result_of(run_program(*restore, "--min-timestamp", str(told)))
         assert (2, 2, made["state_hash"]) == (
             restored["incarnation"],
             restored["member_id"],
@@ -380,7 +380,7 @@ def test_a_folder_is_a_store(people: Cluster, tmp_path: Path) -> None:
     assert [1, "manifest.json"] == [part_number(path) or path.name for path in objects]
     assert made["state_hash"] == json.loads((folder / "manifest.json").read_text())["state_hash"]
     for removed in (2, 0):
-        done = run_program("discard", *named(people, "b1"), *where)
+        done = run_program("delete-backup", *named(people, "b1"), *where)
         assert removed == result_of(done)["objects_removed"]
     assert [] == list((tmp_path / "backups").iterdir())
 
@@ -427,8 +427,8 @@ def run_measured(words: list[str], tmp_path: Path) -> tuple[dict[str, Any], int]
 
 
 def test_the_page_about_backups(tmp_path: Path) -> None:
-    """Every command of `docs/backup.md` does what the page says."""
-    said = run_page("backup.md", tmp_path)
+    """Every command of `docs/how-to/backup-without-kubernetes.md` does what the page says."""
+    said = run_page("how-to/backup-without-kubernetes.md", tmp_path)
 
     assert '"verified": "restore"' in said
     assert '"Ada"' in said

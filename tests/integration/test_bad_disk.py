@@ -86,16 +86,16 @@ def test_a_member_says_what_stood_still(members: Cluster, disks: dict[int, BadDi
     """The disk of one, the process of another: who asks why there was an election reads it."""
 
     def says(member: MemberProcess, what: str) -> bool:
-        found = re.findall(rf"stalled .*{what}=([\d.]+)", member.log.read_text())
+        found = re.findall(rf"stall_detected .*{what}=([\d.]+)", member.log.read_text())
         return any(float(seconds) > STALL_S / 2 for seconds in found)
 
     slowed, stopped = members.followers()
     with disks[slowed.place.id].obeys(slow(2 * HANG_S, "/wal/")):
         wait_until(
-            lambda: written(members.leader(), "Thing.create({})") and says(slowed, "log_sync_s"),
+            lambda: written(members.leader(), "Thing.create({})") and says(slowed, "wal_fsync_s"),
             "it tells of a sync that has not ended",
         )
     stopped.signal(signal.SIGSTOP)
     time.sleep(STALL_S)
     stopped.signal(signal.SIGCONT)
-    wait_until(lambda: says(stopped, "event_loop_s"), "it tells of its event loop")
+    wait_until(lambda: says(stopped, "event_loop_delay_s"), "it tells of its event loop")

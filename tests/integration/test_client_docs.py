@@ -28,9 +28,9 @@ def dev(tmp_path: Path) -> Iterator[Dev]:
     ("page", "shown"),
     [
         ("../README.md", r"\['hello'\]\n"),
-        ("client.md", r"True 1\n\d+ Ada\n1\n1\n1 None\n\d+\n"),
-        ("drivers.md", r"2\n"),
-        ("streams.md", r"add water the flowers\nadd water the flowers\n"),
+        ("reference/python-client.md", r"True 1\n\d+ Ada\n1\n1\n1 None\n\d+\n"),
+        ("how-to/connect.md", r"2\n"),
+        ("how-to/streams.md", r"add water the flowers\nadd water the flowers\n"),
     ],
 )
 def test_what_the_page_shows_runs(dev: Dev, page: str, shown: str) -> None:

@@ -41,7 +41,7 @@ class Dev:
         data = str(self._folder / "data")
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "faunadb", "dev", "--listen", listen, "--data", data],
+                [sys.executable, "-m", "faunadb", "dev", "--listen", listen, "--data-dir", data],
                 stdout=log,
                 stderr=log,
             )

@@ -48,7 +48,7 @@ def member(volume: Path, tmp_path: Path) -> Iterator[MemberProcess]:
     """One member, alone, on that volume."""
     (place,) = find_places(1)
     listen = f"{place.host}:{place.client_port}"
-    words = ["dev", "--data", str(volume / "data"), "--listen", listen, "--secret", SECRET]
+    words = ["dev", "--data-dir", str(volume / "data"), "--listen", listen, "--secret", SECRET]
     member = MemberProcess(
         place=place,
         data_dir=volume / "data",
@@ -114,7 +114,7 @@ def test_a_volume_that_somebody_else_fills_to_the_last_block(volume: Path) -> No
                 with pytest.raises(OSError, match="No space left"):
                     _leave(volume, -MIB)
                 assert IO_ERROR == hurt.exit_code()
-            assert "No space left on the volume: enlarge it" in hurt.last_line()["detail"]
+            assert "The data volume is full. Expand it" in hurt.last_line()["detail"]
             workload.run_until(writes=500)
             (volume / "ballast").unlink()
             hurt.start()

@@ -122,9 +122,11 @@ def test_a_port_that_is_taken_ends_with_74(tmp_path: Path) -> None:
     """An address in use, and a folder that cannot be made, are the machine's fault: 74."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         listen = f"127.0.0.1:{taken.getsockname()[1]}"
-        done = run_program("dev", "--data", str(tmp_path / "d"), "--listen", listen, check=False)
+        done = run_program(
+            "dev", "--data-dir", str(tmp_path / "d"), "--listen", listen, check=False
+        )
     (tmp_path / "file").touch()
-    below = run_program("dev", "--data", str(tmp_path / "file" / "d"), check=False)
+    below = run_program("dev", "--data-dir", str(tmp_path / "file" / "d"), check=False)
 
     assert [(IO_ERROR, "io")] * 2 == [ended(done), ended(below)]
 

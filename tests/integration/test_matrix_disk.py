@@ -19,7 +19,7 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import SHARED_MEMORY, Boot, this_boot
+from faunadb.disk.boot_id import SHARED_MEMORY, Boot, current_boot
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
@@ -130,7 +130,7 @@ def test_changed_bytes(kept: Kept, name: str) -> None:
 
     A state that kills its reader is found dead here; `test_a_torn_state_heals` is what follows.
     """
-    chance, boot = Random(f"{SEED}-{name}"), NEXT_BOOT if name == "clean" else this_boot(None)
+    chance, boot = Random(f"{SEED}-{name}"), NEXT_BOOT if name == "clean" else current_boot(None)
     everything = frozenset(range(1, kept.written + 1))
     counts: dict[str, int] = {}
     with probe() as opener:

@@ -1,4 +1,4 @@
-"""What a member shows to a Prometheus, which has no certificate, is what docs/metrics.md says."""
+"""What a member shows to a Prometheus, which has no certificate, is what docs/reference/metrics.md says."""
 
 import re
 import ssl
@@ -11,7 +11,7 @@ from support.process.cluster import ROOT, cluster
 
 pytestmark = pytest.mark.process
 
-PAGE = (ROOT / "docs/metrics.md").read_text()
+PAGE = (ROOT / "docs/reference/metrics.md").read_text()
 
 
 def test_the_members_table_is_its_scrape() -> None:

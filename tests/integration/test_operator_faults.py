@@ -43,7 +43,7 @@ def has_arrived(world: World, replicas: int) -> bool:
     return (
         len(world.voters) == replicas
         and not world.learners
-        and pods == {f"{NAME}-{serial}" for serial in world.voters}
+        and pods == {f"{NAME}-{member_id}" for member_id in world.voters}
         and said.get("replicas") == replicas
         and ("True", "AllMembersReady") == conditions(world)["Ready"]
     )

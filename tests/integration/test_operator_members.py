@@ -18,7 +18,7 @@ import pytest
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.controllers.cluster.reconciler import Cluster as Operator
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import Answer
+from fauna_operator.model import MemberResponse
 from fauna_operator.render import names
 from faunadb_sim.linearizable import check
 from support.k8s.fake_cluster import NAME, NAMESPACE, World, conditions, resource
@@ -39,18 +39,18 @@ class Machines(World):
         self.running: dict[int, str] = {}  # serial -> uid of the pod that its process stands for
         wanted = resource(replicas=replicas, selfHealing={"maxReplacementsPerHour": 10})
         drawn = {"clusterID": members.cluster_id, "incarnation": 1, "bootstrapped": False}
-        wanted["status"] = {**drawn, "seed": 1, "nextMemberSerial": replicas + 1}
+        wanted["status"] = {**drawn, "bootstrapMemberID": 1, "nextMemberID": replicas + 1}
         self.put(wanted)
 
-    async def ask(self, address: Address) -> Answer:
-        told = await asyncio.to_thread(self.members[address.serial].status)
-        if not told or address.serial not in self.running:
+    async def ask(self, address: Address) -> MemberResponse:
+        told = await asyncio.to_thread(self.members[address.member_id].status)
+        if not told or address.member_id not in self.running:
             raise Unreachable("no answer")
-        return msgspec.convert(told, Answer)
+        return msgspec.convert(told, MemberResponse)
 
     async def tell(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         self._write(f"{path} {msgspec.json.encode(body).decode()}")
-        member, sent = self.members[address.serial], dict(body)
+        member, sent = self.members[address.member_id], dict(body)
         if "name" in sent.get("member", {}):  # there is no DNS here
             sent["member"] = {**sent["member"], "name": self.place(sent["member"]["id"])}
         try:
@@ -64,8 +64,8 @@ class Machines(World):
             raise Stale(fault["message"])
         raise (Unreachable if answer.status >= 500 else Refused)(fault["message"])
 
-    def place(self, serial: int) -> str:
-        return self.members[serial].place.name
+    def place(self, member_id: int) -> str:
+        return self.members[member_id].place.name
 
     def alive(self) -> set[int]:
         return {s for s in (*self.voters, *self.learners) if s in self.running}
@@ -75,12 +75,12 @@ class Machines(World):
         self._bind()
         pods = {int(name.rpartition("-")[2]): name for name in self.pods()}
         uids = {s: self.objects["Pod", name]["metadata"]["uid"] for s, name in pods.items()}
-        for serial in [s for s, uid in self.running.items() if uids.get(s) != uid]:
-            self.stop(serial)
-        for serial, uid in uids.items():
-            status = self.objects["Pod", pods[serial]].setdefault("status", {})
-            status |= self._run(self.members[serial], fresh=self.running.get(serial) != uid)
-            self.running[serial] = uid
+        for member_id in [s for s, uid in self.running.items() if uids.get(s) != uid]:
+            self.stop(member_id)
+        for member_id, uid in uids.items():
+            status = self.objects["Pod", pods[member_id]].setdefault("status", {})
+            status |= self._run(self.members[member_id], fresh=self.running.get(member_id) != uid)
+            self.running[member_id] = uid
         self._look()
 
     def _run(self, member: MemberProcess, *, fresh: bool) -> dict[str, Any]:
@@ -98,13 +98,13 @@ class Machines(World):
         found["conditions"] = [{"type": "Ready", "status": "True" if ready else "False"}]
         return found
 
-    def stop(self, serial: int) -> None:
+    def stop(self, member_id: int) -> None:
         """End a member as a kubelet does, and wait for it."""
-        member = self.members[serial]
+        member = self.members[member_id]
         if member.process is not None and member.process.poll() is None:
             member.signal(signal.SIGTERM)
             member.exit_code()
-        self.running.pop(serial, None)
+        self.running.pop(member_id, None)
 
     def _bind(self) -> None:
         for (kind, name), item in list(self.objects.items()):
@@ -117,8 +117,8 @@ class Machines(World):
                     del self.objects[kind, name]
 
     def _look(self) -> None:
-        for serial in self.running:
-            known = self.members[serial].status().get("configuration")
+        for member_id in self.running:
+            known = self.members[member_id].status().get("configuration")
             if known:
                 self.voters = {peer["id"]: peer["nonce"] for peer in known["voters"]}
                 self.learners = {peer["id"]: "" for peer in known["learners"]}
@@ -215,11 +215,11 @@ def test_rolled_out_under_load() -> None:
         for tag in ("next", "later", "latest"):
             running.wait_for_writes(100)
             began = len(world.log)
-            before = {serial: world.members[serial].pid for serial in world.voters}
+            before = {member_id: world.members[member_id].pid for member_id in world.voters}
             ask(world, image={"tag": tag})
             settle()
             assert before.keys() == world.voters.keys()
-            assert all(before[serial] != world.members[serial].pid for serial in before)
+            assert all(before[member_id] != world.members[member_id].pid for member_id in before)
             after = "\n".join(world.log[began:]).partition("/cluster/transfer")[2]
             if after:
                 break  # else an election moved leadership first, to a member that was new already

@@ -6,27 +6,27 @@ Kubernetes is a drawing here: pods and claims are values; what members answer is
 import msgspec
 import pytest
 
-from fauna_operator.controllers.cluster.plan.recovery import recover, settle_beginning
+from fauna_operator.controllers.cluster.plan.recovery import complete_restore, recover
 from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import (
-    Answer,
-    Claim,
+    ClusterIdentity,
     Desired,
-    Latch,
-    Lists,
+    Inventory,
+    MemberResponse,
     Node,
     Observed,
+    PersistIdentity,
     Pod,
-    Report,
-    Request,
-    WriteLatch,
+    Pvc,
+    RestoreRequest,
+    UpdateRestoreStatus,
 )
 from fauna_operator.render import pod as rendered
 from support.process.cluster import Cluster, MemberProcess, wait_until
 
 pytestmark = pytest.mark.process
 
-DESIRED = Desired.of(
+DESIRED = Desired.from_resource(
     {
         "metadata": {"name": "orders", "namespace": "shop", "uid": "u1"},
         "spec": {"storage": {"size": "1Gi"}},
@@ -43,27 +43,27 @@ RESOURCE = {
 }
 
 
-def seen(members: list[MemberProcess], latch: Latch, request: Request) -> View:
+def seen(members: list[MemberProcess], identity: ClusterIdentity, request: RestoreRequest) -> View:
     """What a look finds: a pod and a claim for each member that still has a folder."""
-    answers = {}
+    responses = {}
     for member in members:
         said = member.status()
         if said:
-            answers[member.place.id] = msgspec.convert(said, Answer)
+            responses[member.place.id] = msgspec.convert(said, MemberResponse)
     ids = [member.place.id for member in members]
     pods = tuple(
-        Pod(n, f"orders-{n}", f"p{n}", "1", node=f"n{n}", incarnation=latch.incarnation)
+        Pod(n, f"orders-{n}", f"p{n}", "1", node=f"n{n}", incarnation=identity.incarnation)
         for n in ids
     )
-    claims = tuple(Claim(n, f"data-orders-{n}", f"c{n}", "1", "u1", latch) for n in ids)
+    pvcs = tuple(Pvc(n, f"data-orders-{n}", f"c{n}", "1", "u1", identity) for n in ids)
     found = Observed(
         "1",
-        Lists(pods=pods, claims=claims, nodes=tuple(Node(f"n{n}", ready=True) for n in ids)),
+        Inventory(pods=pods, pvcs=pvcs, nodes=tuple(Node(f"n{n}", ready=True) for n in ids)),
         status={"voters": 3},
-        status_latch=latch,
-        map_latch=latch,
-        answers=answers,
-        requests=(request,),
+        status_identity=identity,
+        config_map_identity=identity,
+        responses=responses,
+        restore_requests=(request,),
         leaderless_s=60.0,
     )
     return View(DESIRED, found.believed(), 1_000.0)
@@ -71,19 +71,19 @@ def seen(members: list[MemberProcess], latch: Latch, request: Request) -> View:
 
 def test_real_members_are_judged_and_recovered(three: Cluster) -> None:
     """Refused while they lead; then the survivor is chosen, told, and believed again."""
-    members, request = list(three.members), Request.of(RESOURCE)
-    latch = Latch(three.cluster_id, 1, 1, 4, bootstrapped=True)
+    members, request = list(three.members), RestoreRequest.from_resource(RESOURCE)
+    identity = ClusterIdentity(three.cluster_id, 1, 1, 4, bootstrapped=True)
     three.leader().query('Collection.create({name: "Kept"})')
-    refused = recover(seen(members, latch, request))
+    refused = recover(seen(members, identity, request))
     assert "leads a majority" in str(refused.actions[0])
 
     survivor, *lost = members
     for member in lost:
         member.kill()
 
-    def chosen() -> Request | None:
-        [action] = recover(seen([survivor], latch, request)).actions
-        assert isinstance(action, Report)
+    def chosen() -> RestoreRequest | None:
+        [action] = recover(seen([survivor], identity, request)).actions
+        assert isinstance(action, UpdateRestoreStatus)
         asked = msgspec.structs.replace(request, status=action.status)
         return asked if action.status.phase == "Fencing" else None
 
@@ -92,10 +92,10 @@ def test_real_members_are_judged_and_recovered(three: Cluster) -> None:
     assert ("orders-1", known["last"]) == (asked.status.survivor, asked.status.restored_index)
     assert known["last_term"] > 0
 
-    [commit] = recover(seen([survivor], latch, asked)).actions
-    assert isinstance(commit, WriteLatch)
+    [commit] = recover(seen([survivor], identity, asked)).actions
+    assert isinstance(commit, PersistIdentity)
     survivor.kill()
-    words = rendered(DESIRED, commit.latch, 1)["spec"]["containers"][0]["args"]
+    words = rendered(DESIRED, commit.identity, 1)["spec"]["containers"][0]["args"]
     plain = list(survivor.arguments)
     plain[plain.index("--incarnation") + 1] = "2"
     survivor.arguments = [*plain, *words[-4:]]
@@ -103,10 +103,10 @@ def test_real_members_are_judged_and_recovered(three: Cluster) -> None:
     wait_until(survivor.leads, "the survivor leads")
 
     done = wait_until(
-        lambda: settle_beginning(seen([survivor], commit.latch, asked)).actions,
+        lambda: complete_restore(seen([survivor], commit.identity, asked)).actions,
         "the beginning is over",
     )
     [last] = done
-    assert isinstance(last, WriteLatch)
-    assert last.latch.origin is not None
-    assert last.latch.origin.done
+    assert isinstance(last, PersistIdentity)
+    assert last.identity.restore_origin is not None
+    assert last.identity.restore_origin.completed

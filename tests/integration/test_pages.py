@@ -1,4 +1,4 @@
-"""Every command of `docs/local-cluster.md` and its kin, from the pages' own text.
+"""Every command of `docs/tutorials/local-cluster.md` and its kin, from the pages' own text.
 
 The pages name fixed addresses, so each runs in a network namespace of its own; it gets a process
 namespace too, which ends all that a page started.
@@ -95,7 +95,7 @@ def run_to_end(command: list[str], folder: Path) -> str:
 
 def test_local_cluster(tmp_path: Path) -> None:
     """Three members in three terminals form a cluster, lose one, and take it back."""
-    said = run_page("local-cluster.md", tmp_path)
+    said = run_page("tutorials/local-cluster.md", tmp_path)
 
     assert '"open": true' in said
     assert '"Ada"' in said
@@ -105,7 +105,9 @@ def test_local_cluster(tmp_path: Path) -> None:
 
 def test_recovery(tmp_path: Path) -> None:
     """The same cluster loses two folders and goes on from the third."""
-    said = run_page("local-cluster.md", tmp_path, "recovery.md")
+    said = run_page(
+        "tutorials/local-cluster.md", tmp_path, "how-to/quorum-loss-without-kubernetes.md"
+    )
 
     assert 2 <= said.count('"open": true')
     assert '"Grace"' in said
@@ -114,7 +116,7 @@ def test_recovery(tmp_path: Path) -> None:
 
 def test_point_in_time(tmp_path: Path) -> None:
     """The log is archived, and what was deleted is there in a cluster of the time before."""
-    said = run_page("point-in-time.md", tmp_path)
+    said = run_page("how-to/point-in-time-without-kubernetes.md", tmp_path)
 
     assert '"archived_index":' in said
     assert '"beyond_archive"' in said or '"lost_after_index"' in said
@@ -123,7 +125,7 @@ def test_point_in_time(tmp_path: Path) -> None:
 
 def test_security(tmp_path: Path) -> None:
     """Keys, roles, logins and scopes do what the page says of them."""
-    said = run_page("security.md", tmp_path).splitlines()
+    said = run_page("how-to/access-control.md", tmp_path).splitlines()
 
     answers = [json.loads(line) for line in said if line[:1] == "{"]
     assert ["permission_denied", "permission_denied", "invalid_secret", "unauthorized",
@@ -136,7 +138,7 @@ def test_security(tmp_path: Path) -> None:
 
 def test_databases(tmp_path: Path) -> None:
     """Tenants see their own, and nothing when theirs is deleted."""
-    said = run_page("databases.md", tmp_path).splitlines()
+    said = run_page("how-to/databases.md", tmp_path).splitlines()
 
     answers = [json.loads(line) for line in said if line[:1] == "{"]
     assert ["unbound_variable", "unauthorized"] == [
@@ -150,7 +152,7 @@ def test_databases(tmp_path: Path) -> None:
 
 def test_schema(tmp_path: Path) -> None:
     """A schema is pushed, changed by a query, and comes back with the change."""
-    said = run_page("schema.md", tmp_path)
+    said = run_page("how-to/schema.md", tmp_path)
 
     assert "* Adding collection `Customer` to main.fsl:1:1" in said
     assert '"data":"hello Ada"' in said
@@ -165,7 +167,7 @@ def test_development(tmp_path: Path) -> None:
         shutil.copytree(ROOT / name, tmp_path / name, ignore=ignore)
     for name in ("pyproject.toml", "constraints.txt", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path / name)
-    said = run_page("development.md", tmp_path)
+    said = run_page("tutorials/single-node.md", tmp_path)
 
     assert '"data":"hello"' in said
     assert '"state": "member"' in said
@@ -173,7 +175,7 @@ def test_development(tmp_path: Path) -> None:
 
 def test_streams(tmp_path: Path) -> None:
     """A feed and a stream show the same two events, by curl."""
-    said = run_page("streams.md", tmp_path)
+    said = run_page("how-to/streams.md", tmp_path)
 
     assert 2 == said.count('"type":"add"')
     assert 2 == said.count('"type":"remove"')

@@ -208,7 +208,7 @@ def recovered(tree: Tree, folder: Path) -> Held:
             None,
             boot=NEXT_BOOT,
             describe=describe,
-            draw=os.urandom,
+            random_bytes=os.urandom,
             pause=lambda: None,
         )
         assert directory is not None

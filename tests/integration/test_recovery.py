@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from faunadb.backup.archive_format import held
+from faunadb.backup.archive_format import parse_listing
 from faunadb_sim.linearizable import check
 from integration.test_archive import ArchiveProcess, archive_of
 from support.process.cluster import Cluster, MemberProcess, cluster, run_program, wait_until
@@ -118,7 +118,7 @@ def check_archive(five: Cluster, archive: ArchiveProcess, store: Path) -> None:
     folders = sorted((store / five.cluster_id / "log").iterdir())
     assert 2 == len(folders)
     for folder in folders:
-        found = held(str(path) for path in folder.iterdir())
+        found = parse_listing(str(path) for path in folder.iterdir())
         assert (1, []) == (found.segments[0].first, found.holes())
 
 

@@ -17,7 +17,7 @@ def member(tmp_path: Path) -> Iterator[MemberProcess]:
     """One member, alone."""
     (place,) = find_places(1)
     listen = f"{place.host}:{place.client_port}"
-    words = ["dev", "--data", str(tmp_path / "data"), "--listen", listen, "--secret", SECRET]
+    words = ["dev", "--data-dir", str(tmp_path / "data"), "--listen", listen, "--secret", SECRET]
     member = MemberProcess(
         place=place,
         data_dir=tmp_path / "data",

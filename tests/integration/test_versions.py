@@ -15,9 +15,9 @@ pytestmark = pytest.mark.process
 LEADS_S = 3.0  # long enough for what a leader does every second
 CHECKOUT = Path(__file__).parents[2]
 CHANGES = [  # the next version: a level, and an entry that its leaders write every second
-    ("codec.py", "FEATURE_LEVEL = 1", "FEATURE_LEVEL = 2"),
+    ("model/codec.py", "FEATURE_LEVEL = 1", "FEATURE_LEVEL = 2"),
     (
-        "codec.py",
+        "model/codec.py",
         "Payload = (\n",
         (
             "class Remark(msgspec.Struct, frozen=True, tag=9, array_like=True):\n"
@@ -25,9 +25,9 @@ CHANGES = [  # the next version: a level, and an entry that its leaders write ev
             "Payload = (\n    Remark |\n"
         ),
     ),
-    ("machine.py", "    HashPoint,\n", "    HashPoint,\n    Remark,\n"),
+    ("state_machine.py", "    HashPoint,\n", "    HashPoint,\n    Remark,\n"),
     (
-        "machine.py",
+        "state_machine.py",
         "            case HashPoint():\n",
         (
             "            case Remark():\n                return Nothing(index)\n"
@@ -37,11 +37,11 @@ CHANGES = [  # the next version: a level, and an entry that its leaders write ev
     ("node/member.py", "import HashPoint,", "import Remark, HashPoint,"),
     (
         "node/member.py",
-        "        if common > self.state.feature_level:\n",
+        "        if level is not None:\n",
         (
             "        if self.state.feature_level >= 2:\n"
             "            self.leadership.propose(Remark('new'))\n"
-            "        if common > self.state.feature_level:\n"
+            "        if level is not None:\n"
         ),
     ),
 ]

@@ -17,10 +17,10 @@ import pytest
 
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.errors import DeadlineExceeded, FaunaError, InvalidRequest, Malformed, TooManyPending
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Query
-from faunadb.node.workers.pool import JOBS_WAITING_MAX, WorkerPool, processors_of_workers
-from faunadb.node.workers.protocol import Job, decode_done, decode_job, encode_frame
+from faunadb.node.workers.pool import JOBS_WAITING_MAX, WorkerPool, worker_cpus
+from faunadb.node.workers.protocol import Job, decode_job, decode_result, encode_frame
 from faunadb.server.system import SystemClock
 from support.node import Cluster
 from support.node.cluster import query
@@ -60,8 +60,10 @@ class Pool:
 
     def begin(
         self, text: str, *, ts: int = 2**62, seconds: float = PLENTY_S
-    ) -> "asyncio.Future[Answer | FaunaError]":
-        found: asyncio.Future[Answer | FaunaError] = asyncio.get_running_loop().create_future()
+    ) -> "asyncio.Future[QueryResponse | FaunaError]":
+        found: asyncio.Future[QueryResponse | FaunaError] = (
+            asyncio.get_running_loop().create_future()
+        )
         deadline_s = self.clock.monotonic_s() + seconds
         self.pool.read(query(text), ts, deadline_s, found.set_result)
         return found
@@ -82,7 +84,7 @@ def root(tmp_path: Path) -> Path:
     leader = Cluster(make_kv=lambda _: engine).elect()
     leader.data('Collection.create({name: "A"})')
     leader.data("A.create({n: 7})")
-    leader.state.settle()
+    leader.state.flush()
     engine.close()
     return tmp_path
 
@@ -156,7 +158,7 @@ def test_workers_get_what_others_leave(root: Path) -> None:
             pids = workers_of(root)
             return [(os.sched_getscheduler(pid), os.sched_getaffinity(pid)) for pid in pids]
 
-    theirs = processors_of_workers(os.sched_getaffinity(0))
+    theirs = worker_cpus(os.sched_getaffinity(0))
     assert [(os.SCHED_IDLE, theirs)] * 2 == asyncio.run(run())
     assert os.SCHED_OTHER == os.sched_getscheduler(0)
 
@@ -173,7 +175,7 @@ def test_a_machine_that_is_never_idle_answers_all_the_same(root: Path, bytes_mor
         async with running(Pool(root)) as pool:
             return await pool.read(text)
 
-    theirs = processors_of_workers(os.sched_getaffinity(0))
+    theirs = worker_cpus(os.sched_getaffinity(0))
     hogs = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in theirs]
     try:
         for hog, processor in zip(hogs, theirs, strict=True):
@@ -265,4 +267,4 @@ def test_frames_are_whole_or_malformed() -> None:
         with pytest.raises(Malformed):
             decode_job(body[:end])
         with pytest.raises(Malformed):
-            decode_done(body[:end])
+            decode_result(body[:end])

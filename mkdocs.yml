@@ -1,0 +1,110 @@
+site_name: FaunaDB on Kubernetes
+site_description: A replicated, Fauna-compatible document database and its Kubernetes operator
+copyright: Apache-2.0. This project is not affiliated with Fauna, Inc.
+
+theme:
+  name: material
+  font: false
+  icon:
+    logo: material/database
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+    - navigation.top
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      primary: indigo
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      primary: indigo
+      toggle: {icon: material/weather-sunny, name: Switch to light mode}
+
+# `mkdocs build --strict` fails on each of these warnings.
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+markdown_extensions:
+  - admonition
+  - tables
+  - toc: {permalink: true, toc_depth: 3}
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+
+nav:
+  - Home: README.md
+  - Tutorials:
+      - tutorials/kubernetes.md
+      - tutorials/single-node.md
+      - tutorials/local-cluster.md
+  - How-to guides:
+      - Run on Kubernetes:
+          - how-to/install.md
+          - how-to/scale.md
+          - how-to/upgrade.md
+          - how-to/tls.md
+          - how-to/kubectl-plugin.md
+          - how-to/monitor.md
+          - how-to/troubleshoot.md
+      - Back up and recover:
+          - how-to/backup.md
+          - how-to/restore.md
+          - how-to/quorum-loss.md
+      - Build applications:
+          - how-to/connect.md
+          - how-to/schema.md
+          - how-to/access-control.md
+          - how-to/databases.md
+          - how-to/streams.md
+      - Without Kubernetes:
+          - how-to/backup-without-kubernetes.md
+          - how-to/point-in-time-without-kubernetes.md
+          - how-to/quorum-loss-without-kubernetes.md
+  - Runbooks:
+      - runbooks/FaunaBackupNotVerified.md
+      - runbooks/FaunaCertificateTrouble.md
+      - runbooks/FaunaClusterAtRisk.md
+      - runbooks/FaunaClusterBlocked.md
+      - runbooks/FaunaClusterDegraded.md
+      - runbooks/FaunaClusterUnavailable.md
+      - runbooks/FaunaMemberBehind.md
+      - runbooks/FaunaMemberClockSkew.md
+      - runbooks/FaunaMemberDiskFull.md
+      - runbooks/FaunaMemberDiverged.md
+      - runbooks/FaunaMemberInternalErrors.md
+      - runbooks/FaunaMemberNoLeader.md
+      - runbooks/FaunaOperatorBlind.md
+      - runbooks/FaunaOperatorFailing.md
+      - runbooks/FaunaOperatorNoLeader.md
+      - runbooks/FaunaScheduleBlocked.md
+  - Reference:
+      - reference/compatibility.md
+      - reference/crds.md
+      - reference/conditions.md
+      - reference/helm-values.md
+      - reference/cli.md
+      - reference/fql-functions.md
+      - reference/python-client.md
+      - reference/metrics.md
+      - reference/admin-api.md
+      - reference/storage-formats.md
+      - reference/glossary.md
+  - Explanation:
+      - explanation/architecture.md
+      - explanation/consistency.md
+      - explanation/failure-handling.md
+      - explanation/performance.md
+  - Internals:
+      - internals/safety.md
+      - internals/decisions.md
+      - internals/performance-experiments.md
