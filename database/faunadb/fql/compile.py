@@ -1,9 +1,9 @@
-"""From the text of a query to a program: lex, parse, check, lower to closures.
+"""Compilation of query text into a program: parse, then lower to Python closures.
 
-Names are looked up when they are reached, so a program fits any schema; only `read_only` is
-proven against the schema that was given, and programs are cached with its version.
+Global names are resolved at run time, so the compiled code works with any schema. Only
+`Program.read_only` depends on the schema, so callers cache programs by schema version.
 
-Trap: nothing here is Python source; no text of a user ever meets `eval`.
+Note: the compiler generates no Python source, and user text never reaches `eval`.
 """
 
 from functools import lru_cache, partial
@@ -19,13 +19,15 @@ from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_quer
 from faunadb.model.schema import Schema
 
 assert STANDARD_LIBRARY
-STORED_CODES_MAX = 4096  # bodies of functions, computed fields, checks, defaults, cursors
+# Entries in each cache of compiled stored code: function bodies, computed fields, check
+# constraints, default values and the callbacks in cursors.
+STORED_CODES_MAX = 4096
 
 
 def compile_query(text: str, schema: Schema, arguments: tuple[str, ...] = ()) -> Program:
-    """Compile one query; `arguments` are the names that the request binds, in order.
+    """Compile a query whose request binds the variables `arguments`, in that order.
 
-    Raises `QueryError` (`InvalidQuery` for what does not parse).
+    Raises `InvalidQuery` for a syntax error and `QueryError` if the query is nested too deeply.
     """
     placeholders = text.count("\0") // 2
     try:
@@ -48,7 +50,7 @@ def compile_query(text: str, schema: Schema, arguments: tuple[str, ...] = ()) ->
 
 
 def _placeholder_spans(tree: Block, count: int) -> tuple[tuple[int, int], ...]:
-    """Return where each placeholder stands."""
+    """Return the span of each placeholder, ordered by placeholder index."""
     spans = [(0, 0)] * count
     if count:
         for node in walk_nodes(tree):
@@ -58,7 +60,10 @@ def _placeholder_spans(tree: Block, count: int) -> tuple[tuple[int, int], ...]:
 
 
 def _nesting_error() -> QueryError:
-    return QueryError("stack_overflow", "the query nests too deep")
+    return QueryError(
+        "stack_overflow",
+        "The query is nested too deeply to compile. Move subexpressions into `let` bindings.",
+    )
 
 
 def _parse_body(text: str) -> Expr:
@@ -93,9 +98,10 @@ def _stored_closure(database: int, text: str, captures: tuple[str, ...], source:
 
 
 class StoredCodeCompiler:
-    """Compiles text that is kept in a database's schema or in its cursors, each once.
+    """A caching compiler for the FQL text stored in one database's schema and cursors.
 
-    Databases share no code: how long a text takes would tell whether another one has it.
+    Cache entries are not shared between databases. Otherwise the compile time would reveal whether
+    another database contains the same text.
     """
 
     __slots__ = ("closure", "expression", "function")
@@ -107,7 +113,7 @@ class StoredCodeCompiler:
 
 
 def compiler_of(schema: Schema) -> Compiler:
-    """Return what compiles the text that is kept in the database of `schema`."""
+    """Return the compiler for the stored FQL text of the database that `schema` describes."""
     return _compiler_for_database(schema.scope)
 
 

@@ -1,9 +1,10 @@
-"""Run a compiled program against a view: the result, and what it cost, as one value.
+"""Evaluation of a compiled program against a view of the database.
 
-Everything that a program does to the database is in the view's buffer when this returns; when
-it raises, the view is thrown away.
+`run` returns the result together with its log and cost. The program's writes are then in the view's
+buffer. If `run` raises, the caller must discard the view.
 
-Trap: a `RecursionError` without the deep stack means "run it where there is one" (OverBudget).
+Note: a `RecursionError` on a normal-sized stack becomes `OverBudget`, so that the caller retries
+the query on a worker with a large stack.
 """
 
 from collections.abc import Mapping, Sequence
@@ -42,7 +43,7 @@ _UNCONVERTED_TYPES = frozenset({str, int, float, bool, type(None)})
 
 
 class Stats(msgspec.Struct, frozen=True):
-    """What a query is charged for; the node adds times and bytes."""
+    """The cost of a query. The node adds timings and byte counts before it reports them."""
 
     compute_ops: int
     read_ops: int
@@ -51,7 +52,11 @@ class Stats(msgspec.Struct, frozen=True):
 
 
 class EvaluationResult(msgspec.Struct, frozen=True):
-    """A result with its log. `valid_before` (microseconds): the earliest ttl that was seen."""
+    """The result, log and cost of a query.
+
+    `valid_before` is the earliest `ttl` among the documents read, in microseconds, or None if none
+    of them expires.
+    """
 
     result: Result
     log: tuple[LogLine, ...]
@@ -67,10 +72,14 @@ def run(
     budget: Budget,
     variables: Mapping[str, Any] | None = None,
 ) -> EvaluationResult:
-    """Evaluate; `arguments` are the template's values, `variables` the request's arguments.
+    """Evaluate `program` and store the number of steps used in `budget.spent`.
 
-    Raises `QueryError`, whose `log` attribute holds what was logged, `InvalidRequest` for a
-    variable that the schema does not have, and `OverBudget`.
+    `arguments` are the values of the template's placeholders, and `variables` are the request's
+    named arguments.
+
+    Raises `QueryError`, with the lines logged so far in its `log` attribute. Raises
+    `InvalidRequest` if a variable refers to a module or definition that does not exist, and
+    `OverBudget` if the budget runs out.
     """
     rt = Runtime(view, context, program.compiler, steps_left=budget.steps_max)
     if program.read_only:
@@ -105,7 +114,7 @@ def _log_lines(rt: Runtime) -> tuple[LogLine, ...]:
 
 
 def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
-    """What holds between definitions is asked at the end, and is the fault of the last of them."""
+    """Validate the rules that span definitions, and locate errors at the last definition write."""
     try:
         check_schema(rt)
     except QueryError as error:
@@ -114,7 +123,7 @@ def _check_schema(rt: Runtime, span: tuple[int, int]) -> None:
 
 
 def _placeholder_values(rt: Runtime, program: Program, arguments: Sequence[Any]) -> list[Any]:
-    """Return what the placeholders stand for; raises `InvalidQuery` at the placeholder."""
+    """Decode the placeholder values, raising `InvalidQuery` at the first invalid one."""
     assert len(arguments) == len(program.placeholder_spans)
     values: list[Any] = []
     for value in arguments:
@@ -138,9 +147,9 @@ def _variables(rt: Runtime, program: Program, given: Mapping[str, Any]) -> list[
 
 
 def decode_argument(rt: Runtime, value: Any) -> Any:
-    """Turn a decoded value of the request into one of the language.
+    """Convert a value from the request into a run-time value.
 
-    Raises `ValueRefused` for modules and documents that the schema does not have.
+    Raises `ValueRefused` if it names a module, collection or definition that does not exist.
     """
     if type(value) in _UNCONVERTED_TYPES:
         return value
@@ -161,6 +170,7 @@ def decode_argument(rt: Runtime, value: Any) -> Any:
 
 
 def module_argument(rt: Runtime, name: str) -> Any:
+    """Return the module or collection `name`, or raise `ValueRefused`."""
     if name.startswith("FQL."):
         name = name.removeprefix("FQL.")
     found = global_value(rt, name)
@@ -170,6 +180,7 @@ def module_argument(rt: Runtime, name: str) -> Any:
 
 
 def document_argument(rt: Runtime, argument: DocumentArgument) -> Doc:
+    """Return the document that a tagged reference identifies, or raise `ValueRefused`."""
     for value in argument.extra_values:
         decode_argument(rt, value)
     if argument.text is not None:
@@ -190,7 +201,7 @@ def document_argument(rt: Runtime, argument: DocumentArgument) -> Doc:
 
 
 def _legacy_document_argument(rt: Runtime, coll: str, text: str) -> Doc:
-    """Return the document that the old form "Coll:id" names."""
+    """Return the document for a reference in the legacy string form "Coll:id"."""
     system = SYSTEM_BY_NAME.get(coll)
     if system in NAMED_COLLECTIONS:
         return _definition(rt, system, text, "schema definition document")

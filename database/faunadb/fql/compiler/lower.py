@@ -1,14 +1,14 @@
-"""From tree to closures: `code(rt, frame) -> value`, one closure for each node.
+"""Lowering of expressions to closures of the form `code(rt, frame) -> value`, one per node.
 
-A frame is a list: captured values, then parameters, then every `let` of the body. Which names a
-lambda captures is known before its body is lowered, so that every name is a fixed place.
-Names that nothing binds are looked up when they are reached (collections, functions, modules).
+A frame is a list of the captured values, then the parameters, then every `let` of the body. A
+lambda's captures are determined before its body is lowered, so each variable has a fixed slot.
+Unbound names, such as collections, functions and modules, are resolved at run time.
 
-House rules: the hot nodes (names, fields, calls, arithmetic of Ints) do their usual case inline
-and leave the rest to `members` and `operators`. A node that can fail puts its span on errors
-that have none.
+Invariants: hot nodes (variables, fields, calls and Int arithmetic) handle their common case inline
+and leave the rest to `member_access` and `operators`. A node that can fail adds its span to errors
+that have no location yet.
 
-Trap: values are never changed in place, so constants, arrays and objects included, are shared.
+Note: values are immutable, so constants, including arrays and objects, are shared between runs.
 """
 
 from collections.abc import Callable, Sequence
@@ -94,12 +94,12 @@ _DEFINITION_WRITES = frozenset(("create", "update", "replace", "delete"))
 
 
 def lower(node: Expr, scope: Scope) -> Code:
-    """Return the code of any expression."""
+    """Return the code that evaluates `node`."""
     return _LOWER[type(node)](node, scope)
 
 
 def constant(value: Any, scope: Scope) -> Code:
-    """Return code for a value that never changes, remembered so that parents can fold it."""
+    """Return code for a constant, and register it in `scope` for constant folding."""
 
     def code(rt: Runtime, frame: Frame) -> Any:
         return value
@@ -118,13 +118,13 @@ def _variable(node: Variable, scope: Scope) -> Code:
         return lambda rt, frame: frame[slot]
     name, site = node.name, scope.site(node.span)
 
-    def look_up(rt: Runtime, frame: Frame) -> Any:
+    def resolve(rt: Runtime, frame: Frame) -> Any:
         value = global_value(rt, name)
         if value is UNBOUND:
             raise with_site(unbound_variable(name), site)
         return value
 
-    return look_up
+    return resolve
 
 
 def _placeholder(node: Placeholder, scope: Scope) -> Code:
@@ -192,7 +192,7 @@ def _block(node: Block, scope: Scope) -> Code:
 
 
 def _let(node: Let, scope: Scope) -> Code:
-    """The name is bound behind the statement only: its own value does not see it."""
+    """Lower a `let`. The variable is not visible in its own initializer."""
     code = lower(node.value, scope)
     slot = scope.add(node.name, scope.origins_of(node.value))
 
@@ -247,7 +247,11 @@ def lambda_code(
     scope: Scope,
     site: Site | None = None,
 ) -> LambdaCode:
-    """Lower a function of its own frame; `scope` holds what it captures, `site` is its call."""
+    """Lower a function into its own frame.
+
+    `scope` initially holds the captured variables. `text` returns the function's source code, and
+    `site` is the call that receives the function as an argument.
+    """
     captures = tuple(scope.names)
     for parameter in parameters:
         scope.add(parameter.name)
@@ -268,7 +272,7 @@ def lambda_code(
 
 
 def _capture_scope(body: Any, own: Sequence[str], scope: Scope) -> Scope:
-    """Return the scope of a function: which visible names it keeps; `_` and its own are not."""
+    """Return a new scope with the visible variables that `body` uses, except those in `own`."""
     names = [n for n in used_names(body) if n in scope.names and n not in own]
     return Scope(names, scope.source, scope.nulls)
 
@@ -334,7 +338,7 @@ def _project(node: Project, scope: Scope) -> Code:
 
 
 class _Receiver(msgspec.Struct, frozen=True, gc=False):
-    """What a link stands behind: the part of the chain before it, and the null that it may be."""
+    """The span and null origins of the expression to which a link of a chain is applied."""
 
     span: Span
     nulls: NullOrigins
@@ -348,9 +352,9 @@ def _chain(node: Chain, scope: Scope) -> Code:
 def _links(
     code: Code, receiver: _Receiver, links: Sequence[Link], scope: Scope, bang: Bang | None = None
 ) -> Code:
-    """Apply links in order; a null before `?.` skips the rest up to the next `!`.
+    """Lower the links of a chain. A null before `?.` skips all links up to the next `!`.
 
-    `bang` is the one behind these links.
+    `bang` is the `!` that follows `links`, if there is one.
     """
     for number, link in enumerate(links):
         calls = isinstance(link, Method) and link.call_optional
@@ -376,6 +380,7 @@ def _receiver_after(link: Link, receiver: _Receiver, scope: Scope) -> _Receiver:
 def _optional(
     code: Code, receiver: _Receiver, links: Sequence[Link], scope: Scope, bang: Bang | None
 ) -> Code:
+    """Lower `links`, the first of which uses `?.`, so that a null receiver skips them."""
     slot = scope.add("_")
     first = links[0]
     first_code: Code = lambda rt, frame: frame[slot]  # noqa: E731
@@ -385,7 +390,7 @@ def _optional(
     else:
         first_code = _LINKS[type(first)](first_code, receiver, first, scope)
         first_result = first_code
-        if isinstance(first, Index):  # what it gives tells whether the rest is skipped
+        if isinstance(first, Index):  # Its result decides whether the rest is skipped.
             inner = scope.add("_")
             first_result = lambda rt, frame: frame[inner]  # noqa: E731
         rest = _links(first_result, _receiver_after(first, receiver, scope), links[1:], scope, bang)
@@ -397,7 +402,7 @@ def _optional(
 
     def run_index(rt: Runtime, frame: Frame) -> Any:
         value = frame[slot] = code(rt, frame)
-        found = frame[inner] = first_code(rt, frame)  # the key is looked at in any case
+        found = frame[inner] = first_code(rt, frame)  # The key is always evaluated.
         if found is None and is_null(rt, value):
             return None if raise_null is None else raise_null(rt, frame)
         return rest(rt, frame)
@@ -409,7 +414,7 @@ def _optional(
             and not null_has_member(value, name, called=called)
             and is_null(rt, value)
         ):
-            # What is said is why that was null, not what was skipped.
+            # A following `!` reports the null receiver, not the skipped links.
             return None if raise_null is None else raise_null(rt, frame)
         return rest(rt, frame)
 
@@ -419,7 +424,7 @@ def _optional(
 def _optional_call(
     code: Code, receiver: _Receiver, links: Sequence[Link], scope: Scope, bang: Bang | None
 ) -> Code:
-    """`.name?.(arguments)`: a field that is null skips the rest, a method is called as ever."""
+    """Lower `.name?.(arguments)`, which skips the remaining links if the member is null."""
     slot = scope.add("_")
     first = links[0]
     assert isinstance(first, Method)
@@ -441,7 +446,7 @@ def _optional_call(
 
 
 def _arguments(link: Method | Call, scope: Scope) -> list[Code]:
-    """Lower arguments; a function among them knows the call that it is given to."""
+    """Lower the arguments of a call, recording the call's site in those that are lambdas."""
     codes = []
     for argument in link.arguments:
         scope.call = scope.site(link.span)
@@ -453,7 +458,7 @@ def _arguments(link: Method | Call, scope: Scope) -> list[Code]:
 _RECEIVER_ERRORS = (
     "document_not_found",
     "permission_denied",
-)  # of a document: what was before the dot
+)  # Errors about a document, which are located at the receiver instead of at the member.
 _NAME_ERRORS = ("invalid_function_invocation", "invalid_null_access")
 
 
@@ -480,7 +485,7 @@ def _field(code: Code, receiver: _Receiver, link: Field, scope: Scope) -> Code:
 
 
 def _with_hints(code: Code, name: str, site: Site) -> Code:
-    """Give what has a method that may read much; who asks for hints is told."""
+    """Wrap the receiver of a potentially expensive method to record a performance hint."""
 
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)
@@ -508,7 +513,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
         else:
             add_frame(error, site)
 
-    def look_up(rt: Runtime, this: Any) -> Any:
+    def resolve(rt: Runtime, this: Any) -> Any:
         try:
             return resolve_callee(rt, this, name)
         except QueryError as error:
@@ -526,7 +531,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
             raise with_site(with_null_origin(null_access(name), receiver.nulls), name_site)
         table = methods_for(kind) if kind is not Doc else None
         method = table.get(name) if table is not None else None
-        function = look_up(rt, this) if method is None else None
+        function = resolve(rt, this) if method is None else None
         args = [argument(rt, frame) for argument in codes]
         try:
             if method is None:
@@ -544,7 +549,7 @@ def _method(code: Code, receiver: _Receiver, link: Method, scope: Scope) -> Code
 
 
 def _track_definition_site(code: Code, site: Site) -> Code:
-    """Remember the call that wrote a definition last: what no longer fits together is its fault."""
+    """Record the call that last wrote a definition, where schema errors are then reported."""
 
     def run(rt: Runtime, frame: Frame) -> Any:
         value = code(rt, frame)
@@ -576,7 +581,7 @@ def _call(code: Code, receiver: _Receiver, link: Call, scope: Scope) -> Code:
 
 
 def _not_callable_error(rt: Runtime, value: Any, nulls: NullOrigins, site: Site) -> QueryError:
-    """Return what a call says of what cannot be called: a missing field was to be a function."""
+    """Return the error for calling a non-function. A missing field counts as a missing method."""
     if value is None and isinstance(nulls, NullOrigin) and nulls.field:
         owner = type_name(rt.null_receivers.get(nulls.site, {}))
         return with_site(unknown_function(nulls.field, owner), nulls.site)
@@ -589,7 +594,7 @@ def _index(code: Code, receiver: _Receiver, link: Index, scope: Scope) -> Code:
 
     def run(rt: Runtime, frame: Frame) -> Any:
         this = code(rt, frame)
-        # what has no keys is refused before any is looked at
+        # A value that cannot be indexed fails before the keys are evaluated.
         args = [argument(rt, frame) for argument in codes] if type(this) in SUBSCRIPTABLE else []
         if link.optional and is_null(rt, this) and not null_has_key(this, args):
             return None
@@ -614,7 +619,7 @@ def _bang(code: Code, receiver: _Receiver, link: Bang, scope: Scope) -> Code:
             container = None
             if isinstance(nulls, NullOrigin) and not nulls.field:
                 container = rt.null_receivers.get(nulls.site)
-                if type(container) is Doc:  # a projection of it
+                if type(container) is Doc:  # The null is a projection of a missing document.
                     raise _locate_missing_document(
                         missing_document_error(rt, container), site, nulls.site
                     )

@@ -1,6 +1,10 @@
-"""How an operator between two values runs: two Ints inline, all else by `operators`.
+"""Lowering of binary operators to closures.
 
-Trap: these closures are the hottest there are; what they do besides shows in every query.
+`+`, `-`, `==`, `<` and `>` handle two Ints inline, and `==` also handles two strings. All other
+cases call `runtime.operators`.
+
+Note: these closures are the hottest code in the evaluator. Any work added to them slows down every
+query.
 """
 
 from collections.abc import Callable
@@ -17,9 +21,10 @@ from faunadb.model.values import INT_MAX, INT_MIN
 def lower_binary(
     name: str, first: Code, second: Code, nulls: NullOrigins, sites: tuple[Site, Site]
 ) -> Code:
-    """Return the code of `first name second`; `sites` are those of the operator and of `second`.
+    """Return the code of the binary operator `name` applied to `first` and `second`.
 
-    `nulls` is the null that `first` may be.
+    `nulls` is the origin of `first` if it is null. `sites` are the locations of the operator and of
+    `second`.
     """
     slow = _with_error_sites(OPERATORS.get(name) or unknown_operator(name), nulls, sites)
     fast = _FAST_PATHS.get(name)
@@ -34,18 +39,19 @@ def lower_binary(
 def _check_left_operand(
     name: str, second: Code, slow: Operator
 ) -> Callable[[Runtime, Frame, Any], Any]:
-    """Return what goes on with the first value: one without the operator is refused at once."""
+    """Return code that checks the left operand, then evaluates `second` and the operator."""
     kinds = LEFT_OPERAND_TYPES[name]
 
     def run(rt: Runtime, frame: Frame, value: Any) -> Any:
         if type(value) not in kinds:
-            slow(rt, value, None)  # refuses it before `second` is looked at
+            slow(rt, value, None)  # Raises before `second` is evaluated.
         return slow(rt, value, second(rt, frame))
 
     return run
 
 
 def _with_error_sites(operate: Operator, nulls: NullOrigins, sites: tuple[Site, Site]) -> Operator:
+    """Wrap `operate` so that it charges one step and adds a location to its errors."""
     operator_site, right_site = sites
 
     def run(rt: Runtime, first: Any, second: Any) -> Any:

@@ -1,4 +1,8 @@
-"""Scope."""
+"""Compile-time scopes, which assign each variable a slot in its function's frame.
+
+Names that the compiler introduces contain an apostrophe, so they cannot collide with identifiers in
+the query.
+"""
 
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
@@ -9,17 +13,21 @@ from faunadb.fql.runtime.stack_traces import NullOrigins, Site, null_origins
 from faunadb.fql.runtime.state import Code
 from faunadb.fql.syntax.nodes import Placeholder, Span, Variable
 
-THIS = "this'"
+THIS = "this'"  # The implicit parameter of a short lambda or a projection.
 
 
 def placeholder_name(index: int) -> str:
-    """Return the name that a template's value has inside of functions."""
+    """Return the variable name of the template placeholder `index`."""
     return f"value'{index}"
 
 
 class Scope:
-    """The names of one frame. `slots` only grows; `names` is what is visible now, `nulls` which
-    null a binding may be (`traces`)."""
+    """The variables of one frame during lowering.
+
+    `names` maps the currently visible variables to their slots, and `nulls` maps them to their null
+    origins (see `stack_traces`). `slots` is the size of the frame and only grows. `constants` maps
+    the code of constant expressions to their values.
+    """
 
     __slots__ = ("call", "constants", "names", "nulls", "slots", "source")
 
@@ -34,9 +42,10 @@ class Scope:
         self.source = source
         self.constants: dict[Code, Any] = {}
         self.nulls = {name: nulls.get(name) for name in names}
-        self.call: Site | None = None  # whose argument is lowered next
+        self.call: Site | None = None  # The call whose argument is lowered next.
 
     def add(self, name: str, nulls: NullOrigins = None) -> int:
+        """Allocate a slot for `name` and return it. The name `_` gets a slot but is not visible."""
         slot = self.slots
         self.slots += 1
         if name != "_":
@@ -51,12 +60,13 @@ class Scope:
         return null_origins(node, self.source, self.nulls)
 
     def take_call(self) -> Site | None:
+        """Return and clear the site of the call whose argument is being lowered."""
         call, self.call = self.call, None
         return call
 
 
 def used_names(root: Any) -> list[str]:
-    """Return every name that a tree mentions, in a stable order."""
+    """Return the sorted names of all variables and placeholders that a tree refers to."""
     found: set[str] = set()
     for node in walk_nodes(root):
         if isinstance(node, Variable):

@@ -1,8 +1,10 @@
-"""Arithmetic of Int, Long and Double: 64-bit integers that overflow into doubles.
+"""Arithmetic on FQL's numeric types: Int, Long and Double.
 
-An integer result is an Int when it fits 32 bits, whatever it came from (functions.yaml,
-operators). Java shows: `/` and `%` truncate toward zero.
-Trap: `Long` is a subclass of `int` whose results are plain `int`; `bool` is none of ours.
+Integers have 64 bits and overflow into Doubles. An integer result is an Int if it fits in 32 bits,
+regardless of the operand types. As in Java, `/` and `%` truncate toward zero.
+
+Note: `Long` is a subclass of `int`, and Python arithmetic on it returns a plain `int`. `bool` is
+also a subclass of `int` but is not an FQL number, so compare types exactly.
 """
 
 import math
@@ -13,21 +15,21 @@ from faunadb.errors import QueryError
 from faunadb.model.doubles import java_double, parse_double
 from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
 
-POWER_BITS_MAX = 1100  # beyond a double's range anyway
+POWER_BITS_MAX = 1100  # An integer of this many bits exceeds the range of a Double.
 Number = int | float
 NUMBERS = frozenset({int, Long, float})
 _INTEGER = re.compile(r"[+-]?\d+\Z")
 
 
 def narrow(value: int) -> Number:
-    """Return an exact integer result as Int, Long, or (beyond 64 bits) Double."""
+    """Return an exact integer result as an integer, or as a Double if it exceeds 64 bits."""
     if LONG_MIN <= value <= LONG_MAX:
         return int(value)
     return to_double(value)
 
 
 def to_double(value: Number) -> float:
-    """Round to a double; integers beyond its range become infinite."""
+    """Convert to the nearest Double. Integers outside its range become infinite."""
     try:
         return float(value)
     except OverflowError:
@@ -65,7 +67,7 @@ def divided_by_zero() -> QueryError:
 
 
 def power(left: Number, right: Number) -> Number:
-    """`**`: exact for integers as long as the result fits, then a Double."""
+    """Return `left ** right`: exact for integers if the result fits in 64 bits, else a Double."""
     if type(left) is float or type(right) is float:
         return float_power(to_double(left), to_double(right))
     exponent = int(right)
@@ -83,7 +85,7 @@ def power(left: Number, right: Number) -> Number:
 
 
 def float_power(base: float, exponent: float) -> float:
-    """Java's Math.pow: IEEE where Python raises."""
+    """Return the power as Java's `Math.pow` does, with NaN or infinity where Python would raise."""
     if exponent == 0.0:
         return 1.0
     if math.isnan(exponent) or (abs(base) == 1.0 and math.isinf(exponent)):
@@ -100,7 +102,7 @@ def float_power(base: float, exponent: float) -> float:
 
 
 def negate(value: Number) -> Number:
-    """Keep the type; the smallest Int and Long wrap to themselves."""
+    """Return `-value` with the same type. The minimum Int and Long wrap around to themselves."""
     if type(value) is float:
         return -value
     if value in (INT_MIN, LONG_MIN):
@@ -117,7 +119,7 @@ def absolute(value: Number) -> Number:
 
 
 def to_long(value: Number) -> int:
-    """Truncate like a Java cast: saturating, NaN is 0."""
+    """Truncate to 64 bits like a Java cast: out-of-range values saturate and NaN becomes 0."""
     if type(value) is float:
         if math.isnan(value):
             return 0
@@ -128,19 +130,22 @@ def to_long(value: Number) -> int:
 
 
 def wrap(value: int) -> int:
-    """Keep the low 64 bits, signed."""
+    """Return the low 64 bits of `value` as a signed integer."""
     return (value + 2**63) % 2**64 - 2**63
 
 
 def display_double(value: float) -> str:
-    """Spell a double for people: whole ones as the shortest digits and zeros, no fraction."""
+    """Format a Double for `toString()`. Integral values have no fraction and no exponent."""
     if math.isfinite(value) and value.is_integer():
         return f"{Decimal(repr(value)):.0f}"
     return java_double(value)
 
 
 def parse_integer(text: str, radix: int, low: int, high: int) -> int | None:
-    """Read an integer as Java does: sign, digits of any script, nothing else."""
+    """Parse an integer between `low` and `high` inclusive, or return None.
+
+    As in Java, the text is an optional sign followed by digits of any script.
+    """
     if len(text) > 200 or "_" in text:
         return None
     if radix == 10 and not _INTEGER.match(text):
@@ -151,14 +156,14 @@ def parse_integer(text: str, radix: int, low: int, high: int) -> int | None:
     ):
         return None
     if not all(int(char, 36) < radix for char in body):
-        return None  # Python also reads prefixes such as 0x
+        return None  # `int()` would accept a prefix such as 0x.
     value = int(body, radix)
     value = -value if text[0] == "-" else value
     return value if low <= value <= high else None
 
 
 def parse_number(text: str) -> Number | None:
-    """Try Int, Long, then Double."""
+    """Parse `text` as an Int, a Long or a Double, in that order, or return None."""
     small = parse_integer(text, 10, INT_MIN, INT_MAX)
     if small is not None:
         return small

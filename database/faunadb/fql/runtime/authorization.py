@@ -1,23 +1,18 @@
-"""What may this caller do? Built-in roles, roles of users with their predicates (schema.md §6).
+"""Authorization checks for built-in roles and for user-defined roles with predicates.
 
-    may_read(rt, doc, document)     the one hook in the path of every document that is seen
-    may_miss(rt, doc)               whether a caller may know that a document is not there
-    may_list(rt, coll)              whether a caller may read anything of a collection at all
-    may_call(rt, function, args)
-    require(rt, action, coll)       raise unless somebody could be allowed this
-    permit(rt, action, coll, args)  raise unless the predicates allow exactly this
-    allows(rt, action, coll, args)  the same as an answer
+A caller has either one built-in role or, if `Context.role` is "", the user-defined roles in
+`Context.roles`. An action is allowed if any role allows it. Regardless of its roles, an identity
+may read its own credential, and read and delete all of its own tokens.
 
-A caller has a built-in role, or (`Context.role` is "") the roles in `Context.roles`; any one that
-says yes suffices. The baseline of an identity: read its own credential and tokens, delete its own
-tokens, also those that it did not come with. Whoever follows a set (streams, feeds) asks `may_list`
-when the source is made and opened, and `may_read` for the document before and after each event,
-with a `Runtime` at that event's time.
+Every document that the caller sees passes through `may_read`. Writes check `require_privilege`
+first, and `authorize` once the predicate's arguments are known. Event streams and feeds check
+`may_list` when the source is created and opened. They check `may_read` on the document before and
+after each event, using a `Runtime` at the time of that event.
 
-A predicate reads with the rights of a server and calls functions; identity and token are the
-caller's. Whatever it gives but true, any error too, is no.
+A predicate runs read-only with the `server` role and may call functions. It sees the caller's
+identity and token. Any result other than true, including an error, denies the action.
 
-Trap: what a predicate needs counts as steps of the query: running out of them is not a "no".
+Note: predicates consume the query's steps. Running out raises `OverBudget` and is not a denial.
 """
 
 from collections.abc import Callable, Sequence
@@ -58,7 +53,7 @@ _OWNER_ACTIONS: dict[int, tuple[str, ...]] = {
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """What the roles of a caller say to one action on one resource."""
+    """The combined privilege of a caller's roles for one action on one resource."""
 
     always: bool
     predicates: tuple[LambdaCode, ...]
@@ -73,9 +68,9 @@ ALLOW_ALL = Grant(always=True, predicates=())
 
 
 def may_read(rt: Runtime, doc: Doc, document: Document) -> bool:
-    """Return whether the caller may see `document`, a version of `doc`.
+    """Return whether the caller may read `document`, which is a version of `doc`.
 
-    Asked again for the same version by the same caller it costs nothing.
+    The decision is cached on `doc` for the same caller and version.
     """
     context = rt.context
     role = context.role
@@ -87,7 +82,7 @@ def may_read(rt: Runtime, doc: Doc, document: Document) -> bool:
     if cached is not None and cached[0] is context and cached[1] is document:
         return bool(cached[2])
     allowed = (
-        doc.extra is not None  # the secret that this very query has drawn
+        doc.extra is not None  # This query generated the secret.
         or _owner_may(context, "read", document)
         or _grant_allows(rt, _collection_grant(rt, _read_action(rt, doc.at), document.coll), (doc,))
     )
@@ -96,49 +91,50 @@ def may_read(rt: Runtime, doc: Doc, document: Document) -> bool:
 
 
 def may_know_missing(rt: Runtime, doc: Doc) -> bool:
-    """Return whether the caller may know that a document is not there.
+    """Return whether the caller may learn that `doc` does not exist.
 
-    Its predicates are asked, too: to most of them a document that is not there is an error.
+    Read predicates run on the missing document. Most of them fail on it, which denies access.
     """
     return _grant_allows(rt, _collection_grant(rt, _read_action(rt, doc.at), doc.coll), (doc,))
 
 
 def may_list(rt: Runtime, coll: int) -> bool:
-    """Return whether an index or event source of a collection is open to the caller at all.
+    """Return whether the caller may use the indexes and event sources of a collection.
 
-    That takes the right to read, also under `at()`: of what is found there each document is asked.
+    This requires the `read` privilege, even inside `at()`. Each document that is found must still
+    pass `may_read`.
     """
     return not _collection_grant(rt, "read", coll).never
 
 
 def may_read_any(rt: Runtime, coll: int, at: int | None) -> bool:
-    """Return whether a scan of a collection at `at` can give the caller anything."""
+    """Return whether a scan of a collection at the time `at` could yield a readable document."""
     if coll in (SystemCollection.TOKEN, SystemCollection.CREDENTIAL) and rt.context.identity:
         return True
     return not _collection_grant(rt, _read_action(rt, at), coll).never
 
 
 def require_privilege(rt: Runtime, action: str, coll: int) -> None:
-    """Raise `permission_denied` unless some role allows `action`, be it under a condition."""
+    """Raise `permission_denied` unless a role grants `action`, with or without a predicate."""
     if not _collection_grant(rt, action, coll).never:
         return
     if action == "create_with_id" and not _collection_grant(rt, "history_write", coll).never:
-        return  # who may write the past may name documents (`writes.permit_id`)
+        return  # `history_write` also allows choosing a document's ID.
     if action != "delete" or coll != SystemCollection.TOKEN or rt.context.identity is None:
         raise permission_denied()
 
 
 def authorize(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> None:
-    """Raise `permission_denied` unless the caller may do exactly this."""
+    """Raise `permission_denied` unless `is_authorized` allows the action."""
     if not is_authorized(rt, action, coll, args):
         raise permission_denied()
 
 
 def is_authorized(rt: Runtime, action: str, coll: int, args: Callable[[], Sequence[Any]]) -> bool:
-    """Return whether the caller may do exactly this.
+    """Return whether the caller may perform `action` on a specific document.
 
-    `args` gives what the predicate is shown, with their content: the document; for a write the
-    old and the new one.
+    `args` returns the predicate's arguments: the document, or the old and the new document for a
+    `write`. It is not called if the privilege is unconditional.
     """
     grant = _collection_grant(rt, action, coll)
     if grant.always:
@@ -150,7 +146,7 @@ def is_authorized(rt: Runtime, action: str, coll: int, args: Callable[[], Sequen
 
 
 def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> bool:
-    """Return whether the caller may call a function of the schema with these arguments."""
+    """Return whether the caller may call a user-defined function with `args`."""
     if rt.context.role:
         return rt.context.role in ("admin", "server")
     names = (function.name, function.alias)
@@ -158,17 +154,17 @@ def may_call(rt: Runtime, function: FunctionDefinition, args: Sequence[Any]) -> 
 
 
 def predicate_document(rt: Runtime, doc: Doc, document: Document) -> Doc:
-    """Return a document with content that need not be in the database, for predicates."""
+    """Return a `Doc` with the content `document`, which need not be stored, for a predicate."""
     found = Doc(doc.coll, doc.id, name=doc.name)
     found.version, found.epoch = document, rt.epoch
     return found
 
 
-# ---------------------------------------------------------------- what roles say
+# ---------------------------------------------------------------- grants
 
 
 def _read_action(rt: Runtime, at: int | None) -> str:
-    """Return the action of a read; a page that goes on is no look into the past."""
+    """Return the action that a read at `at` needs. Resuming a cursor is not a history read."""
     return "read" if at is None or at == rt.base_at else "history_read"
 
 
@@ -194,7 +190,7 @@ def _collection_grant(rt: Runtime, action: str, coll: int) -> Grant:
 
 
 def _cached_grant(rt: Runtime, action: str, names: tuple[str, str | None], number: int) -> Grant:
-    """Return what the caller's roles say together; found once a query."""
+    """Return the combined grant of the caller's roles, computed once per query."""
     key = (rt.context.roles, action, number)
     found = rt.grants.get(key)
     if found is None:
@@ -219,13 +215,13 @@ def _find_grant(rt: Runtime, action: str, names: tuple[str, str | None]) -> Gran
 
 
 def as_object_list(value: Any) -> list[dict[str, Any]]:
-    """Return what a role's definition has as one object or an array of them."""
+    """Return the objects of a role field that holds either one object or an array of them."""
     items = value if isinstance(value, list) else [value]
     return [item for item in items if isinstance(item, dict)]
 
 
 def _owner_may(context: Context, action: str, document: Document) -> bool:
-    """Return whether an identity may do this to its own credential or tokens, roles or not."""
+    """Return whether `document` is the identity's own secret and its owner may do `action`."""
     if context.identity is None:
         return False
     allowed = action in _OWNER_ACTIONS.get(document.coll, ())
@@ -242,7 +238,11 @@ def _grant_allows(rt: Runtime, grant: Grant, args: Sequence[Any]) -> bool:
 
 
 def predicate_holds(rt: Runtime, code: LambdaCode, args: Sequence[Any]) -> bool:
-    """Return whether a predicate gives true, evaluated as schema.md §6 says."""
+    """Return whether a role predicate returns true.
+
+    It runs read-only with the `server` role on the current snapshot. Its log output is discarded. A
+    query error or the wrong number of parameters counts as false.
+    """
     if len(args) != code.parameters and (not code.variadic or len(args) < code.parameters):
         return False
     saved = rt.context, rt.effect_limit, rt.effect_scope, rt.at, rt.base_at, rt.hints

@@ -1,39 +1,41 @@
-"""How much work one query may do, so that it never delays a heartbeat (SAFETY 1).
+"""The step budget, which limits the work of one evaluation.
 
-A step is about a call, a row that is read, or a few dozen bytes that are built: everything that
-can be repeated counts itself. Who runs out is abandoned without a trace and may be evaluated
-again elsewhere with more.
+The budget keeps a query on the event loop from delaying Raft heartbeats (safety rule 1 in
+`docs/internals/safety.md`). A step is roughly one call, one row read or a few dozen bytes built.
+Every operation that a query can repeat must charge steps. A query that runs out is abandoned
+without effects, and the node may evaluate it again on a worker with a larger budget.
 
-Trap: Python's own stack is a budget too. `deep` says that the caller provided a recursion limit
-of `RECURSION_LIMIT_DEEP` on a thread with `STACK_BYTES_DEEP` of stack; without that a deeply
-recursive query is over budget like a long one.
+Note: the Python stack is limited too. `Budget.deep` means that the caller runs on a thread with a
+stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Without it, a deeply
+recursive query is over budget just like a long one.
 """
 
 import msgspec
 
-RECURSION_LIMIT_DEEP = 60_000  # 2048 frames of the language, at most 20 of Python each, and slack
+RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames each, plus a margin.
 STACK_BYTES_DEEP = 512 * 1024 * 1024
-FRAMES_MAX = 2048  # schema.md §11
-STEPS_ON_LOOP = 4_000  # about 1 ms
-STEPS_OFF_LOOP = 2 * STEPS_ON_LOOP  # the price of what cannot be interrupted: never on the loop
-ROW_STEPS = 20  # a row of a scan: read, decoded, its rights asked
-READ_STEPS = 10  # a document by id
+FRAMES_MAX = 2048  # The maximum call depth, as in Fauna.
+STEPS_ON_LOOP = 4_000  # The budget on the event loop: about 1 ms.
+# The charge for an operation that cannot be interrupted. It forces the query onto a worker.
+STEPS_OFF_LOOP = 2 * STEPS_ON_LOOP
+ROW_STEPS = 20  # Reading, decoding and authorizing one row of a scan.
+READ_STEPS = 10  # Reading one document by ID.
 WRITE_STEPS = 20
-ENTRY_STEPS = 20  # one of many entries of a document in one index
-TYPE_ERROR_STEPS = 20  # a field that does not fit its type: told in the answer and in its summary
+ENTRY_STEPS = 20  # Each entry of a document that has many entries in one index.
+TYPE_ERROR_STEPS = 20  # Reporting one field type error in the response and its summary.
 STEPS_IN_WORKER = 100_000_000
 
 
 class OverBudget(Exception):
-    """The query needs more than it was given: "steps" or "stack". Nothing of it was applied."""
+    """The query ran out of a `resource`, "steps" or "stack". None of its writes were applied."""
 
     def __init__(self, resource: str = "steps") -> None:
-        super().__init__(f"over the budget of {resource}")
+        super().__init__(f"query exceeded its {resource} budget")
         self.resource = resource
 
 
 class Budget(msgspec.Struct, eq=False, gc=False):
-    """What one evaluation may spend; `spent` is filled in when it ends, well or not."""
+    """The limits of one evaluation. `spent` is set when it ends, whether or not it succeeded."""
 
     steps_max: int = STEPS_ON_LOOP
     deep: bool = False

@@ -1,7 +1,7 @@
-"""How a function value is applied, whatever kind of function it is.
+"""Calls of function values: lambdas, built-ins, user-defined functions and constructors.
 
-Trap: callbacks of sets run when the set is read; an error in one began at the call that made the
-set, which the function knows (`LambdaCode.site`).
+Note: a set runs its callbacks only when it is read. An error in a callback is reported at the call
+that created the set, which the lambda records in `LambdaCode.site`.
 """
 
 from collections.abc import Sequence
@@ -41,7 +41,7 @@ from faunadb.model.schema import FunctionDefinition
 
 
 def call_value(rt: Runtime, function: Any, args: Sequence[Any]) -> Any:
-    """Return `function(args)`."""
+    """Call `function` with `args`, or raise `type_mismatch` if it is not callable."""
     kind = type(function)
     if kind is Lambda:
         code = function.code
@@ -65,7 +65,7 @@ def call_value(rt: Runtime, function: Any, args: Sequence[Any]) -> Any:
 
 
 def is_callable(value: Any) -> bool:
-    """Return whether a value can be called at all, with whatever arguments."""
+    """Return whether `value` can be called, regardless of the arguments."""
     kind = type(value)
     if kind is Module:
         return value.name in CONSTRUCTORS
@@ -73,7 +73,7 @@ def is_callable(value: Any) -> bool:
 
 
 def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any]) -> Any:
-    """Call a function of the schema; it runs with its own role when it has one."""
+    """Authorize and call a user-defined function, under the function's own role if it has one."""
     definition = function.definition
     if rt.computing or not may_call(rt, definition, args):
         raise permission_denied()
@@ -90,7 +90,7 @@ def call_user_function(rt: Runtime, function: UserFunction, args: Sequence[Any])
 
 
 def _as_role(context: Context, definition: FunctionDefinition) -> Context:
-    """Return the context with the rights of a function's role."""
+    """Return `context` with the caller's roles replaced by the function's role."""
     assert definition.role is not None
     if definition.role in BUILT_IN_ROLES:
         return msgspec.structs.replace(context, role=definition.role, roles=())
@@ -98,7 +98,7 @@ def _as_role(context: Context, definition: FunctionDefinition) -> Context:
 
 
 def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int | None) -> Any:
-    """Call a callback of a set: it may read, as of the time that the set keeps."""
+    """Call a set's callback without write access, reading at the set's time `at`."""
     limit, scope, saved_at = rt.effect_limit, rt.effect_scope, rt.at
     if limit >= READ:
         rt.effect_limit, rt.effect_scope = READ, "set functions"
@@ -112,13 +112,13 @@ def call_set_callback(rt: Runtime, function: Any, args: Sequence[Any], at: int |
 
 
 def add_callback_frame(error: QueryError, function: Any) -> QueryError:
-    """Note that an error came out of the callback of a set."""
+    """Add the call that received the callback `function` to the stack trace of `error`."""
     site = function.code.site if type(function) is Lambda else None
     return error if site is None else add_frame(error, site)
 
 
 def set_predicate_holds(rt: Runtime, predicate: Any, value: Any, at: int | None) -> bool:
-    """Return whether the predicate of a set keeps a value."""
+    """Return whether a set's `predicate` accepts `value`."""
     found = call_set_callback(rt, predicate, (value,), at)
     try:
         return predicate_result(found)
@@ -127,7 +127,7 @@ def set_predicate_holds(rt: Runtime, predicate: Any, value: Any, at: int | None)
 
 
 def predicate_result(value: Any) -> bool:
-    """Return what a predicate says: null is false, others than Booleans are refused."""
+    """Convert a predicate's result to a bool. Null is false, and a non-Boolean is an error."""
     if value is True:
         return True
     if value is False or value is None:

@@ -1,11 +1,14 @@
-"""When two values are equal, and which one comes first: four relations, all of the original.
+"""Equality and ordering of FQL values.
 
-    equal        `==`: numbers across types, a missing document is null, unlike types differ
-    same         structural: `includes`, `distinct`; NaN is nothing's equal
-    less         `<`: within one type, else None (all four operators then say false)
-    sort_key     the total order of `order()`: number < Bytes < String < Array < … < null
+FQL has four relations, and each reproduces Fauna's behaviour:
 
-Trap: `==` compares doubles totally (NaN == NaN, 0.0 != -0.0), `same` does the opposite.
+- `equal` implements `==`. Numbers compare across types, and a missing document equals null.
+- `structurally_equal` is used by `includes`, `indexOf` and `distinct`.
+- `compare` implements `<`, `<=`, `>` and `>=`, which are all false for unrelated types.
+- `sort_key` gives the total order of `order()`: numbers, Bytes, String, Array, ..., null.
+
+Note: the two equalities treat Doubles differently. Under `equal`, NaN equals NaN and 0.0 differs
+from -0.0. Under `structurally_equal`, the opposite holds.
 """
 
 import math
@@ -34,7 +37,7 @@ _SCALARS = frozenset({str, bytes, bool, Time, Date, TransactionTime})
 
 
 def equal(rt: Runtime, left: Any, right: Any) -> bool:
-    """`==`."""
+    """Return the result of `left == right`."""
     a, b = type(left), type(right)
     if a is b and (a is str or a is int or a is bool):
         return bool(left == right)
@@ -68,12 +71,12 @@ def _equal_doubles(left: Any, right: Any) -> bool:
 
 
 def _as_number(value: Any) -> Any:
-    """Return an ID as the number that it is."""
+    """Return an ID as its number, and any other value unchanged."""
     return value.value if type(value) is Id else value
 
 
 def _as_id(value: Any) -> int | None:
-    """Return the id that a value spells: an ID or a numeric string."""
+    """Return the number of an ID or of a numeric string, or None for other values."""
     kind = type(value)
     if kind is Id:
         return int(value.value)
@@ -99,7 +102,8 @@ def _equal_containers(rt: Runtime, left: Any, right: Any) -> bool:
         case BoundMethod():
             if left.method is not right.method:
                 return False
-            # what they belong to is ordered, and of two arrays one is always less (`compare`)
+            # Methods are equal if their receivers compare as equal. Two distinct arrays never do
+            # (see `compare`).
             both = left.this, right.this
             return both[0] is both[1] or (type(both[0]) is not list and equal(rt, *both))
         case Lambda():
@@ -108,7 +112,7 @@ def _equal_containers(rt: Runtime, left: Any, right: Any) -> bool:
 
 
 def structurally_equal(rt: Runtime, left: Any, right: Any) -> bool:
-    """Structural equality of `includes`, `indexOf`, `distinct`."""
+    """Return whether two values match for `includes`, `indexOf` and `distinct`."""
     a, b = type(left), type(right)
     if a is b and (a is str or a is int or a is bool):
         return bool(left == right)
@@ -135,7 +139,10 @@ def structurally_equal(rt: Runtime, left: Any, right: Any) -> bool:
 
 
 def hash_key(value: Any) -> Any:
-    """Return what `distinct` compares first: kept apart are 1 and 1.0 (not 0), ID("1") and "1"."""
+    """Return the key by which `distinct` groups values before it compares them.
+
+    1 and 1.0 have different keys, and so do ID("1") and "1". 0 and 0.0 have the same key.
+    """
     kind = type(value)
     if kind is list:
         return (list, tuple(hash_key(item) for item in value))
@@ -146,7 +153,7 @@ def hash_key(value: Any) -> Any:
     if kind is float and value == 0.0:
         return (int, 0) if math.copysign(1.0, value) > 0 else (float, "-0.0")
     if isinstance(value, SetValue):
-        return kind  # what a set consists of may be an array
+        return kind  # A set may contain an array, which is not hashable.
     return (kind, value)
 
 
@@ -154,12 +161,15 @@ def hash_key(value: Any) -> Any:
 
 
 def utf16(text: str) -> bytes:
-    """Return bytes whose order is that of `text` by UTF-16 unit."""
+    """Encode `text` so that the bytes sort by UTF-16 code unit."""
     return text.encode("utf-16-be", "surrogatepass")
 
 
 def compare(rt: Runtime, left: Any, right: Any) -> int | None:
-    """Return -1, 0, 1 for the operators `<` and its kin, None for unlike types."""
+    """Return -1, 0 or 1 for the ordering operators, or None if the values are not comparable.
+
+    Two separate arrays or objects with the same content compare as -1.
+    """
     a, b = type(left), type(right)
     if a is b:
         if a is int:
@@ -197,7 +207,7 @@ def _three_way(left: Any, right: Any) -> int:
 
 
 def _number_key(value: float) -> tuple[bool, float, float]:
-    """NaN is the largest, -0.0 below 0.0."""
+    """Return a sort key in which NaN is the greatest number and -0.0 is less than 0.0."""
     if type(value) is float:
         if math.isnan(value):
             return (True, 0, 0)
@@ -206,7 +216,7 @@ def _number_key(value: float) -> tuple[bool, float, float]:
 
 
 def _uuid_key(value: Uuid) -> tuple[int, int]:
-    """Java compares a UUID as two signed longs."""
+    """Return a sort key that orders UUIDs as Java does, by two signed 64-bit halves."""
     high = int.from_bytes(value.raw[:8], "big", signed=True)
     return high, int.from_bytes(value.raw[8:], "big", signed=True)
 
@@ -220,7 +230,9 @@ _SET_RANK = 13
 
 
 def sort_key(rt: Runtime, value: Any) -> Any:
-    """Return a key whose order is the total order; equal containers tie."""
+    """Return the key of `value` in the total order. Containers with equal content have equal
+    keys.
+    """
     kind = type(value)
     if kind is str:
         return (2, utf16(value))

@@ -1,9 +1,11 @@
-"""How values read as text: for people (`display`) and for programmers (`debug`).
+"""Conversion of run-time values to strings, and their type names for error messages.
 
-`display` is what `toString`, `+`, templates and `log` use; inside arrays and objects it is the
-debug text (functions.yaml, display string and debug string).
+`display` is the form used by `toString()`, `+`, string interpolation and `log`. `debug` is the form
+used by `dbg`: it quotes strings and shows types, as in `ID("1")`. The elements of arrays and
+objects always use the debug form.
 
-Trap: the text of a big value is work: both count steps, and a document costs a read.
+Note: formatting charges steps in proportion to the size of the value, and formatting a document
+reads it.
 """
 
 import base64
@@ -35,16 +37,16 @@ from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
 
 
 def utf16_length(text: str) -> int:
-    """Return the length in UTF-16 units."""
+    """Return the length of `text` in UTF-16 code units."""
     if text.isascii():
         return len(text)
     return len(text) + sum(char > "\uffff" for char in text)
 
 
 def checked_string(rt: Runtime, text: str) -> str:
-    """Return the text, paid for; raises `value_too_large` beyond 16 Mi units.
+    """Charge for a newly built string and return it with adjacent surrogate halves combined.
 
-    Halves of a surrogate pair that have met again are one character.
+    Raises `value_too_large` if it is longer than `STRING_UNITS_MAX` UTF-16 code units.
     """
     if not text.isascii():
         try:
@@ -60,7 +62,7 @@ def checked_string(rt: Runtime, text: str) -> str:
 
 
 def display(rt: Runtime, value: Any) -> str:
-    """Return the text that people see."""
+    """Return the string that `toString()` produces for `value`."""
     kind = type(value)
     if kind is str:
         return str(value)
@@ -71,7 +73,7 @@ def display(rt: Runtime, value: Any) -> str:
 
 
 def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
-    """Return the text that shows the type; `nested` documents are named, not read."""
+    """Return the debug form of `value`. If `nested`, documents are identified but not read."""
     rt.charge(1)
     write = _DEBUG.get(type(value))
     if write is not None:
@@ -86,7 +88,7 @@ def debug(rt: Runtime, value: Any, *, nested: bool = False) -> str:
         case SetValue():
             return "[set]"
         case _:
-            raise AssertionError(f"no text for {type(value).__name__}")
+            raise AssertionError(f"cannot format a value of type {type(value).__name__}")
     return checked_string(rt, text)
 
 
@@ -105,7 +107,7 @@ def _document(rt: Runtime, doc: Doc, *, nested: bool) -> str:
         return "null"
     try:
         fields = as_object(rt, doc, document)
-    except QueryError as error:  # of a computed field: who logs wants to see, not to fail
+    except QueryError as error:  # A failing computed field must not make logging fail.
         return f"[error: {error.message}]"
     return _object(rt, fields, nested=True)
 
@@ -149,7 +151,7 @@ _DEBUG: dict[type, Callable[[Any], str]] = _DISPLAY | {
 
 
 def type_name(value: Any) -> str:
-    """Return how errors call the type of a value."""
+    """Return the name of a value's type as it appears in error messages."""
     kind = type(value)
     if kind is int:
         return "Int" if -(2**31) <= value < 2**31 else "Long"
@@ -160,7 +162,7 @@ def type_name(value: Any) -> str:
         return str(value.name).rpartition(".")[2]
     if isinstance(value, SetValue):
         return "Set<Any>"
-    raise AssertionError(f"no type for {kind.__name__}")
+    raise AssertionError(f"no FQL type name for the Python type {kind.__name__}")
 
 
 _TYPE_NAMES: dict[type, str] = {

@@ -1,11 +1,12 @@
-"""What a document looks like to a running query.
+"""Document reads and field access for a running query.
 
-Fields of the user stand at the top, except those whose names mean something else (`SPECIAL`
-and computed fields): these are reached through `data` (schema.md §2). Definitions show what
-`models` wrote, internal parts hidden.
+User-defined fields appear at the top level of a document. A field whose name collides with a
+built-in member (`SPECIAL_FIELDS`) or a computed field is available only through `data`. Documents
+of system collections expose the fields that `catalog.system_collections` stored, except for
+`HIDDEN_FIELDS`.
 
-Trap: reads go through `read`, nowhere else: there the rights of the caller are asked, expiry is
-remembered and the effect is checked.
+Note: use `read` for any document whose content reaches the caller. It checks the caller's
+privileges and the effect limit, and records the document's expiry.
 """
 
 from typing import Any
@@ -54,11 +55,14 @@ SYSTEM_BY_NAME = {name: int(number) for number, name in SYSTEM_NAMES.items()} | 
 }
 MODULES = {name: Module(name) for name in SYSTEM_NAMES.values()}
 DELETED_COLLECTION = Module("Collection.Deleted")
-HIDDEN_FIELDS = frozenset({"secret_hash", "password_hash", "ttl"})  # ttl stands beside the fields
+# `ttl` is listed because it is exposed from the document's metadata instead of its data.
+HIDDEN_FIELDS = frozenset({"secret_hash", "password_hash", "ttl"})
 
 
 def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
-    """Turn a stored value into one of the language: references become documents."""
+    """Convert a stored value into a run-time value, turning each `Ref` into a `Doc` at time
+    `at`.
+    """
     kind = type(value)
     if kind is Ref:
         return Doc(value.coll, value.id, at)
@@ -72,6 +76,7 @@ def from_stored(value: Any, rt: Runtime, at: int | None) -> Any:
 
 
 def collection_name(rt: Runtime, coll: int) -> str:
+    """Return the name of the collection `coll`, or "Collection.Deleted" if it no longer exists."""
     system = SYSTEM_NAMES.get(coll)  # type: ignore[call-overload]
     if system is not None:
         return str(system)
@@ -80,7 +85,7 @@ def collection_name(rt: Runtime, coll: int) -> str:
 
 
 def collection_value(rt: Runtime, coll: int) -> Any:
-    """Return what `doc.coll` is."""
+    """Return the value of `doc.coll` for a document of the collection `coll`."""
     name = collection_name(rt, coll)
     if coll in rt.schema.collections:
         return Collection(coll, name)
@@ -88,8 +93,13 @@ def collection_value(rt: Runtime, coll: int) -> Any:
 
 
 def find_definition(rt: Runtime, coll: int, name: str, at: int | None = None) -> Document | None:
-    """Find a definition by name or alias, as of now with this query's own writes."""
-    if coll == DATABASES.id:  # there may be thousands, and each may change at any time
+    """Return the definition called `name` in the system collection `coll`, or None.
+
+    Aliases do not match. If `at` is None, the lookup includes this query's own writes.
+    """
+    # Use the index: there can be thousands of databases, and a scan would conflict with a write to
+    # any of them.
+    if coll == DATABASES.id:
         (index,) = DATABASES.indexes
         for entry in rt.view.scan_index(index, coll, [name], at=at):
             rt.charge(READ_STEPS)
@@ -103,7 +113,10 @@ def find_definition(rt: Runtime, coll: int, name: str, at: int | None = None) ->
 
 
 def lookup(rt: Runtime, doc: Doc) -> Document | None:
-    """Return the version, unseen by rights: None when missing. Use `read`."""
+    """Return the current version of `doc` without checking privileges, or None if it is missing.
+
+    The version is cached on `doc` until the query's next write. Most callers need `read` instead.
+    """
     at = doc.at if doc.at is not None else rt.at
     if doc.epoch == rt.epoch and doc.version_at == at:
         return doc.version
@@ -129,7 +142,9 @@ def lookup(rt: Runtime, doc: Doc) -> Document | None:
 
 
 def read(rt: Runtime, doc: Doc) -> Document | None:
-    """Return the version that the caller may see; None when missing or not readable."""
+    """Return the current version of `doc`, or None if it is missing or the caller may not
+    read it.
+    """
     if rt.effect_limit < READ:
         rt.require_effect(READ, "Reading a document")
     document = lookup(rt, doc)
@@ -139,7 +154,10 @@ def read(rt: Runtime, doc: Doc) -> Document | None:
 
 
 def missing_cause(rt: Runtime, doc: Doc) -> str:
-    """Say why `read` gave nothing."""
+    """Return why `read` returned None.
+
+    The result is "deleted", "collection deleted", "not found" or "permission denied".
+    """
     if doc.cause:
         return doc.cause
     if doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections:
@@ -149,7 +167,9 @@ def missing_cause(rt: Runtime, doc: Doc) -> str:
 
 
 def missing_document_error(rt: Runtime, doc: Doc, field: str | None = None) -> QueryError:
-    """Return the error of using a document that is not there; `field` is None for `!`."""
+    """Return the error for accessing `field` on an unreadable document, or for `!` if it is
+    None.
+    """
     cause = missing_cause(rt, doc)
     if cause == "deleted" and field is not None:
         return null_access(field)
@@ -161,7 +181,7 @@ def missing_document_error(rt: Runtime, doc: Doc, field: str | None = None) -> Q
 
 
 def not_found_error(rt: Runtime, doc: Doc) -> QueryError:
-    """Return the error that says nothing of why."""
+    """Return the `document_not_found` error for `doc`, without checking why it is missing."""
     if doc.coll not in SYSTEM_NAMES and doc.coll not in rt.schema.collections:
         return query_error(
             "document_not_found",
@@ -176,7 +196,7 @@ def not_found_error(rt: Runtime, doc: Doc) -> QueryError:
 
 
 def read_existing(rt: Runtime, doc: Doc, field: str | None) -> Document:
-    """Return the version; raises the error that fits when there is none."""
+    """Return the current version of `doc`, or raise `missing_document_error`."""
     document = read(rt, doc)
     if document is None:
         raise missing_document_error(rt, doc, field)
@@ -184,12 +204,14 @@ def read_existing(rt: Runtime, doc: Doc, field: str | None) -> Document:
 
 
 def document_ts(document: Document) -> Time | TransactionTime:
-    """Return `ts` as a value."""
+    """Return the value of `ts`, which is `TransactionTime` for a version written by this query."""
     return TRANSACTION_TIME if document.ts is None else Time.from_micros(document.ts)
 
 
 def resolve_txn_time(document: Document, value: Any) -> Any:
-    """Show a stored TransactionTime as the time of the version that holds it."""
+    """Replace each `TransactionTime` in `value` with the commit time of `document`, if it has
+    one.
+    """
     if type(value) is TransactionTime and document.ts is not None:
         return Time.from_micros(document.ts)
     if type(value) is dict:
@@ -207,7 +229,7 @@ def computed_field_names(rt: Runtime, coll: int) -> tuple[str, ...]:
 
 
 def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name: str) -> Any:
-    """Evaluate a computed field: at most reads, with the caller's rights."""
+    """Evaluate the computed field `name` with the caller's privileges and no write access."""
     field = next(field for field in definition.computed_fields if field.name == name)
     if rt.computing:
         raise query_error("invalid_computed_field_access", "invalid access of computed field")
@@ -225,7 +247,9 @@ def compute_field(rt: Runtime, doc: Doc, definition: CollectionDefinition, name:
 
 
 def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
-    """Return `doc.name`; methods were looked for before."""
+    """Return the field `name` of `doc`. The caller has already checked for a method of that
+    name.
+    """
     if name == "id" and doc.name is None:
         return Id(doc.id)
     if name == "name" and doc.name is not None:
@@ -266,7 +290,7 @@ def document_field(rt: Runtime, doc: Doc, name: str) -> Any:
 
 
 def system_field(rt: Runtime, doc: Doc, document: Document, name: str) -> Any:
-    """Return a field of a definition or secret."""
+    """Return the field `name` of a document in a system collection."""
     if name in HIDDEN_FIELDS:
         return None
     if name == "data":
@@ -275,7 +299,7 @@ def system_field(rt: Runtime, doc: Doc, document: Document, name: str) -> Any:
 
 
 def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
-    """Return the fields of a definition as people see them."""
+    """Return the fields of a system document as a query sees them."""
     fields = {
         key: from_stored(value, rt, None)
         for key, value in document.data.items()
@@ -288,10 +312,11 @@ def definition_fields(rt: Runtime, document: Document) -> dict[str, Any]:
 
 
 def _add_collection_status(definition: CollectionDefinition | None, fields: dict[str, Any]) -> None:
-    """Add what a collection's definition shows beside what was written.
+    """Add the derived fields of a collection definition to `fields`.
 
-    Values of indexes tell their order, unique constraints come before checks, and history that is
-    kept for ever has no number.
+    Indexes and unique constraints get their status, and index values get their default order.
+    Unique constraints are listed before check constraints. `history_days` is omitted if history is
+    retained forever.
     """
     if fields.setdefault("history_days", 0) is None:
         del fields["history_days"]
@@ -316,7 +341,7 @@ def _add_collection_status(definition: CollectionDefinition | None, fields: dict
 
 
 def _unique_terms(terms: list[Any]) -> list[Any]:
-    """Return the paths of a unique constraint: as objects only if one says something of `mva`."""
+    """Return the terms of a unique constraint as plain paths, unless a term sets `mva`."""
     paths = [term if isinstance(term, str) else term["field"] for term in terms]
     plain = all(isinstance(term, str) or "mva" not in term for term in terms)
     return paths if plain else terms
@@ -330,7 +355,11 @@ _CONSTRAINT_STATUS = {
 
 
 def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
-    """Return the fields behind id, coll, ts, ttl: computed ones first, clashing ones in `data`."""
+    """Return the fields of a document other than `id` or `name`, `coll`, `ts` and `ttl`.
+
+    Computed fields come first. Stored fields whose names collide with a built-in member or a
+    computed field are nested under `data`.
+    """
     if rt.hints is not None:
         rt.hints.on_document_read(doc)
     if doc.coll in SYSTEM_NAMES:
@@ -360,7 +389,7 @@ def all_fields(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
 
 
 def as_object(rt: Runtime, doc: Doc, document: Document) -> dict[str, Any]:
-    """Return the whole document as `Object.entries` and `dbg` see it."""
+    """Return the document with its metadata as an object, as used by `Object.entries` and `dbg`."""
     metadata: dict[str, Any] = {}
     if doc.name is None:
         metadata["id"] = Id(doc.id)
@@ -381,7 +410,11 @@ def function_definition(rt: Runtime, name: str) -> FunctionDefinition | None:
 def document_value(
     rt: Runtime, document: Document, at: int | None, version_at: int | None = None
 ) -> Doc:
-    """Return the handle of a version that was just read, as of `version_at` if it keeps no time."""
+    """Return a `Doc` for a version that a scan just read, so that it is not read again.
+
+    `at` is the read time that the `Doc` retains. If it is None, `version_at` is the time at which
+    the version was read.
+    """
     name = None
     if document.coll in NAMED_COLLECTIONS:
         name = str(document.data.get("name", ""))

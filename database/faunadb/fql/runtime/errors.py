@@ -1,7 +1,11 @@
-"""How the language words its errors: one function for each template of the original.
+"""Constructors for the common run-time errors of FQL.
 
-Codes and texts: `docs` of Fauna v10, "Error codes"; spans are added by the compiled node that
-was running (`compile`).
+There is one function for each of Fauna's message templates. The codes are listed under "Error
+codes" in the Fauna v10 documentation. Codes and messages are part of the protocol, so do not reword
+them. Only the message of `not_supported` is specific to this server.
+
+The errors have no source location. The compiled code adds it as they propagate (see
+`stack_traces`).
 """
 
 from collections.abc import Iterable, Sequence
@@ -9,16 +13,16 @@ from collections.abc import Iterable, Sequence
 from faunadb.errors import QueryError
 
 ConstraintFailure = tuple[tuple[tuple[str | int, ...], ...], str]
-"""One element of `constraint_failures`: paths, message."""
+"""One element of an error's `constraint_failures`: the field paths and the message."""
 
 
 def query_error(code: str, message: str) -> QueryError:
-    """Return the error, for the caller to raise."""
+    """Return an error that has no template of its own, for the caller to raise."""
     return QueryError(code, message)
 
 
 def invalid_cursor() -> QueryError:
-    """Return why a cursor cannot be used: it was changed, or what it reads is gone."""
+    """Return the error for a cursor that was modified or whose data is no longer available."""
     return query_error("invalid_cursor", "Cursor cursor is invalid or expired.")
 
 
@@ -43,7 +47,7 @@ def unknown_function(name: str, owner: str) -> QueryError:
 
 
 def not_supported(name: str) -> QueryError:
-    """Say that we know it and have not made it."""
+    """Return the error for a Fauna feature that this server does not implement."""
     return QueryError("disabled_feature", f"{name} is not supported by this server yet.")
 
 
@@ -68,6 +72,7 @@ EFFECT_NAMES = ("nothing", "an observation", "a read", "a write")
 
 
 def invalid_effect(action: str, effect: int, scope: str) -> QueryError:
+    """Return the error for an `effect` that `scope`, such as "computed fields", does not allow."""
     return QueryError(
         "invalid_effect",
         f"{action} performs {EFFECT_NAMES[effect]}, which is not allowed in {scope}.",
@@ -85,7 +90,10 @@ def unique_failure(paths: Sequence[tuple[str | int, ...]]) -> QueryError:
 def constraint_error(
     action: str, subject: str, failures: Iterable[ConstraintFailure]
 ) -> QueryError:
-    """`action` is create, update or delete; `subject` as in "Failed to create Collection."."""
+    """Return the error "Failed to <action> <subject>." with its constraint failures.
+
+    `action` is "create", "update" or "delete".
+    """
     return QueryError(
         "constraint_failure",
         f"Failed to {action} {subject}.",
@@ -94,7 +102,7 @@ def constraint_error(
 
 
 def arity_text(counts: Sequence[int], noun: str, *, variadic: bool) -> str:
-    """Say which numbers of arguments are accepted: "exactly 1 argument", "1 or 2 arguments"."""
+    """Describe the accepted argument counts, as in "exactly 1 argument" or "1 or 2 arguments"."""
     if variadic:
         minimum = min(counts)
         return (

@@ -1,6 +1,8 @@
-"""Which names may be given to what (schema.md §1).
+"""Validation of the names of collections, functions, roles, fields and indexes.
 
-Trap: collections and functions share one namespace, aliases included.
+Each `..._failure` function returns the constraint failure to report, or None if the name is valid.
+
+Note: collections and functions share one namespace, which includes their aliases.
 """
 
 import re
@@ -26,13 +28,13 @@ _BUILT_IN_ROLES = frozenset({"admin", "server"})
 
 
 def is_identifier(name: str) -> bool:
-    """Return whether a name needs no quotes."""
+    """Return whether `name` can be written in FQL without quotes."""
     return _IDENTIFIER.fullmatch(name) is not None and name not in KEYWORDS
 
 
 @cache
 def type_names() -> frozenset[str]:
-    """Return the types of the language, beside those that are named like their module."""
+    """Return the built-in type names that are not also module names."""
     found = {"Ref", "EmptyRef", "NamedRef", "EmptyNamedRef", "Stream", "UserFunction"}
     for module in MODULES:
         if module in SYSTEM_BY_NAME:
@@ -50,7 +52,10 @@ def identifier_failure(name: str, path: tuple[str | int, ...]) -> ConstraintFail
 def global_failure(
     rt: Runtime, name: str, field: str, own_id: int | None
 ) -> ConstraintFailure | None:
-    """Check the name or alias of a collection or function; `own_id` is the definition's number."""
+    """Check the name or alias of a collection or function.
+
+    `own_id` is the ID of the definition that is being updated, or None for a new one.
+    """
     if any(
         name in reserved for reserved in (KEYWORDS, _RESERVED_NAMES, MODULES, GLOBALS, type_names())
     ):
@@ -61,7 +66,7 @@ def global_failure(
 def names_failures(
     rt: Runtime, kind: str, data: dict[str, Any], old: Document | None
 ) -> Iterator[ConstraintFailure]:
-    """Check name and alias of a collection or function; unchanged ones are not asked again."""
+    """Yield the failures of a collection's or function's name and alias, if they have changed."""
     for field in ("name", "alias"):
         name = data.get(field)
         if name is None or (old is not None and old.data.get(field) == name):
@@ -76,7 +81,7 @@ def names_failures(
 def duplicate_name_failure(
     rt: Runtime, name: str, field: str, own_id: int | None
 ) -> ConstraintFailure | None:
-    """Say who has the name already, own writes of this query included."""
+    """Check that no other collection or function uses `name`, including this query's writes."""
     for coll, kind in (
         (SystemCollection.COLLECTION, "Collection"),
         (SystemCollection.FUNCTION, "Function"),
@@ -98,12 +103,12 @@ def role_failure(name: str) -> ConstraintFailure | None:
 
 
 def field_failure(name: str, section: str) -> ConstraintFailure | None:
-    """Check the name of a defined or computed field, one of `section`."""
+    """Check the name of a field that is declared under the key `section` of a collection."""
     return _member_failure(name, section, reserved=name in RESERVED_FIELDS or name == "ttl")
 
 
 def index_failure(name: str) -> ConstraintFailure | None:
-    """Check the name of an index: it becomes a member of the collection."""
+    """Check the name of an index, which must not shadow a built-in member of the collection."""
     reserved = name in METHODS[Collection] or name in FIELDS[Collection] or name == "createAll"
     return _member_failure(name, "indexes", reserved=reserved)
 

@@ -1,8 +1,9 @@
-"""What the operators do for every pair of types (functions.yaml, operators).
+"""The unary and binary operators of FQL for all operand types.
 
-The compiled nodes handle two Ints themselves and ask here for the rest.
+The compiled code has inline fast paths for the common cases (see `compiler.lower_operators`) and
+calls this module for all others.
 
-Trap: a right side of the wrong type is an error for arithmetic and false for comparisons.
+Note: a right operand of the wrong type is an error for arithmetic, but makes a comparison false.
 """
 
 from collections.abc import Callable
@@ -49,7 +50,7 @@ Operator = Callable[[Runtime, Any, Any], Any]
 
 
 def concatenate(rt: Runtime, left: str, right: str) -> str:
-    """Join two strings; raises `value_too_large`."""
+    """Concatenate two strings, or raise `value_too_large`."""
     if len(left) + len(right) > STRING_UNITS_MAX:
         raise too_large(f"string size {len(left) + len(right)} exceeds limit {STRING_UNITS_MAX}")
     return checked_string(rt, left + right)
@@ -79,7 +80,10 @@ def _arithmetic(name: str, run: Callable[[Any, Any], Any]) -> Operator:
 
 
 def _right_operand_error(name: str, received: str) -> QueryError:
-    """Refuse a right side; `-` is also a sign, so it has the wording of overloaded functions."""
+    """Return the error for a non-numeric right operand.
+
+    `-` is also a unary operator, so its error uses the wording for overloaded functions.
+    """
     if name == "-":
         text = f"expected arguments to `-` of type (Number), received ({received})"
         return query_error("invalid_argument", text)
@@ -138,7 +142,7 @@ _ISA_SYSTEM_COLLECTIONS = {
 
 
 def isa(rt: Runtime, value: Any, module: Any) -> bool:
-    """`value isa Module`."""
+    """Return the result of `value isa module`."""
     kind = type(value)
     if type(module) is Collection:
         return kind is Doc and value.coll == module.id
@@ -187,11 +191,11 @@ LEFT_OPERAND_TYPES: dict[str, frozenset[type]] = {
     "=~": frozenset(),
     "!~": frozenset(),
 }
-"""What has an operator, by type; every value has those that are not here."""
+"""The left operand types of each operator. Operators that are not listed accept every type."""
 
 
 def unknown_operator(name: str) -> Operator:
-    """Return what `=~` and `!~` do: they parse and nobody has them."""
+    """Return an operator that always fails, for `=~` and `!~`, which parse but no type defines."""
 
     def operate(rt: Runtime, left: Any, right: Any) -> Any:
         raise unknown_function(name, type_name(left))
@@ -200,7 +204,7 @@ def unknown_operator(name: str) -> Operator:
 
 
 def unary(rt: Runtime, operator: str, value: Any) -> Any:
-    """`-`, `~` and `!`."""
+    """Apply the unary operator `-`, `~` or `!`."""
     kind = type(value)
     if operator == "!":
         if kind is bool:
@@ -211,7 +215,10 @@ def unary(rt: Runtime, operator: str, value: Any) -> Any:
 
 
 def at_time(rt: Runtime, value: Any) -> int | None:
-    """Return the snapshot of `at(value)`, None for now; raises for the future."""
+    """Return the read time of `at(value)` in microseconds, or `rt.base_at` for the present.
+
+    Raises `invalid_argument` for a time in the future.
+    """
     if type(value) is TransactionTime:
         return rt.base_at
     if type(value) is not Time:
@@ -222,4 +229,4 @@ def at_time(rt: Runtime, value: Any) -> int | None:
         )
     if value.micros == rt.view.snapshot_ts:
         return rt.base_at
-    return max(value.micros, LONG_MIN)  # a cursor has 64 bits for it; nothing is that old
+    return max(value.micros, LONG_MIN)  # Cursors store the time in 64 bits.

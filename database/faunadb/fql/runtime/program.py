@@ -1,10 +1,12 @@
-"""A query that is ready to run, and how it was proven to write nothing.
+"""The compiled form of a query, and the static analysis that proves a query read-only.
 
-Proven read-only means: no member of it has the name of something that writes, no function of
-the schema is reachable whose body is not read-only itself, and no name is computed (`doc[x]`
-finds methods too). Everything else counts as a write, wrongly or not (SAFETY 1).
+A query is read-only if it accesses no member that is named like a writing method, refers only to
+user-defined functions that are read-only themselves, and uses no computed keys (`doc[x]` can select
+a method). The analysis is conservative: any other query is treated as a write (safety rule 1 in
+`docs/internals/safety.md`).
 
-Trap: the proof holds for one schema version: names become functions when they are created.
+Note: the result holds for one schema version only, because creating a function changes what a name
+refers to.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,9 +26,10 @@ _MAY_WRITE_GLOBALS = frozenset({"Function", "newId", "FQL"})
 
 
 class Program(msgspec.Struct, frozen=True):
-    """Compiled code of one text. `names` are the request's arguments, in the frame's order.
+    """A compiled query.
 
-    `placeholder_spans` are the spans of the placeholders, by number; `span` is the whole.
+    The frame of `body` holds the placeholder values, then the request's arguments in the order of
+    `names`, then `slots` local variables. `span` covers the entire query.
     """
 
     body: Code
@@ -39,7 +42,7 @@ class Program(msgspec.Struct, frozen=True):
 
 
 def walk_nodes(root: Any) -> Iterator[Node]:
-    """Yield every node of a tree, in no particular order."""
+    """Yield every node of a syntax tree, in no particular order."""
     pending: list[Any] = [root]
     while pending:
         node = pending.pop()
@@ -51,7 +54,11 @@ def walk_nodes(root: Any) -> Iterator[Node]:
 
 
 def is_read_only(root: Any, schema: Schema, parse: Any, seen: frozenset[int] = frozenset()) -> bool:
-    """Prove that a tree writes nothing; `parse` reads the bodies of functions."""
+    """Return whether the tree `root` provably performs no writes.
+
+    `parse` parses the body of a user-defined function. `seen` holds the IDs of the functions that
+    are already being analysed, to stop recursion.
+    """
     member_accesses: set[int] = set()
     for node in walk_nodes(root):
         match node:

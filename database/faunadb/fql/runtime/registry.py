@@ -1,14 +1,28 @@
-"""How a built-in function is declared, found and called.
+"""The registry of built-in functions and fields: declaration, argument checks and dispatch.
 
-    @method("String#", "slice", "(start: Int)", "(start: Int, end: Int)")
+    @method("String#", "slice", "(start: Int) => String", "(start: Int, end: Int) => String")
     def slice_(rt, this, start, end=None): ...
 
-An owner that ends in `#` has instances, without it is a module. A signature lists parameters as
-`name: Type`; `name/other: F1` is a function of one parameter whose arity error calls it `other`;
-`name...: Type` takes all that follow. Types are the keys of `COERCE`.
-Arity is checked first, then each argument from left to right (functions.yaml, argument errors).
+An owner that ends in `#` is a type, and the member belongs to its values. Any other owner is a
+module, and "" is the global scope. The name `()` declares a call of the owner itself.
 
-Trap: an implementation gets arguments already converted (ID as an `int`, whole doubles as Int).
+A signature is an FQL function type. It defines both the static type (`DECLARATIONS`) and the
+run-time checks, which depend on how a parameter's type is written:
+
+- A key of `COERCE` is checked and converted. Type arguments, as in `Array<A>`, are not checked.
+  `Struct` accepts plain objects only, and `Object` also accepts documents and modules.
+- A function type requires a function of that arity. In `name/other: (A => B)`, the arity error
+  calls the parameter `other`, as Fauna does.
+- The type variables `A` and `B`, unions and `{ *: Any }` accept any value. The implementation
+  validates it if necessary.
+- `name: ...Type` accepts all remaining arguments. The arity of such functions is not checked.
+
+`$doc` and `$coll` stand for the document type and the name of the receiver's collection.
+
+A call checks the number of arguments first, then each argument from left to right.
+
+Note: an implementation receives converted arguments. For example, an ID arrives as an `int`, and so
+does an integral Double that is passed as an Int.
 """
 
 import inspect
@@ -50,12 +64,13 @@ from faunadb.model.values import (
 
 Implementation = Callable[..., Any]
 Function = TypeVar("Function", bound=Implementation)
-MISMATCH = object()
+MISMATCH = object()  # Returned by a coercer for a value of the wrong type.
 
 # ---------------------------------------------------------------- types of parameters
 
 
 def coerce_int(value: Any) -> Any:
+    """Return an integral number that fits in 32 bits as an `int`, or `MISMATCH`."""
     kind = type(value)
     if kind is int or kind is Long:
         return int(value) if INT_MIN <= value <= INT_MAX else MISMATCH
@@ -83,6 +98,7 @@ def _coerce_number(value: Any) -> Any:
 
 
 def coerce_id(value: Any) -> Any:
+    """Return an ID, an integer or a decimal string as an `int`, or `MISMATCH`."""
     kind = type(value)
     if kind is Id:
         return value.value
@@ -95,7 +111,7 @@ def coerce_id(value: Any) -> Any:
 
 
 def parse_decimal(text: str) -> int | None:
-    """Read a signed 64-bit decimal without blanks, None for anything else."""
+    """Parse a signed 64-bit decimal integer without whitespace, or return None."""
     digits = text[1:] if text[:1] in ("+", "-") else text
     if not digits.isdecimal() or not digits.isascii() or len(digits) > 30:
         return None
@@ -149,18 +165,22 @@ _STATIC_TYPES = {
 
 
 class Parameter(msgspec.Struct, frozen=True):
+    """A parameter of a built-in function. `type` is a key of `COERCE`."""
+
     name: str
-    callback_name: str  # in arity errors of functions
+    callback_name: str  # The name to use if a callback has the wrong arity.
     type: str
     variadic: bool = False
 
 
 class Overload(msgspec.Struct, frozen=True):
+    """The run-time argument checks of one signature."""
+
     parameters: tuple[Parameter, ...]
     coercers: tuple[Callable[[Any], Any] | None, ...]
-    arities: tuple[int | None, ...]  # of functions given as arguments
+    arities: tuple[int | None, ...]  # The required arity of each callback parameter.
     variadic: bool
-    unchecked: bool  # nothing to convert or check
+    unchecked: bool  # True if no argument needs a check or a conversion.
 
     @property
     def min_arguments(self) -> int:
@@ -227,7 +247,7 @@ def _static_type(signature: str) -> str:
 
 
 class Method:
-    """A built-in function; called with the receiver and evaluated arguments."""
+    """A built-in function, called with its receiver and its evaluated arguments."""
 
     __slots__ = ("_only", "effect", "implementation", "name", "overloads")
 
@@ -257,6 +277,7 @@ class Method:
         return self.implementation(rt, this, *self._convert(rt, overload, args))
 
     def arity(self) -> tuple[tuple[int, ...], bool]:
+        """Return the accepted argument counts and whether the function is variadic."""
         return (
             tuple(sorted({overload.min_arguments for overload in self.overloads})),
             any(overload.variadic for overload in self.overloads),
@@ -318,7 +339,7 @@ class Method:
 
 
 def function_arity(rt: Runtime, function: Any) -> tuple[tuple[int, ...], bool]:
-    """Return (accepted counts, whether more are taken)."""
+    """Return the argument counts that a function value accepts and whether it is variadic."""
     if type(function) is Lambda:
         return (function.code.parameters,), function.code.variadic
     if type(function) is UserFunction:
@@ -329,6 +350,7 @@ def function_arity(rt: Runtime, function: Any) -> tuple[tuple[int, ...], bool]:
 
 
 def user_function_code(rt: Runtime, function: UserFunction) -> Any:
+    """Return the compiled body of a user-defined function, cached for the query."""
     definition = function.definition
     code = rt.functions.get(definition.id)
     if code is None:
@@ -338,7 +360,7 @@ def user_function_code(rt: Runtime, function: UserFunction) -> Any:
 
 
 def check_callback_arity(rt: Runtime, function: Any, name: str, arity: int) -> None:
-    """Raise `invalid_argument` unless the function takes `arity` arguments."""
+    """Raise `invalid_argument` unless `function` accepts `arity` arguments."""
     counts, variadic = function_arity(rt, function)
     if arity in counts or (variadic and arity >= min(counts)):
         return

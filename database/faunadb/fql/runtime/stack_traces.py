@@ -1,10 +1,11 @@
-"""Where did an error begin, which calls did it leave, and who made the null that it met?
+"""Source locations of errors: stack traces, and the origin of an unexpected null.
 
-The original keeps a trace while it runs and a cause inside of every null. Ours costs nothing
-until something fails: an error gathers its sites on the way out, and where a null comes from is
-worked out from the tree when it is compiled.
+Fauna maintains a trace during evaluation and stores a cause in every null. This module produces the
+corresponding hints at no cost until a query fails. An error collects call sites as it propagates,
+and the possible origin of a null is derived from the syntax tree at compile time.
 
-Trap: a null that came as an argument or out of a store has no origin; then there is no hint.
+Note: a null that comes from an argument or from stored data has no known origin, so its error has
+no hint.
 """
 
 from collections.abc import Mapping
@@ -31,7 +32,7 @@ from faunadb.fql.syntax.nodes import (
 )
 
 Site = tuple[str, Span]
-"""A place in a text: "*query*" or the name of a stored one, and the span."""
+"""A source location: "*query*" or the name of a stored body, and a span in that text."""
 
 NO_SPAN = (0, 0)
 _PARSE_METHODS = frozenset(("parseInt", "parseLong", "parseDouble", "parseNumber"))
@@ -43,7 +44,7 @@ NULL_IF_EMPTY = frozenset(("first", "last", "reduce", "reduceRight"))
 NULL_IF_NO_ELEMENT = NULL_IF_EMPTY | {
     "firstWhere",
     "lastWhere",
-}  # what these say depends on the receiver
+}  # Methods for which the reason of a null depends on whether the receiver is an array or a set.
 _REASONS = (
     dict.fromkeys(_PARSE_METHODS, "invalid number")
     | dict.fromkeys(_SEARCH_METHODS, "no element found")
@@ -57,7 +58,10 @@ _REASONS = (
 
 
 class NullOrigin(msgspec.Struct, frozen=True, gc=False):
-    """What made a null: where, and why ("" for a literal). `field` is the one that is missing."""
+    """The expression that may have produced a null.
+
+    `reason` is "" for a literal. `field` is the name of the missing field, if there is one.
+    """
 
     site: Site
     reason: str = ""
@@ -65,18 +69,21 @@ class NullOrigin(msgspec.Struct, frozen=True, gc=False):
 
 
 NullOrigins = NullOrigin | Mapping[str, Any] | None
-"""The null that a value may be; for an object literal those in its fields (`Nulls` again)."""
+"""The origin of a value if it is null. For an object literal, the origins of each field."""
 
 
 def with_site(error: QueryError, site: Site) -> QueryError:
-    """Put a place on an error that has none."""
+    """Set the location of `error` unless it already has one, and return the error."""
     if error.span == NO_SPAN:
         error.source, error.span = site
     return error
 
 
 def add_frame(error: QueryError, site: Site) -> QueryError:
-    """Note that an error left a call: it began there, or further in."""
+    """Record that `error` propagated out of the call at `site`, and return the error.
+
+    The first site becomes the error's location, and later ones form its stack trace.
+    """
     if error.span == NO_SPAN:
         error.source, error.span = site
     else:
@@ -85,16 +92,17 @@ def add_frame(error: QueryError, site: Site) -> QueryError:
 
 
 def with_null_origin(error: QueryError, nulls: NullOrigins) -> QueryError:
-    """Add who made the null that an error without a place is about."""
+    """Attach the origin of the offending null to an error that has no location yet."""
     if error.span == NO_SPAN and isinstance(nulls, NullOrigin):
         error.null = nulls.site
     return error
 
 
 def null_value_error(site: Site, nulls: NullOrigins, reason: str = "") -> QueryError:
-    """Return what `!` says about a null; the hint is left out where both are one place.
+    """Return the error for applying `!` to null.
 
-    `reason` is the better reason that only the receiver of the call could tell.
+    `reason` overrides the reason that was derived at compile time. The hint that points to the
+    null's origin is omitted if it overlaps `site`.
     """
     if not isinstance(nulls, NullOrigin) or not nulls.reason:
         text = "Null literal value"
@@ -107,13 +115,15 @@ def null_value_error(site: Site, nulls: NullOrigins, reason: str = "") -> QueryE
 
 
 def overlaps(site: Site, other: Site) -> bool:
-    """Return whether one place is at or in the other."""
+    """Return whether `other` starts or ends within `site`."""
     (start, end), inner = site[1], other[1]
     return site[0] == other[0] and any(start <= edge <= end for edge in inner)
 
 
 def null_origins(node: Any, source: str, names: Mapping[str, NullOrigins]) -> NullOrigins:
-    """Return which null an expression may be; `names` has those of the bindings in sight."""
+    """Return where a null result of `node` would come from. `names` covers the visible
+    variables.
+    """
     match node:
         case Literal(value=None):
             return NullOrigin((source, node.span))
@@ -140,7 +150,7 @@ def null_origins(node: Any, source: str, names: Mapping[str, NullOrigins]) -> Nu
 
 
 def null_origins_after(link: Link, source: str, before: NullOrigins) -> NullOrigins:
-    """Return which null one more link may give, behind a value with the nulls `before`."""
+    """Return the null origins after applying `link` to a value with the origins `before`."""
     match link:
         case Field(name=name) | Index(arguments=(Literal(value=str(name)),)):
             if isinstance(before, Mapping) and name in before:

@@ -1,15 +1,17 @@
-"""What exists while a query runs: its values beyond the storable ones, and its state.
+"""The state of a running query, and the run-time values that cannot be stored.
 
-    Doc         a reference to a document; read when a field is asked for
-    Collection  a user's collection, by number
-    Module      a built-in: `Math`, `Time`, `Collection`, `Key`
-    Id Cursor EventSource
-    Lambda      compiled code and what it captured
-    UserFunction BoundMethod Native
-    SetValue    base of `sets.py`: what a set is, never how far it was read
+`Runtime` holds all mutable state of one query, and `Context` describes the caller. The value
+classes complement the storable types of `model.values`:
 
-House rules: values are never changed in effect_scope; state is in `Runtime`, one a query.
-Trap: a `Doc` remembers the version it read only until the query writes anything (`epoch`).
+- `Doc`, `Collection` and `Module` refer to a document, a user collection and a built-in module.
+- `Lambda`, `UserFunction` and `BoundMethod` are the three kinds of function.
+- `SetValue` is the base class of the sets in `executor.sets`.
+- `Id`, `Cursor` and `EventSource` are the FQL types `ID`, `SetCursor` and `EventSource`.
+
+Invariants: FQL values are immutable. A set describes its elements and holds no iteration state.
+
+Note: a `Doc` caches the version that it read only until the query's next write. The safety rules
+cited here are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -30,16 +32,17 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Ref, Time
 
+# Effects, from weakest to strongest. An observation reads the clock or generates an ID.
 PURE, OBSERVATION, READ, WRITE = range(4)
 PAGE_SIZE = 16
 PAGE_SIZE_MAX = 16_000
 ELEMENTS_MAX = 16_000
 STRING_UNITS_MAX = 16_777_216
-FREE_READ_BYTES = 1024  # read for the steps of a document
+FREE_READ_BYTES = 1024  # Reads up to this size cost only the fixed steps of a document.
 
 
 class Id:
-    """A document id as a value; not storable."""
+    """A document ID as an FQL value. It cannot be stored."""
 
     __slots__ = ("value",)
 
@@ -54,7 +57,7 @@ class Id:
 
 
 class Module:
-    """A built-in module, one object for each name."""
+    """A built-in module, such as `Math` or `Key`. There is one instance per name."""
 
     __slots__ = ("name",)
 
@@ -63,7 +66,7 @@ class Module:
 
 
 class Collection:
-    """A user's collection as a value; `name` is the name or alias that was used."""
+    """A user collection as an FQL value. `name` is the name or alias that the query used."""
 
     __slots__ = ("id", "name")
 
@@ -79,13 +82,15 @@ class Collection:
 
 
 class Doc:
-    """A reference to a document, existing or not.
+    """A reference to a document that may not exist. It is read when a field is accessed.
 
-    `id` is set for documents of users and for keys, tokens, credentials; `name` for the other
-    definitions. `at` is the snapshot in microseconds that it keeps, or None: then it is read as of
-    the time that counts where it is read, and `version_at` is that of `version`. `cause` is "deleted"
-    for the very value that `delete()` returned. `extra` is what only this value shows (a new
-    secret). `read_decision` is `rights`' own: who was told what about which version.
+    - `id` identifies user documents, keys, tokens and credentials. `name` identifies definitions.
+    - `at` is a fixed read time in microseconds. If it is None, each read uses the current
+      `Runtime.at`.
+    - `version` caches the last read, and is valid for the write `epoch` and the time `version_at`.
+    - `cause` is "deleted" on the value that `delete()` returned, and "" otherwise.
+    - `extra` holds fields that only this value exposes, such as a newly generated secret.
+    - `read_decision` caches the result of `authorization.may_read` for one caller and version.
     """
 
     __slots__ = (
@@ -129,7 +134,9 @@ class Doc:
 
     @property
     def key(self) -> tuple[int, int | str]:
-        """What it refers to; the number of a definition may not be known yet."""
+        """Return the identity of the document. Definitions use the name, as the ID may be
+        unknown.
+        """
         return self.coll, self.id if self.name is None else self.name
 
 
@@ -145,9 +152,10 @@ NAMED_COLLECTIONS = frozenset(
 
 
 class Cursor:
-    """Where a page ended, as signed text; `page.after`.
+    """A signed pagination token: the `after` field of a page.
 
-    `begins_now`: it needs the time of the transaction that is running (`TokenResult`).
+    `begins_now` means that the running transaction's timestamp must be appended to the token once
+    it is known (see `TokenResult`).
     """
 
     __slots__ = ("begins_now", "text")
@@ -163,7 +171,7 @@ class Cursor:
 
 
 class EventSource:
-    """A set that is followed instead of read; `fields` are watched, () for all."""
+    """A set to subscribe to. `fields` are the paths to watch, or () for all fields."""
 
     __slots__ = ("fields", "source")
 
@@ -177,9 +185,11 @@ Code = Callable[["Runtime", Frame], Any]
 
 
 class LambdaCode:
-    """A compiled lambda: shared by all its closures. `text` is how it is written in a cursor.
+    """A compiled lambda, shared by all of its closures.
 
-    `site` is the call whose argument it is: what reads a set later is not where errors began.
+    `text` returns the source code to embed in a cursor. `site` is the call that received the lambda
+    as an argument. Sets run their callbacks lazily, so errors are reported at `site` instead of at
+    the code that reads the set.
     """
 
     __slots__ = ("body", "captures", "lets", "parameters", "site", "source", "text", "variadic")
@@ -207,7 +217,7 @@ class LambdaCode:
 
 
 class Lambda:
-    """A function with the values that it captured, in the order of `code.captures`."""
+    """A closure: compiled code and its captured values, in the order of `code.captures`."""
 
     __slots__ = ("captured", "code")
 
@@ -217,7 +227,7 @@ class Lambda:
 
 
 class UserFunction:
-    """A function of the schema; `name` is the one that it was called by, perhaps its alias."""
+    """A user-defined function (UDF). `name` is the name or alias that the query used."""
 
     __slots__ = ("definition", "name")
 
@@ -233,7 +243,7 @@ class UserFunction:
 
 
 class Callee(Protocol):
-    """A built-in function with its name, arity and effect (`registry.Method`)."""
+    """The interface of a built-in function, such as a `registry.Method` or an index lookup."""
 
     @property
     def name(self) -> str: ...
@@ -246,7 +256,7 @@ class Callee(Protocol):
 
 
 class BoundMethod:
-    """A method read without a call."""
+    """A built-in function bound to its receiver, as produced by `value.method` without a call."""
 
     __slots__ = ("method", "this")
 
@@ -256,7 +266,7 @@ class BoundMethod:
 
 
 class SetValue:
-    """A set: what it consists of. `size` is its page size, `at` the time it was made under."""
+    """A lazy set. `size` is its page size, and `at` is the time of the `at()` that created it."""
 
     __slots__ = ()
     tag: str
@@ -264,7 +274,9 @@ class SetValue:
     at: int | None
 
     def elements(self, rt: "Runtime", after: Any) -> Iterator[tuple[Any, Any]]:
-        """Yield (element, position); `after` is a position that an earlier run gave, or None."""
+        """Yield (element, position) pairs that follow the position `after`, or all if it is
+        None.
+        """
         raise NotImplementedError
 
     def reverse(self) -> "SetValue":
@@ -272,12 +284,15 @@ class SetValue:
 
 
 class Context(msgspec.Struct, frozen=True):
-    """Who asks, and what the member lends to an evaluation.
+    """The caller's identity and the inputs that the member provides to an evaluation.
 
-    `role` is a built-in one, or "" for the rights of `roles` (of the schema) alone; only `rights`
-    looks at them. `random_bytes` gives random bytes (secrets of keys); `cursor_key` seals cursors,
-    `incarnation` is in them (SAFETY 25). `identity` is the document of the token in use,
-    `payload` what a JWT says.
+    - `role` is a built-in role, or "" if the caller has only the user-defined `roles`. The module
+      `authorization` interprets both.
+    - `identity` is the identity document of the caller's token, and `token` is the token's ID.
+    - `payload` holds the claims if the caller authenticated with a JWT.
+    - `cursor_key` signs cursors. Each cursor contains `incarnation`, so that a restored cluster
+      rejects older cursors (safety rule 25).
+    - `random_bytes` generates the secrets of keys and tokens.
     """
 
     role: str = "admin"
@@ -290,44 +305,51 @@ class Context(msgspec.Struct, frozen=True):
     random_bytes: Callable[[int], bytes] | None = None
     typechecked: bool = False
     protected: bool = False
-    hints: bool = False  # tell what makes the query read more than it needs
+    hints: bool = False  # Whether to report performance hints.
 
 
 class Compiler(Protocol):
-    """How text that is stored in the schema becomes code; given by `compile`."""
+    """A compiler for the FQL text stored in the schema and in cursors, provided by `compile`."""
 
-    def function(self, text: str, source: str) -> LambdaCode: ...
+    def function(self, text: str, source: str) -> LambdaCode:
+        """Compile a lambda. `source` names the text in error messages."""
 
-    def expression(self, text: str, source: str) -> LambdaCode: ...
+    def expression(self, text: str, source: str) -> LambdaCode:
+        """Compile an expression as a function without parameters."""
 
-    def closure(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode: ...
+    def closure(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
+        """Compile a lambda from a cursor, which captures the variables `captures`."""
 
 
 class Runtime(msgspec.Struct, eq=False):
-    """One query that is running; `steps_left` are the steps that it may still take."""
+    """The mutable state of one running query."""
 
     view: View
     context: Context
     compiler: Compiler
     steps_left: int
-    schema: Schema = EMPTY_SCHEMA  # always the view's
-    definition_site: tuple[str, tuple[int, int]] | None = None  # the call that defined last
+    schema: Schema = EMPTY_SCHEMA  # Always `view.schema`.
+    # The call that most recently wrote a definition. Schema errors are reported there.
+    definition_site: tuple[str, tuple[int, int]] | None = None
     depth: int = 0
-    effect_limit: int = WRITE
-    effect_scope: str = ""
-    at: int | None = None
-    base_at: int | None = None
-    epoch: int = 0
-    changed: set[tuple[str, int]] = set()  # (definition or documents, collection)
-    computing: int = 0
+    effect_limit: int = WRITE  # The strongest effect that is currently allowed.
+    effect_scope: str = ""  # The construct that set the limit, for error messages.
+    at: int | None = None  # The read time in microseconds, or None for the query's snapshot.
+    base_at: int | None = None  # The read time outside `at()`, set while resuming a cursor.
+    epoch: int = 0  # Incremented by each write, which invalidates the versions cached in `Doc`.
+    # The collections written, as ("definition" or "documents", collection ID).
+    changed: set[tuple[str, int]] = set()
+    computing: int = 0  # Nonzero while a computed field is evaluated for an index entry.
     functions: dict[int, LambdaCode] = {}
-    grants: dict[tuple[tuple[str, ...], str, int], Any] = {}  # of `rights`
-    hints: Any = None  # `hints.Hints`, for who asks what makes a query slow
+    grants: dict[tuple[tuple[str, ...], str, int], Any] = {}  # The cache of `authorization`.
+    hints: Any = None  # A `hints.Hints` if the caller requested performance hints.
     log: list["LogLine"] = []
-    # what gave the null that stands there: an empty array, a missing document, no such field
+    # For each site that produced null, its receiver, such as an empty array or a missing document.
+    # The `!` operator uses it to explain the null.
     null_receivers: dict[tuple[str, tuple[int, int]], Any] = {}
     reads: int = 0
-    # definitions written, by (collection, number); a collection's with its indexes as they are
+    # The definitions written, by (system collection, ID). The value is the new definition with its
+    # index statuses for a collection, and None otherwise.
     redefined: dict[tuple[int, int], CollectionDefinition | None] = {}
     writes: int = 0
     valid_before: int | None = None
@@ -338,32 +360,33 @@ class Runtime(msgspec.Struct, eq=False):
 
     @property
     def explicit_at(self) -> int | None:
-        """The time of an `at()` around, in microseconds: what documents and sets keep.
+        """Return the time of the enclosing `at()` in microseconds, or None outside of one.
 
-        That of a page which goes on counts for what is in it, not for what is taken from it.
+        Documents and sets retain this time. The snapshot of a resumed cursor does not count: it
+        applies to reading the page, but not to later reads through the page's elements.
         """
         return None if self.at == self.base_at else self.at
 
     def charge(self, steps: int) -> None:
-        """Pay for work; raises `OverBudget`."""
+        """Deduct `steps` from the budget, and raise `OverBudget` if it runs out."""
         self.steps_left -= steps
         if self.steps_left < 0:
             raise OverBudget
 
     def charge_bytes_read(self) -> None:
-        """Pay for the size of what the view gave since the last time."""
+        """Charge one step per 256 bytes read from the view, once `FREE_READ_BYTES` accumulate."""
         new_bytes = self.view.bytes_read - self.bytes_charged
         if new_bytes > FREE_READ_BYTES:
             self.bytes_charged += new_bytes
             self.charge(new_bytes >> 8)
 
     def require_effect(self, effect: int, action: str) -> None:
-        """Raise `invalid_effect` where this effect is not allowed."""
+        """Raise `invalid_effect` if `effect` exceeds the current limit."""
         if effect > self.effect_limit:
             raise invalid_effect(action, effect, self.effect_scope)
 
     def call(self, function: Lambda, args: Sequence[Any]) -> Any:
-        """Apply a lambda to as many values as it has parameters (the caller checked)."""
+        """Call a lambda. The caller must have checked the number of arguments."""
         code = function.code
         self.steps_left -= 1
         if self.steps_left < 0:
@@ -385,16 +408,18 @@ class Runtime(msgspec.Struct, eq=False):
         return self.schema.collections.get(coll_id)
 
     def record_expiry(self, ttl: Time) -> None:
-        """Remember that the answer changes when this document expires (SAFETY 12)."""
+        """Record that the result is valid only until `ttl` (safety rule 12)."""
         micros = ttl.micros
         if self.valid_before is None or micros < self.valid_before:
             self.valid_before = micros
 
 
 class LogLine(msgspec.Struct):
-    """One entry of the summary: `log` has one line, `dbg` and hints the long form with its effect_scope.
+    """One entry of the query summary.
 
-    The calling node fills in where it stands; `source` is "*query*" or names a stored body.
+    `long` entries, from `dbg` and performance hints, include a source excerpt labelled with
+    `severity`. Entries from `log` are a single line. The compiled call fills in `span` and
+    `source`, which is "*query*" or the name of a stored body.
     """
 
     text: str

@@ -1,9 +1,9 @@
-"""Which values may be kept, and how they are converted to be.
+"""Conversion of run-time values to stored values, and merging of updates.
 
-References to documents become `Ref`; ids, sets, functions, modules and definitions are
-refused (`invalid_type`). Null fields of objects are dropped, nulls in arrays stay.
+Documents become `Ref`s. IDs, sets, functions, modules and definitions cannot be stored and raise
+`invalid_type`. Null fields of objects are dropped, while nulls in arrays are kept.
 
-Trap: a patch (`update`) needs its nulls: they remove fields.
+Note: convert the patch of an `update` with `keep_nulls`, because its nulls remove fields.
 """
 
 from typing import Any
@@ -22,7 +22,7 @@ Path = tuple[str | int, ...]
 
 
 def path_text(path: Path) -> str:
-    """Spell a path as `a.b[0].c`."""
+    """Format a path as `a.b[0].c`."""
     text = ""
     for part in path:
         text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
@@ -42,7 +42,7 @@ def _not_storable_error(value: Any, path: Path) -> QueryError:
 
 
 def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = False) -> Any:
-    """Return the storable value; raises `invalid_type`."""
+    """Return the stored form of `value`, or raise `invalid_type` with the offending path."""
     kind = type(value)
     if kind is str:
         if len(value) > 64:
@@ -73,7 +73,7 @@ def to_stored(rt: Runtime, value: Any, path: Path = (), *, keep_nulls: bool = Fa
 
 
 def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
-    """Drop null fields of objects at any depth, and nulls of arrays unless `in_arrays`."""
+    """Remove null fields at any depth. Nulls in arrays are kept only if `in_arrays` is true."""
     if type(value) is dict:
         if _NULL_OR_CONTAINER_TYPES.isdisjoint(map(type, value.values())):
             return value.copy()
@@ -92,7 +92,11 @@ def without_nulls(value: Any, *, in_arrays: bool = True) -> Any:
 
 
 def apply_patch(old: Any, patch: dict[str, Any]) -> dict[str, Any]:
-    """Merge deeply: objects merge, null removes, others replace (nulls in new arrays go)."""
+    """Return `old` with `patch` merged in recursively.
+
+    Objects are merged, null removes a field and any other value replaces it. Nulls are removed from
+    the arrays in `patch`.
+    """
     merged = dict(old) if type(old) is dict else {}
     for key, item in patch.items():
         if item is None:

@@ -1,10 +1,10 @@
-"""What the summary of an answer says: an error with its trace, and what a query logged.
+"""The `summary` field of a query response: the error with its stack trace, and the log.
 
-`log` is one line, `dbg` the long form with its place; entries are joined by an empty line
-(errors.yaml, summary).
+A `log` entry is one line, and a `dbg` entry includes a source excerpt. Entries are separated by a
+blank line.
 
-Trap: callers without a role of the server see only the places in their own text, not those in
-functions of the schema.
+Note: callers without a privileged built-in role must not see the source code or log output of
+stored functions. Pass `include_stored=False` for them.
 """
 
 from collections.abc import Sequence
@@ -25,15 +25,16 @@ from faunadb.model.values import replace_surrogates
 
 QUERY = "*query*"
 DECODED = "*decoded_set*"
-"""What a cursor carries: the caller's own, but nobody has its text any more."""
+"""The source name of code decoded from a cursor. Its original query text is not available."""
 
 
 def summarize_error(
     error: QueryError, text: str, schema: Schema, *, include_stored: bool = True
 ) -> str:
-    """Return the summary of an error, with the calls that it left and the lines that it logged.
+    """Return the summary of a failed query: the error, its stack trace and the log.
 
-    `text` is the query's; `include_stored` shows also what happened in functions of the schema.
+    `text` is the query text. `include_stored` adds the frames and log lines of code stored in the
+    schema. Sets `error.span` to the innermost frame that the caller may see.
     """
     sites = [
         site
@@ -54,7 +55,7 @@ def summarize_error(
 def summarize_log(
     log: Sequence[LogLine], text: str, schema: Schema, *, include_stored: bool = True
 ) -> str:
-    """Return the summary of a log; `text` is the query's, `include_stored` shows functions' too."""
+    """Format the log of the query `text`. `include_stored` adds the lines of stored code."""
     if not log:
         return ""
     entries, chars = list[str](), 0
@@ -73,7 +74,7 @@ def summarize_log(
 
 
 def _source(name: str, text: str, schema: Schema) -> SourceText:
-    """Find the text that a source names; predicates have none that is shown."""
+    """Return the source called `name`. Role predicates have no text, so they are never shown."""
     if name == QUERY:
         return SourceText(text)
     kind, *names = name.strip("*").split(":")

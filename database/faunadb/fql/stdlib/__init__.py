@@ -1,6 +1,10 @@
-"""Everything that the language brings: importing this registers it.
+"""The FQL standard library. Importing this package registers every built-in.
 
-Trap: a function exists once its module is imported; `compile` imports this one.
+The modules declare their functions with the decorators of `runtime.registry`. The reference manual
+is generated from these declarations, so the docstring of a built-in is written for FQL users. Where
+Fauna's behaviour is surprising, the library reproduces it.
+
+Note: a built-in exists only after its module is imported, so add every new module here.
 """
 
 from faunadb.fql.stdlib import (

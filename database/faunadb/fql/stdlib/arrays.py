@@ -1,6 +1,9 @@
-"""Arrays: eager, in order; callbacks may write, except those of `order` (functions.yaml).
+"""Built-in members of arrays and of the `Array` module.
 
-Trap: elements are compared by structural equality (`order.same`), not by `==`.
+Array methods run eagerly and in element order. Their callbacks may write, except for the callbacks
+of `order`.
+
+Note: methods that search for an element use `structurally_equal`, which differs from `==`.
 """
 
 from collections.abc import Iterable
@@ -29,11 +32,13 @@ declare("Array#", "[]", "(index: Int) => A", "Return the element at `index`, lik
 
 @getter("Array#", "length", "Number")
 def length(rt: Runtime, this: Items) -> int:
+    """Return the number of elements."""
     return len(this)
 
 
 @method("Array", "sequence", "(from: Int, until: Int) => Array<Number>")
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
+    """Return the integers from `from` up to but not including `until`, at most 16,000 of them."""
     if until - start > ELEMENTS_MAX:
         raise too_large(f"range size {until - start} exceeds limit {ELEMENTS_MAX}")
     rt.charge(max(0, until - start) >> 4)
@@ -42,6 +47,7 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> Items:
 
 @method("Array#", "at", "(index: Int) => A")
 def at(rt: Runtime, this: Items, index: int) -> Any:
+    """Return the element at the zero-based `index`, or fail if it is out of bounds."""
     if not 0 <= index < len(this):
         raise out_of_bounds(index, len(this))
     return this[index]
@@ -49,13 +55,17 @@ def at(rt: Runtime, this: Items, index: int) -> Any:
 
 @method("Array#", "aggregate", "(seed: A, combiner: (A, A) => A) => A")
 def aggregate(rt: Runtime, this: Items, seed: Any, combiner: Any) -> Any:
+    """Combine the elements and `seed` into one value with an associative function.
+
+    The elements are combined pairwise, not from left to right.
+    """
     return (
         seed if not this else call_value(rt, combiner, (combine_pairwise(rt, this, combiner), seed))
     )
 
 
 def combine_pairwise(rt: Runtime, items: Items, combiner: Any) -> Any:
-    """Combine neighbours in rounds until one value is left."""
+    """Reduce a non-empty list by repeatedly combining adjacent pairs."""
     while len(items) > 1:
         items = [
             call_value(rt, combiner, items[i : i + 2]) if i + 1 < len(items) else items[i]
@@ -66,58 +76,68 @@ def combine_pairwise(rt: Runtime, items: Items, combiner: Any) -> Any:
 
 @method("Array#", "any", "(predicate: (A => Boolean | Null)) => Boolean")
 def any_(rt: Runtime, this: Items, predicate: Any) -> bool:
+    """Return whether the predicate is true for at least one element."""
     return any(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
 @method("Array#", "every", "(predicate: (A => Boolean | Null)) => Boolean")
 def every(rt: Runtime, this: Items, predicate: Any) -> bool:
+    """Return whether the predicate is true for all elements."""
     return all(predicate_result(call_value(rt, predicate, (item,))) for item in this)
 
 
 def _charge_array(rt: Runtime, items: Items) -> Items:
-    """Pay for an array that was made."""
+    """Charge for a newly built array and return it."""
     rt.charge(len(items) >> 4)
     return items
 
 
 @method("Array#", "append", "(element: B) => Array<A | B>")
 def append(rt: Runtime, this: Items, element: Any) -> Items:
+    """Return a new array with `element` added at the end."""
     return _charge_array(rt, [*this, element])
 
 
 @method("Array#", "prepend", "(element: B) => Array<A | B>")
 def prepend(rt: Runtime, this: Items, element: Any) -> Items:
+    """Return a new array with `element` added at the start."""
     return _charge_array(rt, [element, *this])
 
 
 @method("Array#", "concat", "(other: Array<B>) => Array<A | B>")
 def concat(rt: Runtime, this: Items, other: Items) -> Items:
+    """Return a new array with the elements of this array followed by those of `other`."""
     return _charge_array(rt, [*this, *other])
 
 
 @method("Array#", "distinct", "() => Array<A>")
 def distinct_(rt: Runtime, this: Items) -> Items:
+    """Return the elements without duplicates, keeping the first occurrence of each."""
     return distinct(rt, this)
 
 
 @method("Array#", "drop", "(amount: Int) => Array<A>")
 def drop(rt: Runtime, this: Items, amount: int) -> Items:
+    """Return the array without its first `amount` elements."""
     return _charge_array(rt, this[max(0, amount) :])
 
 
 @method("Array#", "take", "(limit: Int) => Array<A>")
 def take(rt: Runtime, this: Items, limit: int) -> Items:
+    """Return the first `limit` elements."""
     return _charge_array(rt, this[: max(0, limit)])
 
 
 @method("Array#", "entries", "() => Array<[Number, A]>")
 def entries(rt: Runtime, this: Items) -> Items:
+    """Return an `[index, element]` pair for each element."""
     rt.charge(len(this))
     return [[index, item] for index, item in enumerate(this)]
 
 
 @method("Array#", "filter", "(predicate: (A => Boolean | Null)) => Array<A>")
 def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
+    """Return the elements for which the predicate is true."""
     kept = []
     for item in this:
         chosen = call_value(rt, predicate, (item,))
@@ -130,36 +150,42 @@ def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
 
 @method("Array#", "where", "(predicate/pred: (A => Boolean | Null)) => Array<A>")
 def where(rt: Runtime, this: Items, predicate: Any) -> Items:
+    """Return the elements for which the predicate is true, like `filter()`."""
     return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
 @method("Array#", "first", "() => A | Null")
 def first(rt: Runtime, this: Items) -> Any:
+    """Return the first element, or null if the array is empty."""
     return this[0] if this else None
 
 
 @method("Array#", "last", "() => A | Null")
 def last(rt: Runtime, this: Items) -> Any:
+    """Return the last element, or null if the array is empty."""
     return this[-1] if this else None
 
 
 @method("Array#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null")
 def first_where(rt: Runtime, this: Items, predicate: Any) -> Any:
+    """Return the first element for which the predicate is true, or null."""
     return first(rt, where(rt, this, predicate))
 
 
 @method("Array#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null")
 def last_where(rt: Runtime, this: Items, predicate: Any) -> Any:
+    """Return the last element for which the predicate is true, or null."""
     return last(rt, where(rt, this, predicate))
 
 
 @method("Array#", "flatten", "() => Array<Any>")
 def flatten(rt: Runtime, this: Items) -> Items:
+    """Concatenate the elements, which must all be arrays, into one array."""
     return _flatten(rt, this)
 
 
 def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
-    """Put arrays together; the first that is none ends it, before the next is made."""
+    """Concatenate arrays, failing at the first non-array before the next one is produced."""
     flat: Items = []
     for item in arrays:
         if type(item) is not list:
@@ -171,11 +197,13 @@ def _flatten(rt: Runtime, arrays: Iterable[Any]) -> Items:
 
 @method("Array#", "flatMap", "(mapper: (A => Array<B>)) => Array<B>")
 def flat_map(rt: Runtime, this: Items, mapper: Any) -> Items:
+    """Apply `mapper` to each element and concatenate the arrays that it returns."""
     return _flatten(rt, (call_value(rt, mapper, (item,)) for item in this))
 
 
 @method("Array#", "fold", "(seed: B, reducer: (B, A) => B) => B")
 def fold(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
+    """Reduce the elements from first to last to one value, starting from `seed`."""
     for item in this:
         seed = call_value(rt, reducer, (seed, item))
     return seed
@@ -183,11 +211,13 @@ def fold(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
 
 @method("Array#", "foldRight", "(seed: B, reducer: (B, A) => B) => B")
 def fold_right(rt: Runtime, this: Items, seed: Any, reducer: Any) -> Any:
+    """Reduce the elements from last to first to one value, starting from `seed`."""
     return fold(rt, this[::-1], seed, reducer)
 
 
 @method("Array#", "forEach", "(callback/fn: (A => Any)) => Null")
 def for_each(rt: Runtime, this: Items, callback: Any) -> None:
+    """Call `callback` on each element for its side effects and return null."""
     for item in this:
         call_value(rt, callback, (item,))
 
@@ -204,6 +234,7 @@ def _check_index(index: int | None, items: Items) -> None:
     "(element: A, start: Int) => Number | Null",
 )
 def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -> int | None:
+    """Return the index of the first occurrence of `element` at or after `start`, or null."""
     _check_index(start, this)
     for index in range(start or 0, len(this)):
         rt.charge(1)
@@ -219,6 +250,7 @@ def index_of(rt: Runtime, this: Items, element: Any, start: int | None = None) -
     "(element: A, end: Int) => Number | Null",
 )
 def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None) -> int | None:
+    """Return the index of the last occurrence of `element` at or before `end`, or null."""
     _check_index(end, this)
     for index in range(len(this) - 1 if end is None else end, -1, -1):
         rt.charge(1)
@@ -234,6 +266,7 @@ def last_index_of(rt: Runtime, this: Items, element: Any, end: int | None = None
     "(predicate: A => Boolean | Null, start: Int) => Number | Null",
 )
 def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = None) -> int | None:
+    """Return the first index at or after `start` whose element satisfies the predicate, or null."""
     _check_index(start, this)
     for index in range(start or 0, len(this)):
         if predicate_result(call_value(rt, predicate, (this[index],))):
@@ -250,6 +283,7 @@ def index_where(rt: Runtime, this: Items, predicate: Any, start: int | None = No
 def last_index_where(
     rt: Runtime, this: Items, predicate: Any, end: int | None = None
 ) -> int | None:
+    """Return the last index at or before `end` whose element satisfies the predicate, or null."""
     _check_index(end, this)
     for index in range(len(this) - 1 if end is None else end, -1, -1):
         if predicate_result(call_value(rt, predicate, (this[index],))):
@@ -259,26 +293,33 @@ def last_index_where(
 
 @method("Array#", "includes", "(element: A) => Boolean")
 def includes(rt: Runtime, this: Items, element: Any) -> bool:
+    """Return whether the array contains `element`."""
     return index_of(rt, this, element) is not None
 
 
 @method("Array#", "isEmpty", "() => Boolean")
 def is_empty(rt: Runtime, this: Items) -> bool:
+    """Return whether the array has no elements."""
     return not this
 
 
 @method("Array#", "nonEmpty", "() => Boolean")
 def non_empty(rt: Runtime, this: Items) -> bool:
+    """Return whether the array has at least one element."""
     return bool(this)
 
 
 @method("Array#", "map", "(mapper: (A => B)) => Array<B>")
 def map_(rt: Runtime, this: Items, mapper: Any) -> Items:
+    """Return the results of applying `mapper` to each element."""
     return [call_value(rt, mapper, (item,)) for item in this]
 
 
 def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any, bool], ...]:
-    """Read functions and `{ asc: f }`, `{ desc: f }` objects; raises `invalid_argument`."""
+    """Convert the arguments of `order()` to (accessor, descending) pairs.
+
+    Each argument is a function, `{ asc: f }` or `{ desc: f }`. Others raise `invalid_argument`.
+    """
     parsed = []
     for number, ordering in enumerate(orderings):
         name = f"ordering{number}"
@@ -297,35 +338,45 @@ def parse_orderings(rt: Runtime, orderings: tuple[Any, ...]) -> tuple[tuple[Any,
 
 @method("Array#", "order", "(ordering: ...Any) => Array<A>")
 def order(rt: Runtime, this: Items, *orderings: Any) -> Items:
+    """Return the elements sorted by the given accessors, or by value if there are none.
+
+    Wrap an accessor in `desc()` for descending order. The sort is stable.
+    """
     return ordered(rt, this, parse_orderings(rt, orderings), rt.explicit_at)
 
 
 @method("Array#", "reduce", "(reducer: (A, A) => A) => A | Null")
 def reduce(rt: Runtime, this: Items, reducer: Any) -> Any:
+    """Reduce the elements from first to last to one value, or return null if there are none."""
     return fold(rt, this[1:], this[0], reducer) if this else None
 
 
 @method("Array#", "reduceRight", "(reducer: (A, A) => A) => A | Null")
 def reduce_right(rt: Runtime, this: Items, reducer: Any) -> Any:
+    """Reduce the elements from last to first to one value, or return null if there are none."""
     return reduce(rt, this[::-1], reducer)
 
 
 @method("Array#", "reverse", "() => Array<A>")
 def reverse(rt: Runtime, this: Items) -> Items:
+    """Return the elements in reverse order."""
     return _charge_array(rt, this[::-1])
 
 
 @method("Array#", "slice", "(from: Int) => Array<A>", "(from: Int, until: Int) => Array<A>")
 def slice_(rt: Runtime, this: Items, start: int, until: int | None = None) -> Items:
+    """Return the elements from index `from` up to but not including `until`, or to the end."""
     start = max(0, start)
     return _charge_array(rt, this[start:] if until is None else this[start : max(start, until)])
 
 
 @method("Array#", "toSet", "() => Set<A>")
 def to_set(rt: Runtime, this: Items) -> ArraySet:
+    """Return a set with the same elements in the same order."""
     return ArraySet(this)
 
 
 @method("Array#", "toString", "() => String")
 def to_string(rt: Runtime, this: Items) -> str:
+    """Return the array formatted as a string."""
     return debug(rt, this)

@@ -1,7 +1,7 @@
-"""Documents and the collections of users (functions.yaml, Document#, Collection#).
+"""Built-in members of documents and of user collections.
 
-Trap: definitions share `update`, `replace`, `delete` with documents of users; what they do is
-in `models`.
+Note: documents of system collections share `update`, `replace` and `delete` with user documents.
+Those calls are delegated to `catalog.system_collections`.
 """
 
 from typing import Any
@@ -37,11 +37,16 @@ declare(
 
 @method("Document#", "exists", "() => true", effect=READ)
 def exists(rt: Runtime, this: Doc) -> bool:
+    """Return whether the document exists and the caller may read it."""
     return writes.exists(rt, this)
 
 
 @method("Document#", "update", "(data: Struct) => $doc", effect=WRITE)
 def update(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
+    """Merge `data` into the document and return the updated document.
+
+    Nested objects are merged, and a null value removes a field.
+    """
     if this.coll < USER_COLLECTION_MIN:
         return system_collections.update(rt, this, data, replace=False)
     return writes.update(rt, this, data)
@@ -49,6 +54,7 @@ def update(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
 
 @method("Document#", "replace", "(data: Struct) => $doc", effect=WRITE)
 def replace(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
+    """Replace the fields of the document with `data` and return the new document."""
     if this.coll < USER_COLLECTION_MIN:
         return system_collections.update(rt, this, data, replace=True)
     return writes.replace(rt, this, data)
@@ -56,16 +62,21 @@ def replace(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
 
 @method("Document#", "updateData", "(data: Struct) => $doc", effect=WRITE)
 def update_data(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
+    """Update the document like `update()`, treating reserved names such as `id` as plain fields."""
     return writes.update(rt, this, data, raw=True)
 
 
 @method("Document#", "replaceData", "(data: Struct) => $doc", effect=WRITE)
 def replace_data(rt: Runtime, this: Doc, data: dict[str, Any]) -> Doc:
+    """Replace the document like `replace()`, treating reserved names such as `id` as plain
+    fields.
+    """
     return writes.replace(rt, this, data, raw=True)
 
 
 @method("Document#", "delete", "() => Null$doc", effect=WRITE)
 def delete(rt: Runtime, this: Doc) -> Doc:
+    """Delete the document and return a reference to the now missing document."""
     if this.coll < USER_COLLECTION_MIN:
         return system_collections.delete(rt, this)
     return writes.delete(rt, this)
@@ -73,32 +84,38 @@ def delete(rt: Runtime, this: Doc) -> Doc:
 
 @method("Collection#", "create", "(data: Struct) => $doc", effect=WRITE)
 def create(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
+    """Create a document from `data` and return it."""
     return writes.create(rt, this.id, data)
 
 
 @method("Collection#", "createData", "(data: Struct) => $doc", effect=WRITE)
 def create_data(rt: Runtime, this: Collection, data: dict[str, Any]) -> Doc:
+    """Create a document like `create()`, treating reserved names such as `id` as plain fields."""
     return writes.create(rt, this.id, data, raw=True)
 
 
 @method("Collection#", "byId", "(id: ID) => Ref<$doc>", effect=READ)
 def by_id(rt: Runtime, this: Collection, doc_id: int) -> Doc:
+    """Return a reference to the document with this ID, which may not exist."""
     return Doc(this.id, doc_id, rt.explicit_at)
 
 
 @method("Collection#", "all", "() => Set<$doc>", "(range: { *: Any }) => Set<$doc>", effect=READ)
 def all_(rt: Runtime, this: Collection, *bounds: Any) -> Any:
+    """Return the set of all documents in ID order, optionally within a `{ from, to }` range."""
     return all_documents(rt, this.id, *bounds)
 
 
 @method("Collection#", "where", "(pred: ($doc => Boolean | Null)) => Set<$doc>", effect=READ)
 def where(rt: Runtime, this: Collection, predicate: Any) -> Any:
+    """Return the set of documents for which the predicate is true, by scanning the collection."""
     source = all_documents(rt, this.id)
     return WhereSet(source, predicate, rt.explicit_at, source.size)
 
 
 @method("Collection#", "firstWhere", "(pred: ($doc => Boolean | Null)) => $doc | Null", effect=READ)
 def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
+    """Return the first document for which the predicate is true, or null."""
     for item in iterate(rt, all_documents(rt, this.id)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
@@ -107,6 +124,7 @@ def first_where(rt: Runtime, this: Collection, predicate: Any) -> Any:
 
 @getter("Collection#", "definition", "CollectionDef")
 def definition(rt: Runtime, this: Collection) -> Any:
+    """Return the definition document of the collection."""
     found = rt.schema.collections.get(this.id)
     if found is None:
         return None

@@ -1,7 +1,7 @@
-"""How long a unit of time is, and what adding one may give.
+"""Time units, and range-checked conversion of time offsets to nanoseconds.
 
-Trap: a Double amount is multiplied as one. `add` does so with its fraction and cuts to whole
-nanoseconds, `Time.epoch` with all of it and rounds.
+Note: a Double amount is multiplied in floating point. `Time.add` multiplies only the fractional
+part that way and truncates to nanoseconds. `Time.epoch` multiplies the entire amount and rounds.
 """
 
 import math
@@ -26,7 +26,7 @@ UNITS_NANOS = _UNITS | {f"{unit}s": nanos for unit, nanos in _UNITS.items()}
 
 
 def unit_nanos(unit: str) -> int:
-    """Return a unit's length; raises `invalid_unit`."""
+    """Return the length of `unit` in nanoseconds, or raise `invalid_unit`."""
     nanos = UNITS_NANOS.get(unit.strip())
     if nanos is None:
         raise QueryError("invalid_unit", f"`{unit}` is not a valid time unit.")
@@ -34,7 +34,7 @@ def unit_nanos(unit: str) -> int:
 
 
 def offset_nanos(amount: float, unit: str, bound: str = "maximum") -> int:
-    """Return `amount` units in nanoseconds; raises `invalid_time` for what is no number."""
+    """Return `amount` units in nanoseconds, or raise `invalid_time` if it is not finite."""
     nanos = unit_nanos(unit)
     if isinstance(amount, float):
         if not math.isfinite(amount):
@@ -46,7 +46,7 @@ def offset_nanos(amount: float, unit: str, bound: str = "maximum") -> int:
 
 
 def epoch_nanos(amount: float, unit: str) -> int:
-    """Return the nanoseconds since 1970; raises `invalid_time` for what is no number."""
+    """Return `amount` units rounded to nanoseconds, or raise `invalid_time` if not finite."""
     nanos = amount * unit_nanos(unit)
     if not isinstance(nanos, float):
         return nanos
@@ -57,12 +57,12 @@ def epoch_nanos(amount: float, unit: str) -> int:
 
 
 def time_range_error(bound: str) -> QueryError:
-    """`bound` is minimum or maximum."""
+    """Return the error for a time beyond `bound`, which is "minimum" or "maximum"."""
     return QueryError("invalid_time", f"Time exceeds the {bound} value.")
 
 
 def checked_time(nanos: int) -> Time:
-    """Return the time; raises `invalid_time` beyond the year 999,999,999."""
+    """Return the Time at `nanos`, or raise `invalid_time` beyond the years ±999,999,999."""
     if nanos > TIME_MAX.nanos:
         raise time_range_error("maximum")
     if nanos < TIME_MIN.nanos:
@@ -71,10 +71,10 @@ def checked_time(nanos: int) -> Time:
 
 
 def day_of_week(days: int) -> int:
-    """Return 1 for a Monday, 7 for a Sunday."""
+    """Return the weekday of a day since the Unix epoch, from 1 for Monday to 7 for Sunday."""
     return (days + 3) % 7 + 1
 
 
 def day_of_year(days: int) -> int:
-    """Return 1 for the first of January."""
+    """Return the day of the year of a day since the Unix epoch, with 1 for January 1."""
     return days - date_to_days(days_to_date(days)[0], 1, 1) + 1

@@ -1,10 +1,11 @@
-"""Event sources: sets that are followed (functions.yaml, Set#eventSource).
+"""Built-ins that create and transform event sources, the input of event feeds and streams.
 
-Only sources can be followed whose changes the store can tell: `all()`, an index without range,
-a single document, and `where`, `map`, `pageSize` on them.
+A set can be an event source only if the store can report its changes. That is true of `all()` and
+index lookups without a range, of a single document, and of `where`, `map` and `pageSize` applied to
+those.
 
-Trap: the same source is refused for different reasons in a fixed order; the texts are those of
-the original, also where they name another method.
+Note: a set can be unsupported for several reasons, so the order of the checks determines the error.
+The messages are Fauna's, including one that names `changesOn` for a call of `eventsOn`.
 """
 
 from typing import Any
@@ -56,7 +57,10 @@ def _invalid_receiver(name: str, reason: str) -> QueryError:
 
 
 def check_source(rt: Runtime, source: SetValue, name: str) -> None:
-    """Raise `invalid_receiver` or `permission_denied` for what cannot be followed."""
+    """Raise `invalid_receiver` or `permission_denied` if `source` cannot be an event source.
+
+    `name` is the calling method, for the error message.
+    """
     if source.at is not None:
         raise _invalid_receiver(name, _AT_REASON)
     reason = _UNSUPPORTED_SETS.get(type(source))
@@ -86,7 +90,7 @@ def check_source(rt: Runtime, source: SetValue, name: str) -> None:
 
 
 def _may_subscribe(rt: Runtime, doc: Doc) -> bool:
-    """Return whether a document's events are open to the caller; it need not exist yet."""
+    """Return whether the caller may subscribe to a document, which need not exist yet."""
     return read(rt, doc) is not None or missing_cause(rt, doc) == "not found"
 
 
@@ -108,7 +112,7 @@ def _source_on_all_fields(rt: Runtime, source: SetValue, name: str) -> EventSour
 
 
 def _accessor_path(function: Lambda) -> tuple[str | int, ...] | None:
-    """Return the path that a short lambda spells, None when it is something else."""
+    """Return the field path of an accessor such as `.a.b`, or None for any other function."""
     text = function.code.text()
     node = parse_expression(text, short=True)
     while isinstance(node, Tuple):
@@ -147,31 +151,37 @@ def _check_covered(rt: Runtime, source: IndexSet, paths: list[tuple[str | int, .
 
 @method("Set#", "eventSource", "() => EventSource<A>", effect=READ)
 def event_source(rt: Runtime, this: SetValue) -> EventSource:
+    """Return an event source that reports changes to the set, for an event feed or stream."""
     return _source_on_all_fields(rt, this, "eventSource")
 
 
 @method("Set#", "toStream", "() => EventSource<A>", effect=READ)
 def to_stream(rt: Runtime, this: SetValue) -> EventSource:
+    """Return an event source for the set; this is the older name of `eventSource()`."""
     return _source_on_all_fields(rt, this, "toStream")
 
 
 @method("Set#", "eventsOn", "(fields: ...(A => Any)) => EventSource<A>", effect=READ)
 def events_on(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
+    """Return an event source that reports changes to the given fields of the set's documents."""
     return _source_on_fields(rt, this, "eventsOn", fields)
 
 
 @method("Set#", "changesOn", "(fields: ...(A => Any)) => EventSource<A>", effect=READ)
 def changes_on(rt: Runtime, this: SetValue, *fields: Any) -> EventSource:
+    """Return an event source for the given fields; this is the older name of `eventsOn()`."""
     return _source_on_fields(rt, this, "changesOn", fields)
 
 
 @method("EventSource#", "where", "(predicate/pred: (A => Boolean | Null)) => EventSource<A>")
 def where(rt: Runtime, this: EventSource, predicate: Any) -> EventSource:
+    """Return an event source with only the events whose document satisfies the predicate."""
     source = this.source
     return EventSource(WhereSet(source, predicate, rt.explicit_at, source.size), this.fields)
 
 
 @method("EventSource#", "map", "(mapper: (A => B)) => EventSource<B>")
 def map_(rt: Runtime, this: EventSource, mapper: Any) -> EventSource:
+    """Return an event source that applies `mapper` to the document of each event."""
     source = this.source
     return EventSource(MapSet(source, mapper, rt.explicit_at, source.size), this.fields)

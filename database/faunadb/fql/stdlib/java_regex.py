@@ -1,13 +1,16 @@
-r"""Java's regular expressions, written for Python's engine.
+r"""Translation of Java regular expressions, the dialect of FQL, for Python's `re` module.
 
-One pass over the pattern. Java's defaults are kept: classes are ASCII, a dot stops at every line
-end, `^` and `$` are the text's ends. Flags are followed here (`m`, `s`, `x`) or become groups of
-their own (`i`), because Java lets them begin anywhere. A class with unions or intersections is
-a lookahead: `[a-z&&[^b]]` is `(?:(?=[a-z])[^b])`. A look-behind has one of its own for each
-alternative, because the engine wants them of one length. `\\G` in front of everything is told to
-the caller (`Translated.contiguous`).
+The translator reads the pattern once and preserves Java's defaults: character classes are ASCII,
+`.` excludes every line terminator, and `^` and `$` match at the ends of the text.
 
-What the engine cannot do is refused with `disabled_feature`, never guessed.
+- Java allows inline flags anywhere. The translator applies `m`, `s` and `x` itself, and turns `i`
+  into a scoped group.
+- A class intersection becomes a lookahead: `[a-z&&[^b]]` is `(?:(?=[a-z])[^b])`.
+- Each alternative of a look-behind becomes its own look-behind, because `re` requires a fixed
+  width.
+- A leading `\G` is reported to the caller as `Translation.contiguous`.
+
+Constructs that `re` cannot express raise `disabled_feature`. They are never approximated.
 """
 
 import re
@@ -42,7 +45,7 @@ _ANCHORS = {
     "A": r"(?:\A)",
     "z": r"(?:\Z)",
     "Z": rf"(?=(?:\r\n|[{_LINE_END}])?\Z)",
-    "b": r"(?u:\b)",  # the one place where Java asks for letters of any script
+    "b": r"(?u:\b)",  # Only word boundaries are Unicode-aware by default in Java.
     "B": r"(?u:\B)",
     "R": rf"(?:\r\n|[{_LINE_END}\x0b\f])",
 }
@@ -85,7 +88,8 @@ _BLOCKS = {
 _PROPERTY = re.compile(r"\\[pP](?:\{([\w-]+)(?:=(\w+))?\}|(\w))")
 _COUNT = re.compile(r"\{(\d+)(,(\d*))?\}")
 _NAMED = re.compile(r"\\N\{([^}]*)\}")
-_LOOKBEHIND_SEPARATORS = {"(?<=": ")|(?<=", "(?<!": ")(?<!"}  # what stands between alternatives
+# The text that replaces `|` inside each kind of look-behind.
+_LOOKBEHIND_SEPARATORS = {"(?<=": ")|(?<=", "(?<!": ")(?<!"}
 _GROUP = re.compile(r"\((?:\?(?:[:=!>]|<[=!]|<([a-zA-Z][a-zA-Z0-9]*)>))?")
 _CODES = {
     "x": (re.compile(r"\\x(?:([0-9a-fA-F]{2})|\{([0-9a-fA-F]+)\})"), 16, "hexadecimal escape"),
@@ -96,14 +100,15 @@ _INLINE = re.compile(r"\(\?([a-zA-Z]*)(?:-([a-zA-Z]+))?([:)])")
 
 
 def invalid_regex(description: str, at: int) -> QueryError:
+    """Return the error for a syntax error at the index `at` of the pattern."""
     text = f"Invalid regular expression. {description} at index {max(0, at)}"
     return QueryError("invalid_regex", text)
 
 
 class Translation(msgspec.Struct, frozen=True):
-    """A pattern for `re` with the flag ASCII.
+    """A pattern to compile with `re.ASCII`.
 
-    `contiguous`: a match begins where the last one ended, and nowhere else.
+    If `contiguous` is true, each match must start exactly where the previous one ended.
     """
 
     text: str
@@ -111,19 +116,19 @@ class Translation(msgspec.Struct, frozen=True):
 
 
 def translate(pattern: str) -> Translation:
-    """Write a pattern for `re`; raises `invalid_regex`."""
+    """Translate a Java pattern, or raise `invalid_regex` or `disabled_feature`."""
     translator = _Translator(pattern)
     return Translation(translator.run(), translator.contiguous)
 
 
 class _Group(msgspec.Struct):
-    """An open group: the flags around it, and the groups that flags inside of it have opened."""
+    """An open group, with the flags outside it and the groups that inline flags opened in it."""
 
     flags: frozenset[str]
     flag_groups: list[str]
-    start: int = 0  # its place in what is written
-    lookbehind: str = ""  # what opens a look-behind
-    unbounded: bool = False  # what is in it may have any length
+    start: int = 0  # The index of the group's opening in the output.
+    lookbehind: str = ""  # The opening of a look-behind, or "" for other groups.
+    unbounded: bool = False  # Whether the content has no maximum length.
 
 
 class _Translator:
@@ -135,8 +140,8 @@ class _Translator:
         self.groups = [_Group(self.flags, [])]
         self.captures = 0
         self.names: set[str] = set()
-        self.repeatable = False  # whether a quantifier may follow
-        self.atom = 0  # where in `out` what it repeats begins
+        self.repeatable = False  # Whether a quantifier may follow.
+        self.atom = 0  # The index in `out` of the atom that a quantifier would repeat.
         self.contiguous = False
 
     def run(self) -> str:
@@ -147,6 +152,7 @@ class _Translator:
         return "".join([*self.out, ")" * len(self.groups[0].flag_groups)])
 
     def _emit(self, text: str, width: int, *, repeatable: bool = True) -> None:
+        """Append `text` to the output and consume `width` characters of the pattern."""
         self.atom = len(self.out)
         self.out.append(text)
         self.at += width
@@ -202,7 +208,8 @@ class _Translator:
         if text in ("*", "+") or text.endswith(",}"):
             self.groups[-1].unbounded = True
         suffix = self.pattern[self.at + width : self.at + width + 1]
-        if suffix == "+":  # an atomic group: Python 3.11 gets possessive groups wrong
+        # Use an atomic group, because Python 3.11 mishandles possessive quantifiers on groups.
+        if suffix == "+":
             self.out.insert(self.atom, "(?>")
             text, width = f"{text})", width + 1
         elif suffix == "?":
@@ -219,7 +226,7 @@ class _Translator:
         counts = [int(count) for count in (found[1], found[3]) if count]
         if max(counts) >= 2**31 or counts[-1] < counts[0]:
             raise invalid_regex("Illegal repetition range", found.end() - 1)
-        if not self.repeatable:  # it repeats the nothing behind the last quantifier
+        if not self.repeatable:  # A count after another quantifier repeats the empty string.
             suffix = self.pattern[found.end() : found.end() + 1]
             self._emit("", len(found[0]) + (suffix in ("?", "+")), repeatable=False)
             return
@@ -231,7 +238,7 @@ class _Translator:
             self._inline(found)
             return
         group = _GROUP.match(self.pattern, self.at)
-        assert group is not None, "a group begins with a parenthesis"
+        assert group is not None, "_open is called only at an opening parenthesis"
         text = group[0]
         if text == "(" and self.pattern.startswith("(?", self.at):
             raise self._bad_group()
@@ -248,7 +255,7 @@ class _Translator:
         self._emit(name, len(text), repeatable=False)
 
     def _bad_group(self) -> QueryError:
-        """Say what is wrong behind `(?`."""
+        """Return the error for invalid syntax after `(?`."""
         rest = self.pattern[self.at + 2 :]
         if not rest.startswith("<"):
             known = len(rest) - len(rest.lstrip(_FLAGS + "-"))
@@ -265,7 +272,7 @@ class _Translator:
             raise self._bad_group()
         before, after = self.flags, (self.flags | added) - removed
         if "U" in added:
-            raise not_supported("The flag U of a regular expression")
+            raise not_supported("The regular expression flag U")
         change = "-i" if "i" not in after else "iu" if "u" in after else "i"
         opening = "(?:" if before & {"i", "u"} == after & {"i", "u"} else f"(?{change}:"
         if found[3] == ":":
@@ -320,7 +327,7 @@ class _Translator:
             self._emit(inside if inside.startswith("(") else f"[{inside}]", width)
 
     def _reference(self) -> None:
-        """A group by number: as many digits as there are groups."""
+        """Translate a backreference, consuming digits while they form an existing group number."""
         self.groups[-1].unbounded = True
         end = self.at + 2
         while self.pattern[end : end + 1].isdigit() and (
@@ -332,8 +339,11 @@ class _Translator:
         self._emit(f"(?:\\{number})" if known else "(?!)", end - self.at)
 
     def _character(self) -> tuple[str, int, int | None]:
-        """Return what an escape is inside of brackets, its width, and its code if it is one
-        character. A negated class stands in parentheses of its own."""
+        """Translate an escape for use inside brackets.
+
+        Returns the text, the escape's width in the pattern, and its code point or None for a class.
+        A negated class is returned as a parenthesized group instead.
+        """
         letter = self.pattern[self.at + 1 : self.at + 2]
         if letter in _CLASSES:
             return _CLASSES[letter], 2, None
@@ -349,7 +359,7 @@ class _Translator:
         return re.escape(chr(code)), width, code
 
     def _named(self) -> tuple[str, int, int]:
-        """Read a character by its name in Unicode."""
+        """Translate an escape that specifies a character by its Unicode name."""
         found = _NAMED.match(self.pattern, self.at)
         if found is None:
             if self.pattern[self.at + 2 : self.at + 3] == "{":
@@ -399,10 +409,10 @@ class _Translator:
     # ------------------------------------------------------------ classes
 
     def _class(self) -> str:
-        """Read a class behind its `[`: what matches one character of it."""
+        """Translate the character class after `[` into a pattern that matches one character."""
         negated = self.pattern.startswith("^", self.at)
         self.at += negated
-        parts: list[str] = []  # of the intersection
+        parts: list[str] = []  # The operands of `&&`.
         plain, first = "", True
         others: list[str] = []
         while True:
@@ -438,7 +448,7 @@ class _Translator:
                     plain += one
 
     def _range(self) -> str:
-        """Read a character, a class or `a-z` inside of brackets."""
+        """Translate one character, predefined class or range such as `a-z` inside brackets."""
         low, low_code = self._member()
         following = self.pattern[self.at + 1 : self.at + 2]
         if low_code is None or self.pattern[self.at : self.at + 1] != "-" or following in "[]":
@@ -457,7 +467,7 @@ class _Translator:
 
 
 def _class_union(plain: str, others: list[str]) -> list[str]:
-    """Return the union as a pattern of one character, nothing for an empty one."""
+    """Return a list with one pattern for the union, or an empty list if the union is empty."""
     every = ([f"[{plain}]"] if plain else []) + others
     if not every:
         return []
@@ -474,7 +484,7 @@ def _class_intersection(parts: list[str], *, negated: bool) -> str:
 
 @lru_cache(64)
 def _unicode_ranges(name: str) -> str | None:
-    """Return the ranges of a category, a script, a block or a property; None when unknown."""
+    """Return the ranges of a Unicode category, script, block or property, or None if unknown."""
     block = _BLOCKS.get(name[2:].replace("_", "").lower()) if name.startswith("In") else None
     if block is not None:
         return f"\\U{block[0]:08x}-\\U{block[1]:08x}"

@@ -1,6 +1,7 @@
-"""Numbers: `Math` and `toString` (functions.yaml, Math).
+"""The `Math` module, and `toString()` for numbers, Booleans and null.
 
-Trap: Java rounds by adding one half and truncating, so negatives are off; see `_at_place`.
+Note: like Fauna, `Math.round` adds one half and then truncates toward zero, so negative numbers do
+not round to the nearest value. See `_round_to_precision`.
 """
 
 import math
@@ -29,46 +30,54 @@ from faunadb.model.values import INT_MAX, Long
 
 @getter("Math", "E", "Number")
 def e(rt: Runtime, this: Any) -> float:
+    """Return Euler's number, about 2.718."""
     return math.e
 
 
 @getter("Math", "PI", "Number")
 def pi(rt: Runtime, this: Any) -> float:
+    """Return pi, about 3.14159."""
     return math.pi
 
 
 @getter("Math", "NaN", "Number")
 def nan(rt: Runtime, this: Any) -> float:
+    """Return the floating-point value NaN (not a number)."""
     return math.nan
 
 
 @getter("Math", "Infinity", "Number")
 def infinity(rt: Runtime, this: Any) -> float:
+    """Return positive infinity."""
     return math.inf
 
 
 @method("Number#", "toString", "() => String")
 def number_to_string(rt: Runtime, this: Number) -> str:
+    """Return the number as a string."""
     return display(rt, this)
 
 
 @method("Boolean#", "toString", "() => String")
 def boolean_to_string(rt: Runtime, this: bool) -> str:
+    """Return "true" or "false"."""
     return "true" if this else "false"
 
 
 @method("Null#", "toString", "() => String")
 def null_to_string(rt: Runtime, this: None) -> str:
+    """Return the string "null"."""
     return "null"
 
 
 @method("Math", "abs", "(x: Number) => Number")
 def abs_(rt: Runtime, this: Any, x: Number) -> Number:
+    """Return the absolute value of `x`."""
     return absolute(x)
 
 
 def _ieee_call(run: Callable[..., float], *args: float) -> float:
-    """Evaluate where Python raises and Java answers NaN or Infinity."""
+    """Call a `math` function, returning NaN or infinity as Java does where Python raises."""
     try:
         return run(*args)
     except OverflowError:
@@ -86,51 +95,61 @@ def _sinh(x: float) -> float:
 
 @method("Math", "atan", "(x: Number) => Number")
 def atan(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the arctangent of `x` in radians."""
     return _ieee_call(math.atan, to_double(x))
 
 
 @method("Math", "cos", "(x: Number) => Number")
 def cos(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the cosine of an angle in radians."""
     return _ieee_call(math.cos, to_double(x))
 
 
 @method("Math", "cosh", "(x: Number) => Number")
 def cosh(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the hyperbolic cosine of `x`."""
     return _ieee_call(math.cosh, to_double(x))
 
 
 @method("Math", "exp", "(x: Number) => Number")
 def exp(rt: Runtime, this: Any, x: Number) -> float:
+    """Return e raised to the power `x`."""
     return _ieee_call(math.exp, to_double(x))
 
 
 @method("Math", "sin", "(x: Number) => Number")
 def sin(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the sine of an angle in radians."""
     return _ieee_call(math.sin, to_double(x))
 
 
 @method("Math", "sinh", "(x: Number) => Number")
 def sinh(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the hyperbolic sine of `x`."""
     return _ieee_call(_sinh, to_double(x))
 
 
 @method("Math", "tan", "(x: Number) => Number")
 def tan(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the tangent of an angle in radians."""
     return _ieee_call(math.tan, to_double(x))
 
 
 @method("Math", "tanh", "(x: Number) => Number")
 def tanh(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the hyperbolic tangent of `x`."""
     return _ieee_call(math.tanh, to_double(x))
 
 
 @method("Math", "degrees", "(x: Number) => Number")
 def degrees(rt: Runtime, this: Any, x: Number) -> float:
+    """Convert an angle from radians to degrees."""
     return _ieee_call(math.degrees, to_double(x))
 
 
 @method("Math", "radians", "(x: Number) => Number")
 def radians(rt: Runtime, this: Any, x: Number) -> float:
+    """Convert an angle from degrees to radians."""
     return _ieee_call(math.radians, to_double(x))
 
 
@@ -143,16 +162,19 @@ def _check_unit_range(x: Number) -> float:
 
 @method("Math", "acos", "(x: Number) => Number")
 def acos(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the arccosine in radians of `x`, which must be between -1 and 1."""
     return math.acos(_check_unit_range(x))
 
 
 @method("Math", "asin", "(x: Number) => Number")
 def asin(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the arcsine in radians of `x`, which must be between -1 and 1."""
     return math.asin(_check_unit_range(x))
 
 
 @method("Math", "hypot", "(x: Number, y: Number) => Number")
 def hypot(rt: Runtime, this: Any, x: Number, y: Number) -> float:
+    """Return the square root of the sum of the squares of `x` and `y`."""
     return math.hypot(to_double(x), to_double(y))
 
 
@@ -165,16 +187,19 @@ def _check_positive(x: Number) -> float:
 
 @method("Math", "log", "(x: Number) => Number")
 def log(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the natural logarithm of `x`, which must be positive."""
     return math.log(_check_positive(x))
 
 
 @method("Math", "log10", "(x: Number) => Number")
 def log10(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the base-10 logarithm of `x`, which must be positive."""
     return math.log10(_check_positive(x))
 
 
 @method("Math", "sqrt", "(x: Number) => Number")
 def sqrt(rt: Runtime, this: Any, x: Number) -> float:
+    """Return the square root of `x`, which must not be negative."""
     value = to_double(x)
     if value < 0.0 or (value == 0.0 and math.copysign(1.0, value) < 0):
         raise invalid_argument("x", "x must be nonnegative")
@@ -183,16 +208,19 @@ def sqrt(rt: Runtime, this: Any, x: Number) -> float:
 
 @method("Math", "pow", "(x: Number, power: Number) => Number")
 def pow_(rt: Runtime, this: Any, x: Number, power: Number) -> float:
+    """Return `x` raised to `power`, as a Double."""
     return float_power(to_double(x), to_double(power))
 
 
 @method("Math", "ceil", "(x: Number) => Number")
 def ceil(rt: Runtime, this: Any, x: Number) -> Number:
+    """Round `x` up to an integral value."""
     return _to_integral(x, math.ceil)
 
 
 @method("Math", "floor", "(x: Number) => Number")
 def floor(rt: Runtime, this: Any, x: Number) -> Number:
+    """Round `x` down to an integral value."""
     return _to_integral(x, math.floor)
 
 
@@ -204,16 +232,24 @@ def _to_integral(x: Number, run: Callable[[float], int]) -> Number:
 
 @method("Math", "round", "(x: Number, precision: Int) => Number")
 def round_(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
+    """Round `x` to `precision` decimal places.
+
+    Negative numbers are biased toward zero: `Math.round(-2.7, 0)` is -2.0.
+    """
     return _round_to_precision(x, precision, 0.5)
 
 
 @method("Math", "trunc", "(x: Number, precision: Int) => Number")
 def trunc(rt: Runtime, this: Any, x: Number, precision: int) -> Number:
+    """Truncate `x` toward zero to `precision` decimal places."""
     return _round_to_precision(x, precision, 0.0)
 
 
 def _round_to_precision(x: Number, precision: int, bias: float) -> Number:
-    """Add `bias` a unit of the place and cut; behind the point only the fraction is scaled."""
+    """Add `bias` units of the last retained digit, then truncate toward zero.
+
+    For a positive `precision`, only the fractional part is scaled.
+    """
     scale = float_power(10.0, float(precision))
     if precision > 0:
         return _round_fraction(x, min(scale, float(INT_MAX)), bias) if type(x) is float else Long(x)
@@ -230,6 +266,7 @@ def _round_fraction(x: float, scale: float, bias: float) -> float:
 
 @method("Math", "sign", "(x: Number) => Number")
 def sign(rt: Runtime, this: Any, x: Number) -> int:
+    """Return -1 if `x` is negative, 0 if it is zero and 1 if it is positive."""
     if type(x) is float:
         if math.isnan(x):
             return 1
@@ -239,11 +276,13 @@ def sign(rt: Runtime, this: Any, x: Number) -> int:
 
 @method("Math", "max", "(x: Number, y: Number) => Number")
 def max_(rt: Runtime, this: Any, x: Number, y: Number) -> Number:
+    """Return the greater of `x` and `y`."""
     return y if compare(rt, x, y) == -1 else x
 
 
 @method("Math", "min", "(x: Number, y: Number) => Number")
 def min_(rt: Runtime, this: Any, x: Number, y: Number) -> Number:
+    """Return the lesser of `x` and `y`."""
     return y if compare(rt, x, y) == 1 else x
 
 
@@ -252,7 +291,7 @@ def _items(rt: Runtime, numbers: Any) -> Any:
 
 
 def _total(rt: Runtime, numbers: Any) -> tuple[Number, int, bool]:
-    """Return (sum, count, whether all were integers)."""
+    """Return the sum, the count and whether all numbers were integers."""
     if isinstance(numbers, SetValue):
         rt.require_effect(READ, "`sum`")
     total: Number = 0
@@ -269,11 +308,17 @@ def _total(rt: Runtime, numbers: Any) -> tuple[Number, int, bool]:
 
 @method("Math", "sum", "(numbers: Array<Number>) => Number", "(numbers: Set<Number>) => Number")
 def sum_(rt: Runtime, this: Any, numbers: Any) -> Number:
+    """Return the sum of an array or set of numbers."""
     return _total(rt, numbers)[0]
 
 
 @method("Math", "mean", "(numbers: Array<Number>) => Number", "(numbers: Set<Number>) => Number")
 def mean(rt: Runtime, this: Any, numbers: Any) -> Number:
+    """Return the arithmetic mean of an array or set of numbers.
+
+    The mean of a set of integers is truncated to an integer. An empty array gives NaN, and an empty
+    set is an error.
+    """
     total, count, all_integers = _total(rt, numbers)
     if isinstance(numbers, SetValue):
         if count == 0:

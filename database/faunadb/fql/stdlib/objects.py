@@ -1,6 +1,7 @@
-"""`Object`, ids, bytes, functions and the global functions (functions.yaml).
+"""The `Object` module, the global functions, and members of IDs, bytes and function values.
 
-Trap: `Object.select` walks plain objects only; a document inside ends it in null.
+Note: `Object.select` and `Object.hasPath` descend through plain objects only. They treat a path
+that continues inside a document as absent.
 """
 
 import base64
@@ -29,7 +30,7 @@ Fields = dict[str, Any]
 
 
 def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
-    """Return the fields of an object or document; raises `invalid_argument` for modules."""
+    """Return the fields of an object or a readable document, or raise `invalid_argument`."""
     if type(value) is dict:
         rt.charge(len(value) >> 4)
         return value
@@ -44,21 +45,25 @@ def _object_fields(rt: Runtime, value: Any, name: str = "object") -> Fields:
 
 @method("Object", "keys", "(object: Object) => Array<String>", effect=READ)
 def keys(rt: Runtime, this: Any, value: Any) -> list[str]:
+    """Return the field names of an object or document."""
     return list(_object_fields(rt, value))
 
 
 @method("Object", "values", "(object: Object) => Array<A>", effect=READ)
 def values(rt: Runtime, this: Any, value: Any) -> list[Any]:
+    """Return the field values of an object or document."""
     return list(_object_fields(rt, value).values())
 
 
 @method("Object", "entries", "(object: Object) => Array<[String, A]>", effect=READ)
 def entries(rt: Runtime, this: Any, value: Any) -> list[Any]:
+    """Return a `[name, value]` pair for each field of an object or document."""
     return [[key, item] for key, item in _object_fields(rt, value).items()]
 
 
 @method("Object", "fromEntries", "(entries: Array<[String, A]>) => { *: A }")
 def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
+    """Build an object from an array of `[name, value]` pairs."""
     fields: Fields = {}
     for index, pair in enumerate(pairs):
         rt.charge(1)
@@ -85,6 +90,7 @@ def from_entries(rt: Runtime, this: Any, pairs: list[Any]) -> Fields:
 
 @method("Object", "assign", "(destination: Object, source: Object) => { *: Any }", effect=READ)
 def assign(rt: Runtime, this: Any, destination: Any, source: Any) -> Fields:
+    """Return a new object with the fields of both arguments, preferring those of `source`."""
     return _object_fields(rt, destination, "destination") | _object_fields(rt, source, "source")
 
 
@@ -103,17 +109,20 @@ def _follow_path(value: Any, path: list[Any]) -> Any:
 
 @method("Object", "select", "(object: Struct, path: Array<String>) => Any")
 def select(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> Any:
+    """Return the value at a path of field names in nested objects, or null if it is absent."""
     found = _follow_path(value, path)
     return None if found is _ABSENT else found
 
 
 @method("Object", "hasPath", "(object: Struct, path: Array<String>) => Boolean")
 def has_path(rt: Runtime, this: Any, value: Fields, path: list[Any]) -> bool:
+    """Return whether a path of field names exists in nested objects."""
     return _follow_path(value, path) is not _ABSENT
 
 
 @method("Object", "toString", "(object: Any) => String")
 def to_string(rt: Runtime, this: Any, value: Any) -> str:
+    """Return any value formatted as a string."""
     return display(rt, value)
 
 
@@ -122,6 +131,7 @@ def to_string(rt: Runtime, this: Any, value: Any) -> str:
 
 @method("ID", "()", "(id: String) => ID", "(id: Number) => ID")
 def make_id(rt: Runtime, this: Any, value: Any) -> Id:
+    """Convert an integer or a decimal string to a document ID."""
     found = coerce_id(value)
     if found is MISMATCH:
         raise QueryError("invalid_id", f"`{debug(rt, value)}` is not a valid ID.")
@@ -131,6 +141,7 @@ def make_id(rt: Runtime, this: Any, value: Any) -> Id:
 @method("Bytes", "()", "(encoded: String) => Bytes")
 @method("Bytes", "fromBase64", "(encoded: String) => Bytes")
 def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
+    """Decode a Base64 string into Bytes."""
     rt.charge(len(encoded) >> 6)
     try:
         return base64.b64decode(encoded + "=" * (-len(encoded) % 4), validate=True)
@@ -140,26 +151,31 @@ def make_bytes(rt: Runtime, this: Any, encoded: str) -> bytes:
 
 @method("Bytes#", "toBase64", "() => String")
 def to_base64(rt: Runtime, this: bytes) -> str:
+    """Return the bytes encoded as a Base64 string."""
     return base64.b64encode(this).decode()
 
 
 @method("ID#", "toString", "() => String")
 def id_to_string(rt: Runtime, this: Id) -> str:
+    """Return the ID as a decimal string."""
     return display(rt, this)
 
 
 @method("UUID#", "toString", "() => String")
 def uuid_to_string(rt: Runtime, this: Any) -> str:
+    """Return the UUID in its hyphenated hexadecimal form."""
     return display(rt, this)
 
 
 @method("Bytes#", "toString", "() => String")
 def bytes_to_string(rt: Runtime, this: bytes) -> str:
+    """Return the bytes encoded as a Base64 string, like `toBase64()`."""
     return display(rt, this)
 
 
 @method("SetCursor#", "toString", "() => String")
 def cursor_to_string(rt: Runtime, this: Any) -> str:
+    """Return the cursor as a string that `Set.paginate()` accepts."""
     return display(rt, this)
 
 
@@ -167,11 +183,13 @@ def cursor_to_string(rt: Runtime, this: Any) -> str:
 @method("Collection#", "toString", "() => String")
 @method("EventSource#", "toString", "() => String")
 def debug_string(rt: Runtime, this: Any) -> str:
+    """Return a short description of the value, such as the name of a collection."""
     return debug(rt, this)
 
 
 @getter("Function#", "definition", "FunctionDef | Null")
 def function_definition(rt: Runtime, this: Any) -> Any:
+    """Return the definition document of a user-defined function, or null for other functions."""
     definition = getattr(this, "definition", None)
     return (
         None if definition is None else Doc(2, definition.id, rt.explicit_at, name=definition.name)
@@ -183,17 +201,20 @@ def function_definition(rt: Runtime, this: Any) -> Any:
 
 @method("", "abort", "(return: Any) => Never")
 def abort(rt: Runtime, this: Any, value: Any) -> Any:
+    """Stop the query, discard its writes and return the given value in an `abort` error."""
     raise QueryError("abort", "Query aborted.", abort=materialize(rt, value))
 
 
 @method("", "dbg", "(value: A) => A")
 def dbg(rt: Runtime, this: Any, value: Any) -> Any:
+    """Add `value` and its source location to the query summary, and return `value`."""
     _append_log(rt, checked_string(rt, debug(rt, value)), long=True)
     return value
 
 
 @method("", "log", "(args: ...Any) => Null")
 def log(rt: Runtime, this: Any, *args: Any) -> None:
+    """Add a line with the arguments, separated by spaces, to the query summary."""
     _append_log(
         rt, checked_string(rt, " ".join([display(rt, value) for value in args])), long=False
     )
@@ -203,7 +224,7 @@ LOG_LINES_MAX = 10_000
 
 
 def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
-    """Add to the summary; the calling node fills in the place."""
+    """Add an entry to the query log. The compiled call fills in its location afterwards."""
     rt.charge(4)
     if len(rt.log) >= LOG_LINES_MAX:
         raise OverBudget
@@ -212,20 +233,24 @@ def _append_log(rt: Runtime, text: str, *, long: bool) -> None:
 
 @method("", "newId", "() => ID", effect=OBSERVATION)
 def new_id(rt: Runtime, this: Any) -> Id:
+    """Generate a new unique ID."""
     return Id(rt.view.new_id())
 
 
 @method("", "asc", "(accessor: (A => Any)) => { asc: A => Any }")
 def asc(rt: Runtime, this: Any, accessor: Any) -> Fields:
+    """Mark an accessor as ascending for `order()`."""
     return {"asc": accessor}
 
 
 @method("", "desc", "(accessor: (A => Any)) => { desc: A => Any }")
 def desc(rt: Runtime, this: Any, accessor: Any) -> Fields:
+    """Mark an accessor as descending for `order()`."""
     return {"desc": accessor}
 
 
 def _module_string(rt: Runtime, this: Module) -> str:
+    """Return the name of the system collection."""
     return this.name
 
 

@@ -1,9 +1,10 @@
-"""Functions of strings that take a regular expression (functions.yaml, String#).
+"""String methods that take a regular expression.
 
-The dialect is Java's, the engine Python's: see `javaregex`.
+Patterns use Java's syntax, and `java_regex` translates them for Python's `re` module.
 
-Trap: a pattern can take exponential time and cannot be interrupted, so a match is never run on
-the event loop: it costs more steps than a query gets there, and a worker can be killed.
+Note: a match can take exponential time and cannot be interrupted, so it must never run on the event
+loop. Each search charges more steps than the event loop's budget, which moves the query to a worker
+process that can be killed.
 """
 
 import re
@@ -22,7 +23,7 @@ PATTERN_CHARS_MAX = 4096
 
 
 class Pattern:
-    """A compiled pattern; one that begins with `\\G` matches only where the search begins."""
+    r"""A compiled pattern. If it starts with `\G`, it matches only at the start of a search."""
 
     __slots__ = ("search",)
 
@@ -32,21 +33,23 @@ class Pattern:
 
 @lru_cache(512)
 def compile_pattern(pattern: str) -> Pattern:
-    """Translate and compile; raises `invalid_regex`."""
+    """Translate and compile a pattern, or raise `QueryError` if it is invalid or unsupported."""
     if len(pattern) > PATTERN_CHARS_MAX:
-        raise invalid_argument("regex", f"longer than {PATTERN_CHARS_MAX} characters")
+        raise invalid_argument(
+            "regex", f"has {len(pattern)} characters, but the limit is {PATTERN_CHARS_MAX}"
+        )
     translated = translate(pattern)
     try:
         return Pattern(re.compile(translated.text, re.ASCII), contiguous=translated.contiguous)
     except (re.error, RecursionError, OverflowError) as error:
         text = str(getattr(error, "msg", "Pattern too complex"))
         if text.startswith("look-behind"):
-            raise not_supported("A look-behind of changing width") from None
+            raise not_supported("A variable-length look-behind") from None
         raise invalid_regex(text[:1].upper() + text[1:], len(pattern)) from None
 
 
 def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
-    """Yield all matches as Java does: behind an empty one the search goes on a character later."""
+    """Yield all matches. As in Java, the search advances one character after an empty match."""
     at = 0
     while at <= len(text) and (found := pattern.search(text, at)) is not None:
         yield found
@@ -54,17 +57,18 @@ def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:
 
 
 def _charge_search(rt: Runtime, text: str) -> None:
-    """Pay enough that no match runs on the event loop."""
+    """Charge enough steps to keep the search off the event loop."""
     rt.charge(STEPS_OFF_LOOP + len(text))
 
 
 def _charge_next_search(rt: Runtime, text: str) -> None:
-    """Pay for one more search and for cutting the text that is left: a worker has it by now."""
+    """Charge for a further search and for copying the remaining text, once on a worker."""
     rt.charge(8 + (len(text) >> 10))
 
 
 @method("String#", "includesRegex", "(regex: String) => Boolean")
 def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
+    """Return whether the regular expression matches anywhere in the string."""
     _charge_search(rt, this)
     return compile_pattern(regex).search(this) is not None
 
@@ -76,6 +80,7 @@ def includes_regex(rt: Runtime, this: str, regex: str) -> bool:
     "(regex: String, start: Int) => Number | Null",
 )
 def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None) -> int | None:
+    """Return the index of the first match at or after `start`, or null."""
     _charge_search(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
@@ -85,12 +90,14 @@ def index_of_regex(rt: Runtime, this: str, regex: str, start: int | None = None)
 
 @method("String#", "matches", "(regex: String) => Array<String>")
 def matches(rt: Runtime, this: str, regex: str) -> list[str]:
+    """Return all substrings that match the regular expression."""
     _charge_search(rt, this)
     return [found[0] for found in _find_all(compile_pattern(regex), this)]
 
 
 @method("String#", "matchIndexes", "(regex: String) => Array<[Number, String]>")
 def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
+    """Return an `[index, substring]` pair for each match of the regular expression."""
     _charge_search(rt, this)
     return [[found.start(), found[0]] for found in _find_all(compile_pattern(regex), this)]
 
@@ -102,6 +109,7 @@ def match_indexes(rt: Runtime, this: str, regex: str) -> list[list[object]]:
     "(regex: String, replacement: String, amount: Int) => String",
 )
 def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: int = 1) -> str:
+    """Replace the first match, or the first `amount` matches, with a literal string."""
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
     return _replace(rt, this, regex, replacement, amount)
@@ -109,11 +117,15 @@ def replace_regex(rt: Runtime, this: str, regex: str, replacement: str, amount: 
 
 @method("String#", "replaceAllRegex", "(pattern: String, replacement: String) => String")
 def replace_all_regex(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
+    """Replace every match of the regular expression with a literal string."""
     return _replace(rt, this, pattern, replacement, None)
 
 
 def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int | None) -> str:
-    """Each match is searched in the text that is left; one of no length does not advance."""
+    """Replace `amount` matches, or all if it is None.
+
+    Each search starts afresh on the remaining text, so an empty match does not advance.
+    """
     parts: list[str] = []
     size = 0
     _charge_search(rt, text)
@@ -126,7 +138,7 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
         if not found[0] and not found.start():
             if amount is None:
                 if not replacement:
-                    raise invalid_argument("pattern", "an empty match never stops matching")
+                    raise invalid_argument("pattern", "must not match the empty string")
                 raise too_large(
                     f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}"
                 )
@@ -141,6 +153,7 @@ def _replace(rt: Runtime, text: str, regex: str, replacement: str, amount: int |
 
 @method("String#", "splitRegex", "(regex: String) => Array<String>")
 def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
+    """Split the string at each match of the regular expression."""
     _charge_search(rt, this)
     pattern = compile_pattern(regex)
     parts: list[str] = []
@@ -154,9 +167,9 @@ def split_regex(rt: Runtime, this: str, regex: str) -> list[str]:
             parts.append(text[: found.start()])
             text = text[found.end() :]
             continue
-        first, *rest = utf16_units(text[0])  # a match of no length cuts one unit off
+        first, *rest = utf16_units(text[0])  # An empty match splits off one UTF-16 code unit.
         parts.append(first)
         text = "".join(rest) + text[1:]
         if len(text) == 1 and text <= "\uffff":
-            break  # and leaves the last one alone
+            break  # The last code unit becomes the final part.
     return [*parts, text]

@@ -1,7 +1,9 @@
-"""Definitions and secrets: `Collection`, `Function`, `Role`, `Database`, `Key`, `Token`,
-`Credential`, `AccessProvider`, `Query` and `FQL.Schema` (functions.yaml).
+"""Built-in members of the system collections, of `Query` and of `FQL.Schema`.
 
-Trap: what is created here is not visible by name before the next query.
+The system collections are `Collection`, `Function`, `Role`, `Database`, `AccessProvider`, `Key`,
+`Token` and `Credential`.
+
+Note: a new collection or function becomes available as a global name only in the next query.
 """
 
 from collections.abc import Iterator
@@ -41,11 +43,16 @@ from faunadb.model.values import Ref, Time, replace_surrogates
 
 
 def _create(rt: Runtime, this: Module, data: dict[str, Any]) -> Doc:
+    """Create a document in this system collection from `data` and return it."""
     return system_collections.create(rt, SYSTEM_BY_NAME[this.name], data)
 
 
 def _by_name(rt: Runtime, this: Module, name: str) -> Doc:
-    """Refer to what has the name now, whatever it will be called; or to nothing for good."""
+    """Return a reference to the definition called `name`, which may not exist.
+
+    The name is resolved once. The reference follows a later rename, and a reference to a missing
+    definition stays missing.
+    """
     doc = Doc(SYSTEM_BY_NAME[this.name], 0, rt.explicit_at, name=replace_surrogates(name))
     if lookup(rt, doc) is None:
         doc.id = -1
@@ -53,19 +60,23 @@ def _by_name(rt: Runtime, this: Module, name: str) -> Doc:
 
 
 def _by_id(rt: Runtime, this: Module, doc_id: int) -> Doc:
+    """Return a reference to the document with this ID, which may not exist."""
     return Doc(SYSTEM_BY_NAME[this.name], doc_id, rt.explicit_at)
 
 
 def _all(rt: Runtime, this: Module, *bounds: Any) -> SetValue:
+    """Return the set of all documents in this system collection, optionally within a range."""
     return all_documents(rt, SYSTEM_BY_NAME[this.name], *bounds)
 
 
 def _where(rt: Runtime, this: Module, predicate: Any) -> SetValue:
+    """Return the set of documents in this system collection for which the predicate is true."""
     source = _all(rt, this)
     return WhereSet(source, predicate, rt.explicit_at, source.size)
 
 
 def _first_where(rt: Runtime, this: Module, predicate: Any) -> Any:
+    """Return the first document for which the predicate is true, or null."""
     for item in iterate(rt, _all(rt, this)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
@@ -93,11 +104,12 @@ declare("Definition#", "name", "String", "Return the name of the definition.")
 
 @method("Collection", "()", "(collection: String) => Any")
 def collection(rt: Runtime, this: Module, name: str) -> Any:
+    """Return the user collection with the given name or alias."""
     found = rt.schema.names.get(name)
     value = None if found is None else global_value(rt, name)
     if isinstance(value, Collection):
         return value
-    for definition in rt.schema.collections.values():  # named like a built-in
+    for definition in rt.schema.collections.values():  # A built-in shadows the name.
         if name in (definition.name, definition.alias):
             return Collection(definition.id, name)
     hints: tuple[str, ...] = ()
@@ -110,6 +122,7 @@ def collection(rt: Runtime, this: Module, name: str) -> Any:
 
 @method("Function", "()", "(function: String) => Any")
 def function(rt: Runtime, this: Module, name: str) -> Any:
+    """Return the user-defined function with the given name or alias."""
     for definition in rt.schema.functions.values():
         if name in (definition.name, definition.alias):
             return UserFunction(definition, name)
@@ -121,11 +134,13 @@ def function(rt: Runtime, this: Module, name: str) -> Any:
 
 @getter("Collection", "Deleted", "Any", hidden=True)
 def deleted(rt: Runtime, this: Module) -> Module:
+    """Return the value that `coll` has in a reference whose collection was deleted."""
     return DELETED_COLLECTION
 
 
 @method("FQL.Schema", "defForIdentifier", "(ident: String) => Any", effect=READ)
 def def_for_identifier(rt: Runtime, this: Module, ident: str) -> Any:
+    """Return the definition of the collection or function with this name or alias, or null."""
     for coll in (SystemCollection.COLLECTION, SystemCollection.FUNCTION):
         for document in rt.view.scan(coll):
             rt.charge(1)
@@ -159,7 +174,7 @@ for _name in ("Key#", "Token#"):
 def _secrets_by_document(
     rt: Runtime, secrets: CollectionDefinition, document: Doc
 ) -> Iterator[Doc]:
-    """Yield the tokens or credentials of a document, readable or not."""
+    """Yield the tokens or credentials of an identity document, without checking privileges."""
     (index,) = secrets.indexes
     owner = Ref(document.coll, document.id)
     for entry in rt.view.scan_index(index, secrets.id, [owner], at=rt.at):
@@ -169,18 +184,21 @@ def _secrets_by_document(
 
 @method("Token", "byDocument", "(document: Doc) => Set<Token>", effect=READ)
 def tokens_by_document(rt: Runtime, this: Module, document: Doc) -> SetValue:
+    """Return the set of tokens that belong to an identity document."""
     found = _secrets_by_document(rt, TOKENS, document)
     return ArraySet([doc for doc in found if read(rt, doc) is not None])
 
 
 @method("Credential", "byDocument", "(document: Doc) => Ref<Credential>", effect=READ)
 def credential_by_document(rt: Runtime, this: Module, document: Doc) -> Doc:
+    """Return a reference to the credential of an identity document, which may not exist."""
     found = _secrets_by_document(rt, CREDENTIALS, document)
     return next(found, Doc(SystemCollection.CREDENTIAL, -1, rt.explicit_at))
 
 
 @method("Credential#", "verify", "(secret: String) => Boolean", effect=READ)
 def verify(rt: Runtime, this: Doc, secret: str) -> bool:
+    """Return whether `secret` matches the credential's password."""
     document = read_existing(rt, this, "verify")
     rt.charge(system_collections.PASSWORD_STEPS)
     return password_matches(secret, document.data.get("password_hash"))
@@ -194,6 +212,7 @@ def verify(rt: Runtime, this: Doc, secret: str) -> bool:
     effect=WRITE,
 )
 def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
+    """Check the password and create a token for the credential's document, expiring at `ttl`."""
     if not verify(rt, this, secret):
         raise QueryError("invalid_secret", "Provided secret did not match.")
     owner = read_existing(rt, this, "login").data["document"]
@@ -203,12 +222,14 @@ def login(rt: Runtime, this: Doc, secret: str, ttl: Time | None = None) -> Doc:
 
 @method("Query", "identity", "() => { *: Any } | Null")
 def identity(rt: Runtime, this: Module) -> Any:
+    """Return the identity document of the caller's token, or null if there is none."""
     found = rt.context.identity
     return None if found is None else Doc(found.coll, found.id)
 
 
 @method("Query", "token", "() => Any")
 def token(rt: Runtime, this: Module) -> Any:
+    """Return the caller's token document or JWT payload, or null for a key."""
     found = rt.context.token
     if rt.context.payload is not None:
         return rt.context.payload
@@ -217,11 +238,13 @@ def token(rt: Runtime, this: Module) -> Any:
 
 @method("Query", "isEnvTypechecked", "() => Boolean")
 def is_env_typechecked(rt: Runtime, this: Module) -> bool:
+    """Return whether type checking is enabled for the current database."""
     return rt.context.typechecked
 
 
 @method("Query", "isEnvProtected", "() => Boolean")
 def is_env_protected(rt: Runtime, this: Module) -> bool:
+    """Return whether the current database is in protected mode, which needs the `admin` role."""
     if rt.context.role != "admin":
         raise permission_denied()
     return rt.context.protected

@@ -1,9 +1,10 @@
-"""Sets and what makes them: `Set.sequence`, `map`, `where`, `paginate` (functions.yaml, Set#).
+"""Built-in members of sets and of the `Set` module.
 
-Lazy functions give a new set; the others read. Callbacks of the lazy ones may not write, those
-of `forEach`, `fold`, `any` and their kin may.
+Lazy methods, such as `map` and `where`, return a new set without reading anything, and their
+callbacks must not write. Eager methods read the set. The callbacks of `forEach`, `fold`, `reduce`,
+`aggregate`, `any` and `every` may write.
 
-Trap: the page size survives everything but `concat`.
+Note: a derived set inherits the page size of its source, except for the result of `concat`.
 """
 
 from collections.abc import Iterator
@@ -45,11 +46,13 @@ register_instance("Set#", *SETS.values())
 
 @method("Set", "single", "(element: A) => Set<A>")
 def single(rt: Runtime, this: Any, element: Any) -> SetValue:
+    """Return a set that contains only `element`."""
     return SingleSet(element)
 
 
 @method("Set", "sequence", "(from: Int, until: Int) => Set<Number>")
 def sequence(rt: Runtime, this: Any, start: int, until: int) -> SetValue:
+    """Return the set of integers from `from` up to but not including `until`."""
     return SequenceSet(start, until)
 
 
@@ -61,6 +64,7 @@ def sequence(rt: Runtime, this: Any, start: int, until: int) -> SetValue:
     effect=READ,
 )
 def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None) -> Any:
+    """Return the page that an `after` cursor points to, optionally with a different page size."""
     requested_size = None if size is None else _checked_page_size(size)
     if type(cursor) is Cursor:
         cursor = cursor.text
@@ -72,7 +76,7 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
     saved = rt.at, rt.base_at
     if snapshot is not None and snapshot != rt.view.snapshot_ts:
         rt.at = rt.base_at = snapshot
-    elif snapshot is not None and rt.writes:  # made by this query, before it wrote anything
+    elif snapshot is not None and rt.writes:  # This query created the cursor before it wrote.
         source = freeze_order_at(rt, source, snapshot - 1)
     try:
         return page_object(rt, source, size, position)
@@ -81,7 +85,7 @@ def paginate_cursor(rt: Runtime, this: Any, cursor: Any, size: int | None = None
 
 
 def _check_index_privileges(rt: Runtime, source: SetValue) -> None:
-    """Raise `permission_denied` as the call of an index would: a cursor gives no rights."""
+    """Raise `permission_denied` as an index lookup would, because a cursor grants no access."""
     if type(source) is IndexSet:
         authorize_list(rt, source.coll)
     for part in ("source", "first", "second"):
@@ -91,7 +95,7 @@ def _check_index_privileges(rt: Runtime, source: SetValue) -> None:
 
 
 def _checked_page_size(size: int) -> int:
-    """Return a page size; raises `invalid_bounds`."""
+    """Return `size`, or raise `invalid_bounds` if it is not a valid page size."""
     if not 1 <= size <= PAGE_SIZE_MAX:
         raise QueryError(
             "invalid_bounds",
@@ -101,7 +105,7 @@ def _checked_page_size(size: int) -> int:
 
 
 def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict[str, Any]:
-    """Read one page as a plain object; `after` is absent on the last."""
+    """Read one page as an object with `data` and, unless it is the last page, `after`."""
     items, next_position = page(rt, source, size, position)
     result: dict[str, Any] = {"data": items}
     if next_position is not None:
@@ -117,41 +121,49 @@ def page_object(rt: Runtime, source: SetValue, size: int, position: Any) -> dict
     effect=READ,
 )
 def paginate(rt: Runtime, this: SetValue, size: int | None = None) -> dict[str, Any]:
+    """Return the first page as an object with `data` and, if more follows, an `after` cursor."""
     return page_object(rt, this, this.size if size is None else _checked_page_size(size), None)
 
 
 @method("Set#", "pageSize", "(size: Int) => Set<A>")
 def page_size(rt: Runtime, this: SetValue, size: int) -> SetValue:
+    """Return the same set with a page size between 1 and 16,000 instead of the default 16."""
     return replace(this, size=_checked_page_size(size))  # type: ignore[type-var]
 
 
 @method("Set#", "where", "(predicate/pred: (A => Boolean | Null)) => Set<A>")
 def where(rt: Runtime, this: SetValue, predicate: Any) -> SetValue:
+    """Return the set of elements for which the predicate is true."""
     return WhereSet(this, predicate, rt.explicit_at, this.size)
 
 
 @method("Set#", "map", "(mapper: (A => B)) => Set<B>")
 def map_(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
+    """Return the set of results of applying `mapper`, which must not write, to each element."""
     return MapSet(this, mapper, rt.explicit_at, this.size)
 
 
 @method("Set#", "flatMap", "(mapper: (A => Set<B>)) => Set<B>")
 def flat_map(rt: Runtime, this: SetValue, mapper: Any) -> SetValue:
+    """Apply `mapper` to each element and concatenate the sets that it returns."""
     return FlatMapSet(this, mapper, backward=False, at=rt.explicit_at, size=this.size)
 
 
 @method("Set#", "distinct", "() => Set<A>")
 def distinct(rt: Runtime, this: SetValue) -> SetValue:
+    """Return the set without duplicates, for a set of at most 16,000 elements."""
     return DistinctSet(this, rt.explicit_at, this.size)
 
 
 @method("Set#", "drop", "(amount: Int) => Set<A>")
 def drop(rt: Runtime, this: SetValue, amount: int) -> SetValue:
+    """Return the set without its first `amount` elements."""
     return DropSet(this, amount, rt.explicit_at, this.size)
 
 
 @method("Set#", "take", "(limit: Int) => Set<A>")
 def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
+    """Return the set of the first `limit` elements."""
     if limit < 0:
         raise query_error(
             "invalid_bounds", f"expected `limit` to be greater than 0, received {limit}"
@@ -161,66 +173,82 @@ def take(rt: Runtime, this: SetValue, limit: int) -> SetValue:
 
 @method("Set#", "order", "(ordering: ...Any) => Set<A>")
 def order(rt: Runtime, this: SetValue, *orderings: Any) -> SetValue:
+    """Sort a set of at most 16,000 elements by the given accessors, or by value without any.
+
+    Wrap an accessor in `desc()` for descending order. Use an index to order a larger set.
+    """
     return OrderSet(this, parse_orderings(rt, orderings), rt.explicit_at, this.size)
 
 
 @method("Set#", "reverse", "() => Set<A>")
 def reverse(rt: Runtime, this: SetValue) -> SetValue:
+    """Return the set in reverse order."""
     return this.reverse()
 
 
 @method("Set#", "concat", "(other: Set<B>) => Set<A | B>")
 def concat(rt: Runtime, this: SetValue, other: SetValue) -> SetValue:
+    """Return the set of the elements of this set followed by those of `other`."""
     return ConcatSet(this, other)
 
 
 @method("Set#", "toSet", "() => Set<A>")
 def to_set(rt: Runtime, this: SetValue) -> SetValue:
+    """Return the set itself."""
     return this
 
 
 @method("Set#", "toArray", "() => Array<A>", effect=READ)
 def to_array(rt: Runtime, this: SetValue) -> list[Any]:
+    """Read a set of at most 16,000 elements into an array."""
     return read_all(rt, this)
 
 
 @method("Set#", "toString", "() => String")
 def to_string(rt: Runtime, this: SetValue) -> str:
+    """Return the string "[set]" without reading the set."""
     return "[set]"
 
 
 @method("Set#", "first", "() => A | Null", effect=READ)
 def first(rt: Runtime, this: SetValue) -> Any:
+    """Return the first element, or null if the set is empty."""
     return next(iterate(rt, this), None)
 
 
 @method("Set#", "last", "() => A | Null", effect=READ)
 def last(rt: Runtime, this: SetValue) -> Any:
+    """Return the last element, or null if the set is empty."""
     return next(iterate(rt, this.reverse()), None)
 
 
 @method("Set#", "isEmpty", "() => Boolean", effect=READ)
 def is_empty(rt: Runtime, this: SetValue) -> bool:
+    """Return whether the set has no elements."""
     return next(this.elements(rt, None), None) is None
 
 
 @method("Set#", "nonEmpty", "() => Boolean", effect=READ)
 def non_empty(rt: Runtime, this: SetValue) -> bool:
+    """Return whether the set has at least one element."""
     return not is_empty(rt, this)
 
 
 @method("Set#", "count", "() => Number", effect=READ)
 def count(rt: Runtime, this: SetValue) -> int:
+    """Return the number of elements, by reading the entire set."""
     return sum(1 for _ in iterate(rt, this))
 
 
 @method("Set#", "includes", "(element: A) => Boolean", effect=READ)
 def includes(rt: Runtime, this: SetValue, element: Any) -> bool:
+    """Return whether the set contains `element`."""
     return any(structurally_equal(rt, item, element) for item in iterate(rt, this))
 
 
 @method("Set#", "firstWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
+    """Return the first element for which the predicate is true, or null."""
     for item in iterate(rt, this):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
@@ -229,6 +257,7 @@ def first_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 
 @method("Set#", "lastWhere", "(predicate/pred: (A => Boolean | Null)) => A | Null", effect=READ)
 def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
+    """Return the last element that satisfies the predicate, or null, in a set of at most 16,000."""
     for item in reversed(read_all(rt, this)):
         if set_predicate_holds(rt, predicate, item, rt.explicit_at):
             return item
@@ -237,6 +266,7 @@ def last_where(rt: Runtime, this: SetValue, predicate: Any) -> Any:
 
 @method("Set#", "any", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
 def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
+    """Return whether the predicate is true for at least one element."""
     return any(
         predicate_result(call_value(rt, predicate, (item,)))
         for items in pages(rt, this, 256)
@@ -246,6 +276,7 @@ def any_(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
 @method("Set#", "every", "(predicate: (A => Boolean | Null)) => Boolean", effect=READ)
 def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
+    """Return whether the predicate is true for all elements."""
     return all(
         predicate_result(call_value(rt, predicate, (item,)))
         for items in pages(rt, this, 256)
@@ -255,6 +286,7 @@ def every(rt: Runtime, this: SetValue, predicate: Any) -> bool:
 
 @method("Set#", "fold", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
+    """Reduce the elements from first to last to one value, starting from `seed`."""
     for items in pages(rt, this):
         for item in items:
             seed = call_value(rt, reducer, (seed, item))
@@ -262,7 +294,7 @@ def fold(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
 
 
 def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[list[Any]]:
-    """Yield the whole set in pages, so that a callback's writes do not disturb the reading."""
+    """Yield all elements in pages, so that a callback never writes while a scan is open."""
     position = None
     while True:
         items, position = page(rt, source, size, position)
@@ -273,11 +305,13 @@ def pages(rt: Runtime, source: SetValue, size: int = PAGE_SIZE_MAX) -> Iterator[
 
 @method("Set#", "foldRight", "(seed: B, reducer: (B, A) => B) => B", effect=READ)
 def fold_right(rt: Runtime, this: SetValue, seed: Any, reducer: Any) -> Any:
+    """Reduce the elements from last to first to one value, starting from `seed`."""
     return fold(rt, this.reverse(), seed, reducer)
 
 
 @method("Set#", "reduce", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
+    """Reduce the elements from first to last to one value, or return null if there are none."""
     accumulated: Any = None
     started = False
     for items in pages(rt, this):
@@ -289,11 +323,16 @@ def reduce(rt: Runtime, this: SetValue, reducer: Any) -> Any:
 
 @method("Set#", "reduceRight", "(reducer: (A, A) => A) => A | Null", effect=READ)
 def reduce_right(rt: Runtime, this: SetValue, reducer: Any) -> Any:
+    """Reduce the elements from last to first to one value, or return null if there are none."""
     return reduce(rt, this.reverse(), reducer)
 
 
 @method("Set#", "aggregate", "(seed: A, combiner: (A, A) => A) => A", effect=READ)
 def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
+    """Combine the elements and `seed` into one value with an associative function.
+
+    The elements are combined pairwise, not from left to right.
+    """
     for items in pages(rt, this):
         if items:
             seed = call_value(rt, combiner, (combine_pairwise(rt, items, combiner), seed))
@@ -302,6 +341,7 @@ def aggregate(rt: Runtime, this: SetValue, seed: Any, combiner: Any) -> Any:
 
 @method("Set#", "forEach", "(callback/func: (A => Any)) => Null", effect=READ)
 def for_each(rt: Runtime, this: SetValue, callback: Any) -> None:
+    """Call `callback` on each element for its side effects and return null."""
     for items in pages(rt, this):
         for item in items:
             call_value(rt, callback, (item,))

@@ -1,6 +1,9 @@
-"""Strings, by code point (functions.yaml, String#).
+"""Built-in members of strings, except for those that take a regular expression.
 
-Trap: `split("")` alone cuts UTF-16 units; an empty pattern never advances in `replaceAll`.
+Lengths and indexes count Unicode code points.
+
+Note: `split("")` is the exception, and splits into UTF-16 code units. An empty pattern matches at
+the start of the string repeatedly, so `replaceAll` fails on it.
 """
 
 import unicodedata
@@ -18,7 +21,7 @@ from faunadb.model.values import INT_MAX, INT_MIN, LONG_MAX, LONG_MIN, Long
 
 
 def _charge_scan(rt: Runtime, text: str) -> None:
-    """Pay for looking through a text."""
+    """Charge for one scan of `text`."""
     if len(text) > 64:
         rt.charge(len(text) >> 6)
 
@@ -29,11 +32,13 @@ declare("String#", "[]", "(index: Int) => String", "Return the character at `ind
 
 @getter("String#", "length", "Number")
 def length(rt: Runtime, this: str) -> int:
+    """Return the number of characters (Unicode code points)."""
     return len(this)
 
 
 @method("String#", "at", "(index: Int) => String")
 def at(rt: Runtime, this: str, index: int) -> str:
+    """Return the character at the zero-based `index`, or fail if it is out of bounds."""
     if not 0 <= index < len(this):
         raise out_of_bounds(index, len(this))
     return this[index]
@@ -41,21 +46,25 @@ def at(rt: Runtime, this: str, index: int) -> str:
 
 @method("String#", "concat", "(other: String) => String")
 def concat(rt: Runtime, this: str, other: str) -> str:
+    """Return this string followed by `other`."""
     return concatenate(rt, this, other)
 
 
 @method("String#", "endsWith", "(suffix: String) => Boolean")
 def ends_with(rt: Runtime, this: str, suffix: str) -> bool:
+    """Return whether the string ends with `suffix`."""
     return this.endswith(suffix)
 
 
 @method("String#", "startsWith", "(prefix: String) => Boolean")
 def starts_with(rt: Runtime, this: str, prefix: str) -> bool:
+    """Return whether the string starts with `prefix`."""
     return this.startswith(prefix)
 
 
 @method("String#", "includes", "(pattern: String) => Boolean")
 def includes(rt: Runtime, this: str, pattern: str) -> bool:
+    """Return whether the string contains `pattern`."""
     _charge_scan(rt, this)
     return pattern in this
 
@@ -67,6 +76,7 @@ def includes(rt: Runtime, this: str, pattern: str) -> bool:
     "(pattern: String, start: Int) => Number | Null",
 )
 def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> int | None:
+    """Return the index of the first occurrence of `pattern` at or after `start`, or null."""
     _charge_scan(rt, this)
     if start is not None and not 0 <= start < len(this):
         raise out_of_bounds(start, len(this))
@@ -81,16 +91,18 @@ def index_of(rt: Runtime, this: str, pattern: str, start: int | None = None) -> 
     "(pattern: String, end: Int) => Number | Null",
 )
 def last_index_of(rt: Runtime, this: str, pattern: str, end: int | None = None) -> int | None:
+    """Return the index of the last occurrence of `pattern` at or before `end`, or null."""
     _charge_scan(rt, this)
     if end is not None and not 0 <= end < len(this):
         raise out_of_bounds(end, len(this))
     searched = this if end is None else this[: end + len(pattern)]
-    position = searched[::-1].find(pattern[::-1])  # `rfind` may take quadratic time
+    position = searched[::-1].find(pattern[::-1])  # `rfind` can take quadratic time.
     return None if position < 0 else len(searched) - position - len(pattern)
 
 
 @method("String#", "insert", "(index: Int, other: String) => String")
 def insert(rt: Runtime, this: str, index: int, other: str) -> str:
+    """Return the string with `other` inserted at `index`."""
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
     return checked_string(rt, this[:index] + other + this[index:])
@@ -103,10 +115,11 @@ def insert(rt: Runtime, this: str, index: int, other: str) -> str:
     "(pattern: String, replacement: String, amount: Int) => String",
 )
 def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int = 1) -> str:
+    """Replace the first occurrence of `pattern`, or the first `amount` occurrences."""
     if amount < 1:
         raise invalid_argument("count", "must be greater than or equal to 1")
     _charge_scan(rt, this)
-    if not pattern:  # matches at the start again and again
+    if not pattern:  # An empty pattern matches at the start every time.
         _check_result_size(rt, len(this), len(replacement), amount)
         return checked_string(rt, replacement * amount + this)
     _check_result_size(rt, len(this), len(replacement), min(amount, this.count(pattern)))
@@ -115,17 +128,18 @@ def replace(rt: Runtime, this: str, pattern: str, replacement: str, amount: int 
 
 @method("String#", "replaceAll", "(pattern: String, replacement: String) => String")
 def replace_all(rt: Runtime, this: str, pattern: str, replacement: str) -> str:
+    """Replace every occurrence of `pattern`."""
     _charge_scan(rt, this)
     if not pattern:
         if not replacement:
-            raise invalid_argument("pattern", "an empty pattern never stops matching")
+            raise invalid_argument("pattern", "must not be empty")
         raise too_large(f"string size {STRING_UNITS_MAX + 1} exceeds limit {STRING_UNITS_MAX}")
     _check_result_size(rt, len(this), len(replacement), this.count(pattern))
     return checked_string(rt, this.replace(pattern, replacement))
 
 
 def _check_result_size(rt: Runtime, length: int, part: int, times: int) -> None:
-    """Refuse a result that is too long before it is built."""
+    """Charge for inserting `part` characters `times` times, or raise `value_too_large`."""
     if part * times > STRING_UNITS_MAX:
         raise too_large(f"string size {part * times} exceeds limit {STRING_UNITS_MAX}")
     rt.charge((length + part * times) >> 6)
@@ -133,12 +147,14 @@ def _check_result_size(rt: Runtime, length: int, part: int, times: int) -> None:
 
 @method("String#", "slice", "(start: Int) => String", "(start: Int, end: Int) => String")
 def slice_(rt: Runtime, this: str, start: int, end: int | None = None) -> str:
+    """Return the characters from index `start` up to but not including `end`, or to the end."""
     start = max(0, start)
     return this[start:] if end is None else this[start : max(start, end)]
 
 
 @method("String#", "split", "(separator: String) => Array<String>")
 def split(rt: Runtime, this: str, separator: str) -> list[str]:
+    """Split the string at each occurrence of `separator`."""
     _charge_scan(rt, this)
     if separator:
         parts = this.split(separator)
@@ -151,13 +167,14 @@ def split(rt: Runtime, this: str, separator: str) -> list[str]:
 
 
 def utf16_units(text: str) -> list[str]:
-    """Return every UTF-16 unit as a string of its own."""
+    """Return each UTF-16 code unit of `text` as a separate string."""
     raw = text.encode("utf-16-be", "surrogatepass")
     return [chr(raw[i] << 8 | raw[i + 1]) for i in range(0, len(raw), 2)]
 
 
 @method("String#", "splitAt", "(index: Int) => [String, String]")
 def split_at(rt: Runtime, this: str, index: int) -> list[str]:
+    """Return the part before `index` and the part from `index` on."""
     if not 0 <= index <= len(this):
         raise out_of_bounds(index, len(this))
     return [this[:index], this[index:]]
@@ -165,11 +182,13 @@ def split_at(rt: Runtime, this: str, index: int) -> list[str]:
 
 @method("String#", "toLowerCase", "() => String")
 def to_lower_case(rt: Runtime, this: str) -> str:
+    """Return the string in lowercase."""
     return checked_string(rt, this.lower())
 
 
 @method("String#", "toUpperCase", "() => String")
 def to_upper_case(rt: Runtime, this: str) -> str:
+    """Return the string in uppercase."""
     return checked_string(rt, this.upper())
 
 
@@ -184,9 +203,13 @@ IGNORABLE = frozenset(
 
 @method("String#", "casefold", "() => String", "(format: String) => String")
 def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
+    """Normalize the string for case-insensitive comparison, or to the given Unicode form.
+
+    The formats are "NFKCCaseFold" (the default), "NFC", "NFD", "NFKC" and "NFKD".
+    """
     _charge_scan(rt, this)
     if len(this) > MARKS_ON_LOOP_MAX and not this.isascii():
-        rt.charge(STEPS_OFF_LOOP)  # many combining marks take quadratic time
+        rt.charge(STEPS_OFF_LOOP)  # Many combining marks take quadratic time.
     match form:
         case "NFKCCaseFold":
             if this.isascii():
@@ -200,7 +223,10 @@ def casefold(rt: Runtime, this: str, form: str = "NFKCCaseFold") -> str:
 
 
 def _nfkc_casefold(text: str) -> str:
-    """NFKC_Casefold of Unicode 3.13: fold, normalise, drop ignorable code points, until stable."""
+    """Apply NFKC_Casefold, as defined in section 3.13 of the Unicode Standard.
+
+    The text is case-folded, normalized and stripped of ignorable code points until it is stable.
+    """
     while True:
         kept = "".join(char for char in text if ord(char) not in IGNORABLE)
         folded = unicodedata.normalize("NFKC", unicodedata.normalize("NFD", kept).casefold())
@@ -218,27 +244,32 @@ def _checked_radix(radix: int) -> int:
 
 @method("String#", "parseInt", "() => Number | Null", "(radix: Int) => Number | Null")
 def parse_int(rt: Runtime, this: str, radix: int = 10) -> int | None:
+    """Parse the string as a 32-bit integer in base `radix` (default 10), or return null."""
     return parse_integer(this, _checked_radix(radix), INT_MIN, INT_MAX)
 
 
 @method("String#", "parseLong", "() => Number | Null", "(radix: Int) => Number | Null")
 def parse_long(rt: Runtime, this: str, radix: int = 10) -> int | None:
+    """Parse the string as a 64-bit integer in base `radix` (default 10), or return null."""
     value = parse_integer(this, _checked_radix(radix), LONG_MIN, LONG_MAX)
     return None if value is None else Long(value)
 
 
 @method("String#", "parseDouble", "() => Number | Null")
 def parse_double_(rt: Runtime, this: str) -> float | None:
+    """Parse the string as a Double, or return null."""
     _charge_scan(rt, this)
     return parse_double(this)
 
 
 @method("String#", "parseNumber", "() => Number | Null")
 def parse_number_(rt: Runtime, this: str) -> Any:
+    """Parse the string as an Int, a Long or a Double, whichever fits first, or return null."""
     _charge_scan(rt, this)
     return parse_number(this)
 
 
 @method("String#", "toString", "() => String")
 def to_string(rt: Runtime, this: str) -> str:
+    """Return the string itself."""
     return this

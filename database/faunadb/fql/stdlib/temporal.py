@@ -1,7 +1,8 @@
-"""Times and dates (functions.yaml, Time, Date, TransactionTime).
+"""Built-in members of `Time`, `Date` and `TransactionTime`.
 
-One clock: everything that says "now" is the snapshot's time.
-Trap: fields are in UTC; a day is 24 hours.
+The current time is always the query's snapshot time, so it is constant during a query.
+
+Note: all calendar fields are in UTC, and a day is always 24 hours.
 """
 
 from typing import Any
@@ -31,6 +32,7 @@ _DAY_NANOS = DAY_SECONDS * NANOS
 @method("Time", "()", "(time: String) => Time")
 @method("Time", "fromString", "(time: String) => Time")
 def time_from(rt: Runtime, this: Any, text: str) -> Time:
+    """Parse an ISO 8601 timestamp into a Time."""
     found = parse_time(text) if len(text) < 64 else None
     if found is None:
         raise QueryError("invalid_time", f"`{text}` is not a valid time.")
@@ -39,17 +41,22 @@ def time_from(rt: Runtime, this: Any, text: str) -> Time:
 
 @method("Time", "now", "() => Time", effect=OBSERVATION)
 def now(rt: Runtime, this: Any) -> Time:
+    """Return the current time, which is the query's snapshot time and is constant within a
+    query.
+    """
     return Time.from_micros(rt.view.snapshot_ts)
 
 
 @method("Time", "epoch", "(offset: Number, unit: String) => Time")
 def epoch(rt: Runtime, this: Any, offset: float, unit: str) -> Time:
+    """Return the time that is `offset` units after 1970-01-01T00:00:00Z."""
     return checked_time(epoch_nanos(offset, unit))
 
 
 @method("Date", "()", "(date: String) => Date")
 @method("Date", "fromString", "(date: String) => Date")
 def date_from(rt: Runtime, this: Any, text: str) -> Date:
+    """Parse a `YYYY-MM-DD` string into a Date."""
     found = parse_date(text) if len(text) < 64 else None
     if found is None:
         raise QueryError("invalid_date", f"`{text}` is not a valid date.")
@@ -58,11 +65,13 @@ def date_from(rt: Runtime, this: Any, text: str) -> Date:
 
 @method("Date", "today", "() => Date")
 def today(rt: Runtime, this: Any) -> Date:
+    """Return the current date in UTC."""
     return Date(rt.view.snapshot_ts // 1_000_000 // DAY_SECONDS)
 
 
 @method("TransactionTime", "()", "() => TransactionTime")
 def transaction_time(rt: Runtime, this: Any) -> Any:
+    """Return a placeholder that becomes the transaction's commit time when it is stored."""
     return TRANSACTION_TIME
 
 
@@ -74,65 +83,76 @@ def _epoch_days(value: Date | Time) -> int:
 @getter("Time#", "year", "Number")
 @getter("Date#", "year", "Number")
 def year(rt: Runtime, this: Date | Time) -> int:
+    """Return the year."""
     return days_to_date(_epoch_days(this))[0]
 
 
 @getter("Time#", "month", "Number")
 @getter("Date#", "month", "Number")
 def month(rt: Runtime, this: Date | Time) -> int:
+    """Return the month, from 1 to 12."""
     return days_to_date(_epoch_days(this))[1]
 
 
 @getter("Time#", "dayOfMonth", "Number")
 @getter("Date#", "dayOfMonth", "Number")
 def day_of_month(rt: Runtime, this: Date | Time) -> int:
+    """Return the day of the month, from 1 to 31."""
     return days_to_date(_epoch_days(this))[2]
 
 
 @getter("Time#", "dayOfWeek", "Number")
 @getter("Date#", "dayOfWeek", "Number")
 def day_of_week_(rt: Runtime, this: Date | Time) -> int:
+    """Return the day of the week, from 1 for Monday to 7 for Sunday."""
     return day_of_week(_epoch_days(this))
 
 
 @getter("Time#", "dayOfYear", "Number")
 @getter("Date#", "dayOfYear", "Number")
 def day_of_year_(rt: Runtime, this: Date | Time) -> int:
+    """Return the day of the year, from 1 to 366."""
     return day_of_year(_epoch_days(this))
 
 
 @getter("Time#", "hour", "Number")
 def hour(rt: Runtime, this: Time) -> int:
+    """Return the hour in UTC, from 0 to 23."""
     return this.nanos // (3600 * NANOS) % 24
 
 
 @getter("Time#", "minute", "Number")
 def minute(rt: Runtime, this: Time) -> int:
+    """Return the minute, from 0 to 59."""
     return this.nanos // (60 * NANOS) % 60
 
 
 @getter("Time#", "second", "Number")
 def second(rt: Runtime, this: Time) -> int:
+    """Return the second, from 0 to 59."""
     return this.nanos // NANOS % 60
 
 
 @method("Time#", "toMicros", "() => Number")
 def to_micros(rt: Runtime, this: Time) -> float:
+    """Return the number of microseconds since the Unix epoch, rounded down."""
     return narrow(wrap(this.nanos // 1000))
 
 
 @method("Time#", "toMillis", "() => Number")
 def to_millis(rt: Runtime, this: Time) -> float:
+    """Return the number of milliseconds since the Unix epoch, rounded down."""
     return narrow(wrap(this.nanos // 1_000_000))
 
 
 @method("Time#", "toSeconds", "() => Number")
 def to_seconds(rt: Runtime, this: Time) -> float:
+    """Return the number of seconds since the Unix epoch, rounded down."""
     return narrow(this.nanos // NANOS)
 
 
 def _checked_offset(offset: int, bound: str) -> int:
-    """Refuse what java.time could not even add."""
+    """Return an offset in nanoseconds, or raise `invalid_time` if its seconds exceed 64 bits."""
     if not LONG_MIN <= offset // NANOS <= LONG_MAX:
         raise time_range_error(bound)
     return offset
@@ -140,11 +160,13 @@ def _checked_offset(offset: int, bound: str) -> int:
 
 @method("Time#", "add", "(amount: Number, unit: String) => Time")
 def time_add(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
+    """Return the time `amount` units later, for a unit from "nanoseconds" to "days"."""
     return checked_time(this.nanos + _checked_offset(offset_nanos(amount, unit), "maximum"))
 
 
 @method("Time#", "subtract", "(amount: Number, unit: String) => Time")
 def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
+    """Return the time `amount` units earlier, for a unit from "nanoseconds" to "days"."""
     return checked_time(
         this.nanos - _checked_offset(offset_nanos(amount, unit, "minimum"), "minimum")
     )
@@ -152,6 +174,7 @@ def time_subtract(rt: Runtime, this: Time, amount: float, unit: str) -> Time:
 
 @method("Time#", "difference", "(start: Time, unit: String) => Number")
 def time_difference(rt: Runtime, this: Time, start: Time, unit: str) -> float:
+    """Return the number of complete units from `start` to this time."""
     span = this.nanos - start.nanos
     count = abs(span) // unit_nanos(unit)
     return narrow(count if span >= 0 else -count)
@@ -175,29 +198,35 @@ def _checked_date(days: int) -> Date:
 
 @method("Date#", "add", "(amount: Number, unit: String) => Date")
 def date_add(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
+    """Return the date `amount` days later; `unit` must be "day" or "days"."""
     return _checked_date(this.days + _date_offset(amount, unit))
 
 
 @method("Date#", "subtract", "(amount: Number, unit: String) => Date")
 def date_subtract(rt: Runtime, this: Date, amount: float, unit: str) -> Date:
+    """Return the date `amount` days earlier; `unit` must be "day" or "days"."""
     return _checked_date(this.days - _date_offset(amount, unit))
 
 
 @method("Date#", "difference", "(start: Date) => Number")
 def date_difference(rt: Runtime, this: Date, start: Date) -> int:
+    """Return the number of days from `start` to this date."""
     return Long(this.days - start.days)
 
 
 @method("Time#", "toString", "() => String")
 def time_to_string(rt: Runtime, this: Time) -> str:
+    """Return the time as an ISO 8601 timestamp in UTC."""
     return display(rt, this)
 
 
 @method("Date#", "toString", "() => String")
 def date_to_string(rt: Runtime, this: Date) -> str:
+    """Return the date in the form `YYYY-MM-DD`."""
     return display(rt, this)
 
 
 @method("TransactionTime#", "toString", "() => String")
 def transaction_time_to_string(rt: Runtime, this: Any) -> str:
+    """Return the string "[transaction time]", because the commit time is not known yet."""
     return display(rt, this)

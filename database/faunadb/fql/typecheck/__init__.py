@@ -1,1 +1,1 @@
-"""Static type checking of queries and the type signatures of the standard library."""
+"""Static type checking of queries, and the type information that is served to editors."""

@@ -1,10 +1,12 @@
-"""What type has a query? As far as its text tells, for `x-typecheck: true` (FQL.md §0).
+"""Best-effort static type checking of a query, for requests with `x-typecheck: true`.
 
-One pass from the leaves up; `Any` is what is not known, and it is never a reason to refuse. What is
-refused cannot run: unbound names, wrong numbers of arguments, a literal where its type never fits.
-Signatures are those of `signatures.py`, types the nodes of `syntax`, all without a place.
+Types are inferred bottom-up in a single traversal. An unknown type is `Any`, which never causes an
+error. The checker rejects only definite mistakes: unbound names, missing fields, wrong argument
+counts and scalars of the wrong type. The types of built-ins come from `signatures`. Types are
+represented as `syntax.nodes` without spans, so that they can be compared with `==`.
 
-Trap: types share parts, so a short text can have a huge type: beyond `NODES_MAX` it is `Any`.
+Note: types share subtrees, so a short query can have a huge type. A type with more than `NODES_MAX`
+nodes is replaced by `Any`.
 """
 
 import math
@@ -98,26 +100,27 @@ _VALUE_TYPES: dict[type, Type] = {
     Uuid: TypeName("UUID", _NO_SPAN),
 }
 _THIS = "this'"
-_SELF_REFERENCE = TypeName("Any", _NO_SPAN)  # of a function within its own definition
+# Marks a function's name inside its own definition. It is compared by identity.
+_SELF_REFERENCE = TypeName("Any", _NO_SPAN)
 Names = dict[str, Type]
 
 
 class _Overloads(msgspec.Struct, frozen=True):
-    """The signatures of what is called, and what its value already tells of their `A`."""
+    """The signatures of a method, and the type variables that its receiver binds."""
 
     signatures: tuple[Type, ...]
     bound: Mapping[str, Type]
 
 
 class TypeCheckResult(msgspec.Struct, frozen=True):
-    """The static type as text, and what a reader should be warned of."""
+    """The static type of a query as text, and the warnings for its summary."""
 
     type: str
     warnings: tuple[Diagnostic, ...]
 
 
 def type_query(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
-    """Type a query; raises `InvalidQuery` with everything in it that cannot run."""
+    """Infer the type of a query, or raise `InvalidQuery` with all type errors found."""
     tree = parse_query(request.text, placeholders=len(request.values))
     checker = _TypeChecker(schema, request.values)
     try:
@@ -137,7 +140,7 @@ def type_query(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
 
 @cache
 def _parse_type_text(text: str) -> Type:
-    """Read the text of a type; what has defaults is more than one."""
+    """Parse a type, and return `Any` if the text is not a single valid type."""
     try:
         found: Type = _without_spans(parse_type(text))
     except InvalidQuery:
@@ -157,7 +160,7 @@ def _without_spans(node: Any) -> Any:
 
 
 def _widen(type_: Type) -> Type:
-    """Return the type that a literal, or each of several, belongs to."""
+    """Return the base type of a literal or numeric type, or of a union with one base type."""
     if isinstance(type_, TypeUnion):
         first, *others = map(_widen, type_.members)
         return first if all(other == first for other in others) else type_
@@ -169,7 +172,7 @@ def _widen(type_: Type) -> Type:
 
 
 def _type_in_error(type_: Type) -> str:
-    """Write a type for a refusal, which names the closest type of a literal and not its value."""
+    """Format a type for an error message, showing a literal's type instead of its value."""
     if not isinstance(type_, TypeLiteral):
         return unparse(type_)
     if isinstance(type_.value, float):
@@ -184,7 +187,7 @@ def _subtype_message(given: str, expected_type: str) -> str:
 
 
 def _may_be_instance(name: str, found: Type) -> bool:
-    """Return whether a value of a type may be what a name says; doubts are in its favour."""
+    """Return False only if a value of the type `found` is definitely not of the type `name`."""
     if name not in SCALARS or not (found == NULL or isinstance(found, TypeLiteral)):
         return True
     value = found.value if isinstance(found, TypeLiteral) else None
@@ -202,7 +205,7 @@ def _without_null(type_: Type) -> Type:
 
 
 def _union(types: Iterable[Type]) -> Type:
-    """Join types: what is alike becomes one, null comes last, and with `Any` nothing is known."""
+    """Return the normalized union: similar types merge, Null comes last and `Any` absorbs all."""
     found: dict[Any, Type] = {}
     for one in types:
         for member in one.members if isinstance(one, TypeUnion) else (one,):
@@ -219,7 +222,7 @@ def _union(types: Iterable[Type]) -> Type:
 
 
 def _merge_key(member: Type) -> Any:
-    """Return what two types have in common that are joined part by part."""
+    """Return a key that is equal for union members that are merged element by element."""
     match member:
         case TypeLiteral(value=value):
             return type(value), value
@@ -251,29 +254,33 @@ def _union_pair(one: Type, other: Type) -> Type:
 
 
 class _TypeChecker:
+    """Infers the types of one query's expressions and collects errors and warnings."""
+
     def __init__(self, schema: Schema, values: Sequence[Any]) -> None:
         self.schema = schema
         self.values = values
         self.errors: list[Diagnostic] = []
         self.warnings: list[Diagnostic] = []
-        self.sizes: dict[int, tuple[Node, int]] = {}  # by identity, with what keeps it alive
+        # Sizes by `id()`. Each entry references its node so that the `id()` is not reused.
+        self.sizes: dict[int, tuple[Node, int]] = {}
 
     def limit_size(self, type_: Type) -> Type:
-        """Return a type that was put together, `Any` when it became too large to tell."""
+        """Return `type_`, or `Any` if it has more than `NODES_MAX` nodes."""
         return ANY if self.size(type_) > NODES_MAX else type_
 
     def size(self, type_: Node) -> int:
-        """Return how many nodes are written for a type; each is looked at once."""
+        """Return the number of nodes in a type when written out. Shared nodes are visited once."""
         if id(type_) not in self.sizes:
             self.sizes[id(type_)] = type_, 1 + sum(map(self.size, children(type_)))
         return self.sizes[id(type_)][1]
 
     def report(self, message: str, span: Span, *hints: Hint) -> Type:
+        """Record a type error and return `Any`, so that checking can continue."""
         self.errors.append(Diagnostic(message, span, hints=hints))
         return ANY
 
     def value_type(self, value: Any) -> Type:
-        """Return the type of a value of the request."""
+        """Return the type of a value that was passed in the request."""
         match value:
             case bool():
                 return BOOLEAN
@@ -299,7 +306,7 @@ class _TypeChecker:
         return self.limit_size(TypeObject(entries, None, open=False, span=_NO_SPAN))
 
     def global_(self, name: str) -> Type | None:
-        """Return the type of a name that nothing binds, None when there is no such name."""
+        """Return the type of a global name, or None if it does not exist."""
         name = {"Credentials": "Credential"}.get(name, name)
         if name in global_members():
             return _global_function_type(global_members()[name])
@@ -316,11 +323,11 @@ class _TypeChecker:
     # ------------------------------------------------------------ expressions
 
     def infer(self, node: Any, names: Names) -> Type:
-        """Return the type of an expression."""
+        """Return the type of the expression `node`, given the types of the variables in scope."""
         return self.limit_size(_RULES.get(type(node), _unknown)(self, node, names))
 
     def check_scalar(self, type_: Type, expected: Type, span: Span) -> None:
-        """Refuse a literal that is of another type than the scalar one that is needed."""
+        """Report an error if both types are Boolean, Number or String and they differ."""
         widened = _widen(type_)
         if widened in _SCALARS and expected in _SCALARS and widened != expected:
             self.report(_subtype_message(_type_in_error(type_), unparse(expected)), span)
@@ -346,7 +353,7 @@ class _TypeChecker:
         return found
 
     def declared_type(self, node: Let, found: Type) -> Type:
-        """Return the type of a name; one that is written down must exist and hold a literal."""
+        """Return the type of a `let` variable, checking its annotation against `found`."""
         if node.type is None or node.type == TypeName("_", node.type.span):
             return found
         if not isinstance(node.type, TypeName):
@@ -366,7 +373,7 @@ class _TypeChecker:
         return TypeName(name, _NO_SPAN)
 
     def type_exists(self, name: str) -> bool:
-        """Return whether there is a type of this name; a missing document has one, too."""
+        """Return whether `name` is a known type, including the `Null...` types of documents."""
         base = name.removeprefix("Null")
         built_in = (*DEFINITION_TYPES.values(), *SECRET_TYPES, "SetCursor")
         return base in built_in or self.members(TypeName(base, _NO_SPAN))[0] is not None
@@ -414,7 +421,7 @@ class _TypeChecker:
     def function(
         self, node: Lambda | ShortLambda, names: Names, given: Sequence[Type] = ()
     ) -> Type:
-        """Type a lambda whose first parameters have the types `given`."""
+        """Infer the type of a lambda whose leading parameters have the types `given`."""
         if isinstance(node, ShortLambda):
             parameter_names = [_THIS]
         else:
@@ -486,7 +493,7 @@ class _TypeChecker:
         return STRING if _widen(type_) == STRING else ANY
 
     def member(self, type_: Type, name: str, span: Span, end: int) -> Type | _Overloads:
-        """Return the type of a field, or the signatures of a method."""
+        """Return the type of a field, or the overloads of a method."""
         widened = _widen(type_)
         if isinstance(widened, TypeObject):
             for field in widened.fields:
@@ -516,7 +523,7 @@ class _TypeChecker:
         )
 
     def members(self, type_: Type) -> tuple[Mapping[str, tuple[str, ...]] | None, dict[str, Type]]:
-        """Return the members of a type, and what `A` stands for in them."""
+        """Return the members of a type, or None if unknown, and the binding of `A` in them."""
         if isinstance(type_, TypeTuple):
             return instance_members("Array"), {"A": _union(type_.elements)}
         if isinstance(type_, TypeApplication):
@@ -547,7 +554,7 @@ class _TypeChecker:
     def apply(
         self, callee: Type | _Overloads, arguments: Sequence[Any], span: Span, names: Names
     ) -> Type:
-        """Return what a call gives; the number of arguments chooses the signature."""
+        """Return the result type of a call. The argument count selects the overload."""
         type_ = callee if isinstance(callee, _Overloads) else _Overloads((callee,), {})
         candidates = [one for one in type_.signatures if _accepts(one, len(arguments))]
         chosen = candidates[0] if candidates else None
@@ -574,7 +581,7 @@ class _TypeChecker:
     def argument(
         self, expected: Type, node: Any, names: Names, bound: dict[str, Type], *, unambiguous: bool
     ) -> None:
-        """Type an argument; learn from it what `A` and `B` of the signature are."""
+        """Check an argument, and add the type variables that it determines to `bound`."""
         if isinstance(expected, TypeFunction) and isinstance(node, Lambda | ShortLambda):
             given = [_substitute(parameter.type, bound) for parameter in expected.parameters]
             found = self.function(node, names, given)
@@ -590,7 +597,7 @@ def _global_function_type(signatures: tuple[str, ...]) -> Type:
 
 
 def _method_value_type(methods: _Overloads) -> Type:
-    """Return the type of a method that is read and not called."""
+    """Return the type of a method that is used as a value, or `Any` if it is overloaded."""
     only = methods.signatures[0] if len(methods.signatures) == 1 else ANY
     filled: Type = _substitute(only, methods.bound)
     return filled
@@ -613,7 +620,7 @@ def _accepts(callee: Type, count: int) -> bool:
 
 
 def _elements(type_: Type) -> tuple[Type, str | None]:
-    """Return what a projection is applied to, and the container around it."""
+    """Return the type to which a projection applies, and the name of its container, if any."""
     if isinstance(type_, TypeTuple):
         return _union(type_.elements), "Array"
     if isinstance(type_, TypeApplication) and type_.name in ("Array", "Set", "EventSource"):
@@ -622,7 +629,7 @@ def _elements(type_: Type) -> tuple[Type, str | None]:
 
 
 def _substitute(type_: Any, bound: Mapping[str, Type]) -> Any:
-    """Put in what `A` and `B` are; what is not known is `Any`."""
+    """Replace the type variables `A` and `B` with their bindings, or with `Any` if unbound."""
     if isinstance(type_, TypeName) and type_.name in ("A", "B"):
         return bound.get(type_.name, ANY)
     if isinstance(type_, tuple):

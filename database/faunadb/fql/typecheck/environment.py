@@ -1,9 +1,10 @@
-"""What can a query name here, and of which type is it? For editors, at `/environment/1`.
+"""The response of `/environment/1`: the global names and types of a database, for editors.
 
-    globals   name -> type                 "Math": "MathModule"
-    types     type -> its members          "String": {"fields": {"length": "Number", ..}, ..}
+`globals` maps each name to its type, as in `"Math": "MathModule"`. `types` maps each type to its
+members, as in `"String": {"fields": {"length": "Number", ...}, ...}`.
 
-Trap: at most `LISTED_MAX` collections and functions are told; the answer says what was cut.
+Note: at most `LISTED_MAX` collections and `LISTED_MAX` functions are listed. The key
+`truncated_resources` names the kinds that exceeded the limit.
 """
 
 import re
@@ -39,7 +40,7 @@ Definition = TypeVar("Definition", CollectionDefinition, FunctionDefinition)
 
 
 def environment(schema: Schema) -> dict[str, Any]:
-    """Return the names and types of a database."""
+    """Return the JSON body that describes the built-in and user-defined names of `schema`."""
     collections = sorted(schema.collections.values(), key=lambda coll: coll.id)
     functions = sorted(schema.functions.values(), key=lambda function: function.id)
     names = {name: _format_type(texts) for name, texts in global_members().items()}
@@ -61,7 +62,7 @@ def environment(schema: Schema) -> dict[str, Any]:
 
 
 def _by_name_and_alias(definitions: Iterable[Definition]) -> Iterator[tuple[str, Definition]]:
-    """Yield each definition with its name, and again with its alias."""
+    """Yield each definition under its name, and again under its alias if it has one."""
     for definition in definitions:
         yield definition.name, definition
         if definition.alias is not None:
@@ -101,14 +102,18 @@ def _user_collection_types(
 
 
 def _null_document_type(document: str, coll: str, key_field: str) -> tuple[str, dict[str, Any]]:
-    """Return the type of a document that is not there: null, but for what it is known by."""
+    """Return the name and shape of the type of a missing document.
+
+    It is an alias of Null that retains `coll` and `key_field`, which is written as "name: Type".
+    """
     name, kind = key_field.split(": ")
     fields = {"coll": coll, "exists": "() => false", name: kind, "toString": "() => String"}
     return f"Null{document}", {"self": f"Null{document}", "fields": fields, "alias": "Null"}
 
 
 def _shape(name: str, members: Members, hint: str = "") -> Any:
-    generic = name.startswith("<") or hint == "module"  # a collection may be called `A`
+    # A collection can be named `A`, so only built-in types have type variables.
+    generic = name.startswith("<") or hint == "module"
     fields = {key: _format_type(texts, generic=generic) for key, texts in sorted(members.items())}
     calls = {"apply": fields.pop("()", ""), "access": fields.pop("[]", ""), "type_hint": hint}
     operators = dict(sorted((_COMPARISON_TYPES | _OPERATORS.get(name, {})).items()))
@@ -117,7 +122,7 @@ def _shape(name: str, members: Members, hint: str = "") -> Any:
 
 
 def _format_type(signatures: tuple[str, ...], *, generic: bool = True) -> str:
-    """Write a type with its variables in front: `<A, B> (mapper: (A => B)) => Array<B>`."""
+    """Format a type with its type variables in front: `<A, B> (mapper: (A => B)) => Array<B>`."""
     text = signatures[0] if len(signatures) == 1 else " & ".join(f"({one})" for one in signatures)
     variables = sorted(set(_VARIABLE.findall(text))) if generic else []
     return f"<{', '.join(variables)}> {text}" if variables else text

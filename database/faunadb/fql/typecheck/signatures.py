@@ -97,7 +97,7 @@ def collection_members(name: str) -> Members:
 
 
 def index_members(name: str, coll: CollectionDefinition) -> Members:
-    """Return what a collection has for each of its indexes, under one of its names."""
+    """Return the lookup method of each index of `coll`, using `name` as the document type."""
     found: dict[str, tuple[str, ...]] = {}
     for index in coll.indexes:
         terms = [f"term{number}: Any" for number in range(1, len(index.terms) + 1)]
