@@ -17,8 +17,13 @@ has the baseline only.
 
 import msgspec
 
-from faunadb.fql.auth.database_scope import refused
-from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, listed, predicate_holds, shown_as
+from faunadb.fql.auth.database_scope import unauthorized
+from faunadb.fql.runtime.authorization import (
+    BUILT_IN_ROLES,
+    as_object_list,
+    predicate_document,
+    predicate_holds,
+)
 from faunadb.fql.runtime.state import READ, Compiler, Context, Doc, Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.model.schema import CollectionDefinition, Document, SystemCollection
@@ -37,104 +42,106 @@ def authenticate(
     `scope` is "" for none. Raises `Unauthorized`; `OverBudget` beyond `steps`.
     """
     context = msgspec.structs.replace(base, role="server", roles=())
-    rt = Runtime(view, context, compiler, left=steps)
-    rt.limit, rt.place = READ, "authentication"
+    rt = Runtime(view, context, compiler, steps_left=steps)
+    rt.effect_limit, rt.effect_scope = READ, "authentication"
     if secret is None:
-        return _scoped(rt, scope or "admin")
+        return _scope_context(rt, scope or "admin")
     if secret.coll == SystemCollection.TOKEN:
         owner = secret.data.get("document")
         assert isinstance(owner, Ref), "a token names its document"
-        return _identified(rt, owner, secret.id)
+        return _identity_context(rt, owner, secret.id)
     if secret.coll == SystemCollection.ACCESS_PROVIDER:
-        return _provided(rt, secret)
+        return _jwt_context(rt, secret)
     role = str(secret.data.get("role"))
     if not scope:
-        return _in_role(rt, role)
+        return _role_context(rt, role)
     if role == "admin" or (role == "server" and scope.startswith(DOCUMENT_SCOPES)):
-        return _scoped(rt, scope)
-    raise refused()
+        return _scope_context(rt, scope)
+    raise unauthorized()
 
 
-def _scoped(rt: Runtime, scope: str) -> Context:
+def _scope_context(rt: Runtime, scope: str) -> Context:
     kind, _, rest = scope.partition("/")
     if kind == "@role":
         if rest not in rt.schema.roles:
-            raise refused()
+            raise unauthorized()
         return msgspec.structs.replace(rt.context, role="", roles=(rest,))
     if scope.startswith(DOCUMENT_SCOPES):
-        return _identified(rt, _named_document(rt, rest), None)
-    return _in_role(rt, scope)
+        return _identity_context(rt, _scope_document(rt, rest), None)
+    return _role_context(rt, scope)
 
 
-def _in_role(rt: Runtime, role: str) -> Context:
+def _role_context(rt: Runtime, role: str) -> Context:
     if role in BUILT_IN_ROLES:
         return msgspec.structs.replace(rt.context, role=role)
     if role not in rt.schema.roles:
-        raise refused()
+        raise unauthorized()
     return msgspec.structs.replace(rt.context, role="", roles=(role,))
 
 
-def _named_document(rt: Runtime, path: str) -> Ref:
+def _scope_document(rt: Runtime, path: str) -> Ref:
     """Return the document of `Coll/ID`, which must exist."""
     name, _, text = path.partition("/")
     definition = rt.schema.names.get(name)
     if not isinstance(definition, CollectionDefinition) or not text.isdecimal() or len(text) > 19:
-        raise refused()
+        raise unauthorized()
     if rt.view.get(definition.id, int(text)) is None:
-        raise refused()
+        raise unauthorized()
     return Ref(definition.id, int(text))
 
 
-def _identified(rt: Runtime, owner: Ref, token: int | None) -> Context:
+def _identity_context(rt: Runtime, owner: Ref, token: int | None) -> Context:
     rt.context = msgspec.structs.replace(rt.context, identity=owner, token=token)
-    roles = _memberships(rt, owner)
+    roles = _member_roles(rt, owner)
     return msgspec.structs.replace(rt.context, role="", roles=roles)
 
 
-def _provided(rt: Runtime, provider: Document) -> Context:
+def _jwt_context(rt: Runtime, provider: Document) -> Context:
     """Whoever has none of the provider's roles is refused, unlike the owner of a token."""
-    given = provider.data.get("roles")
-    found = []
-    for item in given if isinstance(given, list) else [given]:
-        rt.tick(1)
+    entries = provider.data.get("roles")
+    roles = []
+    for item in entries if isinstance(entries, list) else [entries]:
+        rt.charge(1)
         role = item.get("role") if isinstance(item, dict) else item
-        if role in rt.schema.roles and _accepts(rt, item):
-            found.append(str(role))
-    if not found:
-        raise refused()
-    return msgspec.structs.replace(rt.context, role="", roles=tuple(found))
+        if role in rt.schema.roles and _provider_grants_role(rt, item):
+            roles.append(str(role))
+    if not roles:
+        raise unauthorized()
+    return msgspec.structs.replace(rt.context, role="", roles=tuple(roles))
 
 
-def _accepts(rt: Runtime, given: object) -> bool:
+def _provider_grants_role(rt: Runtime, entry: object) -> bool:
     """Return whether a provider gives a role to who has this payload."""
-    predicate = given.get("predicate") if isinstance(given, dict) else None
+    predicate = entry.get("predicate") if isinstance(entry, dict) else None
     if predicate is None:
         return True
     code = rt.compiler.function(str(predicate), "*predicate*")
     return predicate_holds(rt, code, (rt.context.payload,))
 
 
-def _memberships(rt: Runtime, owner: Ref) -> tuple[str, ...]:
+def _member_roles(rt: Runtime, owner: Ref) -> tuple[str, ...]:
     """Return the names of all roles that a document is a member of."""
     definition = rt.schema.collections.get(owner.coll)
     document = None if definition is None else rt.view.get(owner.coll, owner.id)
     if definition is None or document is None:
         return ()
     names = {definition.name, definition.alias} - {None}
-    found = []
+    roles = []
     for role, fields in sorted(rt.schema.roles.items()):
-        rt.tick(1)
-        for member in listed(fields.get("membership")):
-            if member.get("resource") in names and _fits(rt, member.get("predicate"), document):
-                found.append(role)
+        rt.charge(1)
+        for member in as_object_list(fields.get("membership")):
+            if member.get("resource") in names and _membership_holds(
+                rt, member.get("predicate"), document
+            ):
+                roles.append(role)
                 break
-    return tuple(found)
+    return tuple(roles)
 
 
-def _fits(rt: Runtime, predicate: object, document: Document) -> bool:
+def _membership_holds(rt: Runtime, predicate: object, document: Document) -> bool:
     if predicate is None:
         return True
     if not isinstance(predicate, str):
         return False
-    doc = shown_as(rt, Doc(document.coll, document.id), document)
+    doc = predicate_document(rt, Doc(document.coll, document.id), document)
     return predicate_holds(rt, rt.compiler.function(predicate, "*membership*"), (doc,))

@@ -18,15 +18,15 @@ from typing import Literal
 import msgspec
 
 from faunadb.model.schema import ROOT
-from faunadb.model.values import whole
+from faunadb.model.values import replace_surrogates
 
-_KEY, _TOKEN = bytes((126, 112)), bytes((126, 113))
+_KEY_PREFIX, _TOKEN_PREFIX = bytes((126, 112)), bytes((126, 113))
 RANDOM_BYTES = 20
 SALT_BYTES = 16
 _SCRYPT_N, _SCRYPT_R, _SCRYPT_P = 4096, 8, 1  # about 10 ms and 4 MiB
 
 
-class Claim(msgspec.Struct, frozen=True, array_like=True):
+class SecretClaim(msgspec.Struct, frozen=True, array_like=True):
     """What a presented secret says of itself; nothing of it is proven (`identity`).
 
     It travels between members instead of the secret.
@@ -46,20 +46,22 @@ def decode_base64url(text: str) -> bytes:
 
 def key_secret(key_id: int, random: bytes, database: int = ROOT) -> str:
     assert len(random) == RANDOM_BYTES
-    place = b"" if database == ROOT else database.to_bytes(8, "big")
-    return _text(_KEY + key_id.to_bytes(8, "big") + place + random)
+    database_bytes = b"" if database == ROOT else database.to_bytes(8, "big")
+    return _encode_base64url(_KEY_PREFIX + key_id.to_bytes(8, "big") + database_bytes + random)
 
 
 def token_secret(token_id: int, database: int, random: bytes) -> str:
     assert len(random) == RANDOM_BYTES
-    return _text(_TOKEN + token_id.to_bytes(8, "big") + database.to_bytes(8, "big") + random)
+    return _encode_base64url(
+        _TOKEN_PREFIX + token_id.to_bytes(8, "big") + database.to_bytes(8, "big") + random
+    )
 
 
-def _text(raw: bytes) -> str:
+def _encode_base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
 
-def claim_of(text: str) -> Claim | None:
+def decode_secret(text: str) -> SecretClaim | None:
     """Take a secret apart, None when it is none of ours."""
     if len(text) > 128 or not text.isascii():
         return None
@@ -67,12 +69,12 @@ def claim_of(text: str) -> Claim | None:
         raw = decode_base64url(text)
     except (binascii.Error, ValueError):
         return None
-    if raw.startswith(_KEY) and len(raw) == 10 + RANDOM_BYTES:
-        return Claim("key", int.from_bytes(raw[2:10], "big"), secret_hash(raw[10:]))
-    if raw.startswith((_KEY, _TOKEN)) and len(raw) == 18 + RANDOM_BYTES:
-        kind: Literal["key", "token"] = "key" if raw.startswith(_KEY) else "token"
+    if raw.startswith(_KEY_PREFIX) and len(raw) == 10 + RANDOM_BYTES:
+        return SecretClaim("key", int.from_bytes(raw[2:10], "big"), secret_hash(raw[10:]))
+    if raw.startswith((_KEY_PREFIX, _TOKEN_PREFIX)) and len(raw) == 18 + RANDOM_BYTES:
+        kind: Literal["key", "token"] = "key" if raw.startswith(_KEY_PREFIX) else "token"
         database = int.from_bytes(raw[10:18], "big")
-        return Claim(kind, int.from_bytes(raw[2:10], "big"), secret_hash(raw[18:]), database)
+        return SecretClaim(kind, int.from_bytes(raw[2:10], "big"), secret_hash(raw[18:]), database)
     return None
 
 
@@ -84,7 +86,7 @@ def secret_hash(random: bytes) -> bytes:
 def password_hash(password: str, salt: bytes) -> bytes:
     """Return salt and hash of a password, about 10 ms of work."""
     assert len(salt) == SALT_BYTES
-    raw = whole(password).encode()
+    raw = replace_surrogates(password).encode()
     return salt + hashlib.scrypt(raw, salt=salt, n=_SCRYPT_N, r=_SCRYPT_R, p=_SCRYPT_P, dklen=32)
 
 

@@ -20,72 +20,74 @@ from typing import TypeVar
 import msgspec
 
 from faunadb.errors import Unauthorized
-from faunadb.fql.auth.access_providers import vouched
-from faunadb.fql.auth.credentials import Claim
+from faunadb.fql.auth.access_providers import authenticate_jwt
+from faunadb.fql.auth.credentials import SecretClaim
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.view import View
 from faunadb.model.schema import Document, SystemCollection
 
-DATABASES_DEEP_MAX = 10  # each level costs every request below it two look-ups
+DATABASE_DEPTH_MAX = 10  # each level costs every request below it two look-ups
 V = TypeVar("V", bound=View)
 
 
-def enter(view: V, claim: Claim | None, path: Sequence[str]) -> tuple[V, Document | None]:
+def select_database(
+    view: V, claim: SecretClaim | None, path: Sequence[str]
+) -> tuple[V, Document | None]:
     """Return the database to act in, seen as `view` sees the root, and the proven key or token.
 
     For a JWT it is the access provider. No claim is the root secret. Raises `Unauthorized`.
     """
     if claim is None:
-        return _down(view, path), None
+        return _descend(view, path), None
     if claim.kind == "jwt":
-        found = vouched(view, claim)
+        found = authenticate_jwt(view, claim)
         if found is None or path:
-            raise refused()
+            raise unauthorized()
         return found
-    secret = _proven(view, claim)
-    here = view.database(claim.database)
-    if here is None:
-        raise refused()
+    secret = _verify_secret(view, claim)
+    database = view.database(claim.database)
+    if database is None:
+        raise unauthorized()
     child = secret.data.get("database")
     if isinstance(child, str):
-        here = _down(here, (child,))
+        database = _descend(database, (child,))
     if path and secret.data.get("role") != "admin":
-        raise refused()
-    return _down(here, path), secret
+        raise unauthorized()
+    return _descend(database, path), secret
 
 
-def settled(context: Context, above: Sequence[Document]) -> Context:
+def with_inherited_settings(context: Context, ancestors: Sequence[Document]) -> Context:
     """Return `context` with the settings of the databases on the way (schema.md §8).
 
     The nearest that says anything counts.
     """
-    said = {
+    settings = {
         setting: definition.data[setting]
-        for definition in above
+        for definition in ancestors
         for setting in ("typechecked", "protected")
         if definition.data.get(setting) is not None
     }
-    return msgspec.structs.replace(context, **said)
+    return msgspec.structs.replace(context, **settings)
 
 
-def refused() -> Unauthorized:
+def unauthorized() -> Unauthorized:
     return Unauthorized("Access token required")
 
 
-def _proven(view: View, claim: Claim) -> Document:
+def _verify_secret(view: View, claim: SecretClaim) -> Document:
     coll = SystemCollection.KEY if claim.kind == "key" else SystemCollection.TOKEN
     document = view.secret(claim.database, coll, claim.id)
     stored = None if document is None else document.data.get("secret_hash")
     if not isinstance(stored, bytes) or not hmac.compare_digest(stored, claim.digest):
-        raise refused()
+        raise unauthorized()
     assert document is not None
     return document
 
 
-def _down(view: V, path: Sequence[str]) -> V:
+def _descend(view: V, path: Sequence[str]) -> V:
     for name in path:
-        below = view.child(name)
-        if below is None:
-            raise refused()
-        view = below
+        child_view = view.child(name)
+        if child_view is None:
+            raise unauthorized()
+        view = child_view
     return view

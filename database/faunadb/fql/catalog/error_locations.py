@@ -10,12 +10,12 @@ import re
 from collections.abc import Mapping, Sequence
 
 from faunadb.errors import QueryError
-from faunadb.fql.catalog.validate_schema import Fault, faults_of_schema
-from faunadb.fql.fsl.files import BadFiles, Parsed, current_files, parse_files
+from faunadb.fql.catalog.validate_schema import SchemaError, find_schema_errors
+from faunadb.fql.fsl.files import InvalidSchemaFiles, ParsedSchema, current_files, parse_files
 from faunadb.fql.fsl.nodes import Collection, DefinedField, Item
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import Diagnostic
-from faunadb.fql.syntax.error_summary import Source, draw
+from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
 
 _QUOTED = re.compile("`([^`]+)`")
@@ -23,45 +23,53 @@ _QUOTED = re.compile("`([^`]+)`")
 
 def check_schema(rt: Runtime) -> None:
     """Raise `invalid_schema` when this query left the schema in pieces."""
-    faults = faults_of_schema(rt)
-    if faults:
+    errors = find_schema_errors(rt)
+    if errors:
         files = current_files(rt)
-        shown = [f"    {line}" for line in _drawn(faults, parse_files(files), files).split("\n")]
-        text = "\n".join(["Invalid database schema update.", *shown])
+        lines = [
+            f"    {line}" for line in _render_errors(errors, parse_files(files), files).split("\n")
+        ]
+        text = "\n".join(["Invalid database schema update.", *lines])
         raise QueryError("invalid_schema", text)
 
 
-def check_files(rt: Runtime, wanted: Parsed, files: Mapping[str, str]) -> None:
+def check_files(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:
     """Raise `BadFiles` that shows every place that names what does not exist."""
-    faults = faults_of_schema(rt)
-    if faults:
-        raise BadFiles(_drawn(faults, wanted, files))
+    errors = find_schema_errors(rt)
+    if errors:
+        raise InvalidSchemaFiles(_render_errors(errors, parsed, files))
 
 
-def _drawn(faults: Sequence[Fault], wanted: Parsed, files: Mapping[str, str]) -> str:
-    drawn = []
-    for fault in faults:
-        place = wanted.places.get(fault.definition)
-        if place is None:
-            drawn.append(f"error: {fault.text}")
+def _render_errors(
+    errors: Sequence[SchemaError], parsed: ParsedSchema, files: Mapping[str, str]
+) -> str:
+    rendered = []
+    for error in errors:
+        location = parsed.locations.get(error.definition)
+        if location is None:
+            rendered.append(f"error: {error.text}")
             continue
-        text = files[place.file]
-        span = _of_field(wanted.items[fault.definition], fault) or _named(text, place.span, fault)
-        drawn.append(draw(Diagnostic(fault.text, span), Source(text, place.file)))
-    return "\n".join(dict.fromkeys(drawn))
+        text = files[location.file]
+        span = _field_span(parsed.items[error.definition], error) or _mention_span(
+            text, location.span, error
+        )
+        rendered.append(
+            render_diagnostic(Diagnostic(error.text, span), SourceText(text, location.file))
+        )
+    return "\n".join(dict.fromkeys(rendered))
 
 
-def _of_field(item: Item, fault: Fault) -> Span | None:
+def _field_span(item: Item, error: SchemaError) -> Span | None:
     """Return where the type or the default stands that the fault is about."""
     for member in item.members if isinstance(item, Collection) else ():
-        if isinstance(member, DefinedField) and member.name.text == fault.field:
-            return member.default.span if fault.default and member.default else member.type.span
+        if isinstance(member, DefinedField) and member.name.text == error.field:
+            return member.default.span if error.default and member.default else member.type.span
     return None
 
 
-def _named(text: str, item: Span, fault: Fault) -> Span:
+def _mention_span(text: str, item: Span, error: SchemaError) -> Span:
     """Return where the item mentions what the fault is about, behind its own name."""
-    mentioned = _QUOTED.search(fault.text)
+    mentioned = _QUOTED.search(error.text)
     body = text.find("{", *item)
     if mentioned is not None and body >= 0:
         found = re.compile(rf"(?<!\w){re.escape(mentioned[1])}(?!\w)").search(text, body, item[1])

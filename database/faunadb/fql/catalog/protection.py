@@ -7,21 +7,21 @@ would begin to expire. `Database` definitions carry the setting; children inheri
 from collections.abc import Iterator
 from typing import Any
 
-from faunadb.fql.runtime.errors import Failure
+from faunadb.fql.runtime.errors import ConstraintFailure
 
 Fields = dict[str, Any]
-FOR_EVER = float("inf")
+FOREVER = float("inf")
 
 
-def deletes_collection() -> Failure:
+def collection_deletion_failure() -> ConstraintFailure:
     return _forbidden("Cannot delete collection", ())
 
 
-def destructive(before: Fields, after: Fields) -> Iterator[Failure]:
+def destructive_changes(before: Fields, after: Fields) -> Iterator[ConstraintFailure]:
     """Yield what of a change to a collection's definition is forbidden."""
-    if any(shape not in _shapes(after) for shape in _shapes(before)):
+    if any(layout not in _index_layouts(after) for layout in _index_layouts(before)):
         yield _forbidden("Cannot cause deletion of backing index", ())
-    if _history(after) < _history(before):
+    if _history_days(after) < _history_days(before):
         verb = "decrease" if "history_days" in after else "remove"
         yield _forbidden(f"Cannot {verb} `history_days` field", ("history_days",))
     old, new = before.get("ttl_days"), after.get("ttl_days")
@@ -30,20 +30,20 @@ def destructive(before: Fields, after: Fields) -> Iterator[Failure]:
         yield _forbidden(f"Cannot {verb} `ttl_days` field", ("ttl_days",))
 
 
-def _forbidden(what: str, path: tuple[str, ...]) -> Failure:
+def _forbidden(change: str, path: tuple[str, ...]) -> ConstraintFailure:
     text = "destructive change forbidden because database is in protected mode."
-    return ((path,), f"{what}: {text}")
+    return ((path,), f"{change}: {text}")
 
 
-def _history(fields: Fields) -> float:
+def _history_days(fields: Fields) -> float:
     days = fields.get("history_days", 0)
-    return FOR_EVER if days is None else float(days)
+    return FOREVER if days is None else float(days)
 
 
-def _shapes(fields: Fields) -> list[Any]:
+def _index_layouts(fields: Fields) -> list[Any]:
     """Return what decides the entries of each index, whatever its name."""
-    found = [
+    layouts = [
         (index.get("terms", []), index.get("values", []))
         for index in fields.get("indexes", {}).values()
     ]
-    return found + [item["unique"] for item in fields.get("constraints", []) if "unique" in item]
+    return layouts + [item["unique"] for item in fields.get("constraints", []) if "unique" in item]

@@ -20,7 +20,7 @@ from faunadb.fql.auth.credentials import (
     secret_hash,
     token_secret,
 )
-from faunadb.fql.catalog.protection import deletes_collection
+from faunadb.fql.catalog.protection import collection_deletion_failure
 from faunadb.fql.catalog.validate import (
     ACTIONS,
     check_access_provider,
@@ -29,25 +29,30 @@ from faunadb.fql.catalog.validate import (
     check_key,
     check_role,
     check_secret_owner,
-    refuse_same_name,
+    check_unique_name,
 )
 from faunadb.fql.catalog.validate_collection import check_collection
-from faunadb.fql.documents.field_types import check, parsed_type
+from faunadb.fql.documents.field_types import check_value, parsed_type
 from faunadb.fql.documents.writes import (
-    allow_write,
-    given_id,
-    permit_id,
-    refuse_reserved,
-    refuse_taken,
-    wrote,
+    authorize_explicit_id,
+    check_id_unused,
+    check_write_allowed,
+    explicit_id,
+    record_write,
+    reject_reserved_fields,
 )
-from faunadb.fql.migrations.planner import planned
-from faunadb.fql.runtime.authorization import SYSTEM_NAMES, permit, shown_as
+from faunadb.fql.migrations.planner import plan_migration
+from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
 from faunadb.fql.runtime.budget import READ_STEPS
-from faunadb.fql.runtime.documents import RESERVED, lookup, not_found, read
-from faunadb.fql.runtime.errors import Failure, constraint, fail, not_built
+from faunadb.fql.runtime.documents import RESERVED_FIELDS, lookup, not_found_error, read
+from faunadb.fql.runtime.errors import (
+    ConstraintFailure,
+    constraint_error,
+    not_supported,
+    query_error,
+)
 from faunadb.fql.runtime.state import NAMED_COLLECTIONS, Doc, Runtime
-from faunadb.fql.runtime.storable import patched, to_stored
+from faunadb.fql.runtime.storable import apply_patch, to_stored
 from faunadb.fql.runtime.view import Document
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import KEYS, SystemCollection
@@ -56,7 +61,7 @@ from faunadb.model.values import Ref, Time
 Fields = dict[str, Any]
 COLLECTION_IDS = range(1024, 32_768)
 PASSWORD_STEPS = 50_000  # scrypt: ten milliseconds, so never on the event loop
-_SOME = "{0} | Array<{0}> | Null"
+_ONE_OR_MANY = "{0} | Array<{0}> | Null"
 _ACTION = "Boolean | String | Query | Null"
 _PRIVILEGE = (
     f"{{ resource: String, actions: {{ {', '.join(f'{action}: {_ACTION}' for action in ACTIONS)} }}"
@@ -88,10 +93,10 @@ DEFINITION_TYPES = {
         data: { *: Any } | Null }""",
     SystemCollection.FUNCTION: """{ name: String, alias: String | Null, role: String | Null,
         body: Query | String, signature: String | Null, data: { *: Any } | Null }""",
-    SystemCollection.ROLE: f"""{{ name: String, privileges: {_SOME.format(_PRIVILEGE)},
-        membership: {_SOME.format(_MEMBERSHIP)}, data: {{ *: Any }} | Null }}""",
+    SystemCollection.ROLE: f"""{{ name: String, privileges: {_ONE_OR_MANY.format(_PRIVILEGE)},
+        membership: {_ONE_OR_MANY.format(_MEMBERSHIP)}, data: {{ *: Any }} | Null }}""",
     SystemCollection.ACCESS_PROVIDER: f"""{{ name: String, issuer: String, jwks_uri: String,
-        roles: {_SOME.format("String | { role: String, predicate: Query | String }")},
+        roles: {_ONE_OR_MANY.format("String | { role: String, predicate: Query | String }")},
         audience: String | Null, data: {{ *: Any }} | Null }}""",
     SystemCollection.DATABASE: """{ name: String, typechecked: Boolean | Null,
         protected: Boolean | Null, priority: Long | Null, global_id: String | Null,
@@ -103,7 +108,7 @@ DEFINITION_TYPES = {
     SystemCollection.CREDENTIAL: "{ document: Doc, password: String | Null }",
 }
 DEFINITION_TYPES = {kind: " ".join(text.split()) for kind, text in DEFINITION_TYPES.items()}
-_CHECKS: dict[int, Callable[[Runtime, Fields, Document | None], list[Failure]]] = {
+_CHECKS: dict[int, Callable[[Runtime, Fields, Document | None], list[ConstraintFailure]]] = {
     SystemCollection.COLLECTION: check_collection,
     SystemCollection.FUNCTION: check_function,
     SystemCollection.ROLE: check_role,
@@ -125,58 +130,58 @@ _READ_ONLY = ("audience", "global_id", "secret")
 def create(rt: Runtime, coll: int, data: Fields) -> Doc:
     """`Collection.create(data)` and its kin."""
     for action in ("create_with_id", "create") if "id" in data else ("create",):
-        allow_write(rt, "create", action, coll)
-    what = SYSTEM_NAMES[SystemCollection(coll)]
-    doc_id = given_id(rt, data, what)
+        check_write_allowed(rt, "create", action, coll)
+    subject = SYSTEM_NAMES[SystemCollection(coll)]
+    doc_id = explicit_id(rt, data, subject)
     stored = to_stored(rt, {key: value for key, value in data.items() if key != "id"})
     if coll == SystemCollection.COLLECTION and data.get("history_days", 0) is None:
         stored["history_days"] = None  # null is not "absent": for ever
-    stored = checked(rt, coll, stored, None, "create", what)
+    stored = validate_definition(rt, coll, stored, None, "create", subject)
     if coll in NAMED_COLLECTIONS:  # their numbers are ours: nobody sees them, none comes back
-        doc = Doc(coll, rt.view.next_definition_id(coll), name=stored["name"])
+        doc = Doc(coll, rt.view.catalog.next_definition_id(coll), name=stored["name"])
         if coll == SystemCollection.DATABASE:
             stored["global_id"] = global_id(doc.id, crc32(rt.view.new_id().to_bytes(8, "big")))
         if coll == SystemCollection.ACCESS_PROVIDER:
             stored["audience"] = audience(rt.view)
     else:
         doc = Doc(coll, rt.view.free_id(coll) if doc_id is None else doc_id)
-    new = future(rt, doc, stored)
+    new = pending_document(rt, doc, stored)
     if doc_id is not None:
-        permit_id(rt, new)
-    permit(rt, "create", coll, lambda: [new])
+        authorize_explicit_id(rt, new)
+    authorize(rt, "create", coll, lambda: [new])
     if doc_id is not None:
-        refuse_id(rt, doc, doc_id)
+        check_explicit_id(rt, doc, doc_id)
     if coll not in NAMED_COLLECTIONS:
         stored = add_secret(rt, doc, stored)
     if coll == SystemCollection.COLLECTION:
-        planned(rt, stored, None, has_documents=False)
+        plan_migration(rt, stored, None, has_documents=False)
     write(rt, doc, stored)
     return doc
 
 
-def refuse_id(rt: Runtime, doc: Doc, given: int) -> None:
+def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
     """Raise when a definition or secret cannot have the id that it was given."""
     name = str(SYSTEM_NAMES[SystemCollection(doc.coll)])
-    if doc.coll == SystemCollection.COLLECTION and given not in COLLECTION_IDS:
-        text = f"Create in collection {name} failed due to invalid document id {given}"
-        raise fail("invalid_document_id", text)
+    if doc.coll == SystemCollection.COLLECTION and explicit not in COLLECTION_IDS:
+        text = f"Create in collection {name} failed due to invalid document id {explicit}"
+        raise query_error("invalid_document_id", text)
     if doc.name is None:
-        refuse_taken(rt, doc.coll, given, name)
+        check_id_unused(rt, doc.coll, explicit, name)
 
 
-def migration(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
+def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
     """Return how a collection's documents become those of its new definition."""
     if old.coll != SystemCollection.COLLECTION:
         return ()
-    return planned(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
+    return plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
 
 
-def checked(
-    rt: Runtime, coll: int, stored: Fields, old: Document | None, action: str, what: str
+def validate_definition(
+    rt: Runtime, coll: int, stored: Fields, old: Document | None, action: str, subject: str
 ) -> Fields:
     """Return the fields as they will be stored; raises `constraint_failure`."""
-    refuse_reserved(stored, RESERVED - {"data"}, action, what)
-    failures = check(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
+    reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
+    failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
     before: Fields = {} if old is None else old.data
     failures += [
         (((key,),), "Failed to update field because it is readonly")
@@ -186,9 +191,9 @@ def checked(
     if not failures:
         failures += _CHECKS[coll](rt, stored, old)
     if failures:
-        raise constraint(action, what, failures)
+        raise constraint_error(action, subject, failures)
     if coll in _UNIQUE_NAMES:
-        refuse_same_name(rt, coll, stored, old)
+        check_unique_name(rt, coll, stored, old)
     return without_status(coll, stored)
 
 
@@ -206,31 +211,31 @@ def without_status(coll: int, stored: Fields) -> Fields:
 def write(rt: Runtime, doc: Doc, stored: Fields, steps: Sequence[Step] = ()) -> None:
     if doc.coll == SystemCollection.COLLECTION:
         if ("documents", doc.id) in rt.changed:
-            raise fail(
+            raise query_error(
                 "invalid_write", "Cannot modify a document and its collection in the same query."
             )
         rt.changed.add(("definition", doc.id))
-    found = rt.view.put_definition(doc.coll, doc.id, stored, steps)
-    rt.redefined[doc.coll, doc.id], rt.definer = found, None
-    wrote(rt)
+    found = rt.view.catalog.put_definition(doc.coll, doc.id, stored, steps)
+    rt.redefined[doc.coll, doc.id], rt.definition_site = found, None
+    record_write(rt)
 
 
-def future(rt: Runtime, doc: Doc, stored: Fields) -> Doc:
+def pending_document(rt: Runtime, doc: Doc, stored: Fields) -> Doc:
     """Return what a predicate is shown of a definition that is about to be written."""
     ttl = stored.get("ttl")
-    return shown_as(rt, doc, Document(doc.coll, doc.id, None, stored, ttl))
+    return predicate_document(rt, doc, Document(doc.coll, doc.id, None, stored, ttl))
 
 
 def random_bytes(rt: Runtime, count: int) -> bytes:
-    if rt.context.draw is None:
-        raise not_built("Drawing secrets in this context")
-    return rt.context.draw(count)
+    if rt.context.random_bytes is None:
+        raise not_supported("Drawing secrets in this context")
+    return rt.context.random_bytes(count)
 
 
 def add_secret(rt: Runtime, doc: Doc, stored: Fields) -> Fields:
     """Give a new key or token its secret, a credential its hash."""
     if doc.coll == SystemCollection.CREDENTIAL:
-        return with_password(rt, stored)
+        return hash_password(rt, stored)
     random = random_bytes(rt, RANDOM_BYTES)
     if doc.coll == SystemCollection.KEY:
         secret = key_secret(doc.id, random, rt.schema.scope)
@@ -240,52 +245,55 @@ def add_secret(rt: Runtime, doc: Doc, stored: Fields) -> Fields:
     return {**stored, "secret_hash": secret_hash(random)}
 
 
-def with_password(rt: Runtime, stored: Fields) -> Fields:
+def hash_password(rt: Runtime, stored: Fields) -> Fields:
     """Replace a password by its hash."""
     password = stored.pop("password", None)
     if password is None:
         return stored
-    rt.tick(PASSWORD_STEPS)
+    rt.charge(PASSWORD_STEPS)
     return {**stored, "password_hash": password_hash(password, random_bytes(rt, SALT_BYTES))}
 
 
-def described(rt: Runtime, doc: Doc) -> str:
+def describe_definition(rt: Runtime, doc: Doc) -> str:
     """Name a definition in a failure: Coll `name`, Key with id 1."""
     coll = SYSTEM_NAMES[SystemCollection(doc.coll)]
     return f"{coll} with id {doc.id}" if doc.name is None else f"{coll} `{doc.name}`"
 
 
-def update(rt: Runtime, doc: Doc, data: Fields, *, whole: bool) -> Doc:
-    """Change a definition: merge, or with `whole` replace."""
-    allow_write(rt, "replace" if whole else "update", "write", doc.coll)
+def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
+    """Change a definition: merge, or with `replace` replace."""
+    check_write_allowed(rt, "replace" if replace else "update", "write", doc.coll)
     document = read(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
-        raise not_found(rt, doc)
+        raise not_found_error(rt, doc)
     hidden = {key: value for key, value in document.data.items() if key in _HASHES}
     base = {key: value for key, value in document.data.items() if key not in _HASHES}
-    merged = patched({} if whole else base, to_stored(rt, data, keep_nulls=True))
-    for ours in ("global_id", "audience"):
-        if ours in base:
-            merged.setdefault(ours, base[ours])
+    merged = apply_patch({} if replace else base, to_stored(rt, data, keep_nulls=True))
+    for generated in ("global_id", "audience"):
+        if generated in base:
+            merged.setdefault(generated, base[generated])
     if data.get("history_days", 0) is None:
         merged["history_days"] = None
-    stored = checked(rt, doc.coll, merged, document, "update", described(rt, doc)) | hidden
-    fresh = Doc(doc.coll, document.id, name=None if doc.name is None else stored["name"])
-    permit(
+    stored = (
+        validate_definition(rt, doc.coll, merged, document, "update", describe_definition(rt, doc))
+        | hidden
+    )
+    updated = Doc(doc.coll, document.id, name=None if doc.name is None else stored["name"])
+    authorize(
         rt,
         "write",
         doc.coll,
-        lambda: [shown_as(rt, fresh, document), future(rt, fresh, stored)],
+        lambda: [predicate_document(rt, updated, document), pending_document(rt, updated, stored)],
     )
     if doc.coll == SystemCollection.CREDENTIAL:
-        stored = with_password(rt, stored)
-    write(rt, fresh, stored, migration(rt, stored, document))
+        stored = hash_password(rt, stored)
+    write(rt, updated, stored, migration_steps(rt, stored, document))
     if doc.name is not None and stored["name"] != document.data["name"]:
         rename_references(rt, doc.coll, str(document.data["name"]), stored["name"])
-    return fresh
+    return updated
 
 
-_NAMED_BY: dict[int, tuple[tuple[int, str], ...]] = {
+_REFERENCING_FIELDS: dict[int, tuple[tuple[int, str], ...]] = {
     SystemCollection.ROLE: (
         (SystemCollection.FUNCTION, "role"),
         (SystemCollection.KEY, "role"),
@@ -302,19 +310,21 @@ _NAMED_BY: dict[int, tuple[tuple[int, str], ...]] = {
 def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
     """Follow a rename where other definitions name this one (schema.md §5)."""
     if coll == SystemCollection.DATABASE:
-        for key in keys_for(rt, old):
-            rt.view.put_definition(key.coll, key.id, {**key.data, "database": new})
-            wrote(rt)
-    for where, field in _NAMED_BY.get(coll, ()):
-        for other in list(rt.view.scan(where)):
-            rt.tick(READ_STEPS)
-            if _is_for_child(other):
+        for key in child_database_keys(rt, old):
+            rt.view.catalog.put_definition(key.coll, key.id, {**key.data, "database": new})
+            record_write(rt)
+    for referrer_coll, field in _REFERENCING_FIELDS.get(coll, ()):
+        for other in list(rt.view.scan(referrer_coll)):
+            rt.charge(READ_STEPS)
+            if _is_child_database_key(other):
                 continue
             before = other.data.get(field)
             after = _renamed(before, old, new)
             if after != before:
-                rt.view.put_definition(where, other.id, {**other.data, field: after})
-                wrote(rt)
+                rt.view.catalog.put_definition(
+                    referrer_coll, other.id, {**other.data, field: after}
+                )
+                record_write(rt)
 
 
 def _renamed(value: Any, old: str, new: str) -> Any:
@@ -330,70 +340,70 @@ def _renamed(value: Any, old: str, new: str) -> Any:
 
 def delete(rt: Runtime, doc: Doc) -> Doc:
     """Delete a definition or secret; refused while somebody refers to it by name."""
-    allow_write(rt, "delete", "delete", doc.coll)
+    check_write_allowed(rt, "delete", "delete", doc.coll)
     document = lookup(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
-        raise not_found(rt, doc)
-    permit(rt, "delete", doc.coll, lambda: [shown_as(rt, doc, document)])
-    failures = against(rt, doc, str(document.data.get("name", "")))
+        raise not_found_error(rt, doc)
+    authorize(rt, "delete", doc.coll, lambda: [predicate_document(rt, doc, document)])
+    failures = deletion_failures(rt, doc, str(document.data.get("name", "")))
     if failures:
-        raise constraint("delete", described(rt, doc), failures)
+        raise constraint_error("delete", describe_definition(rt, doc), failures)
     if doc.coll == SystemCollection.COLLECTION:
         if ("documents", document.id) in rt.changed:
-            raise fail(
+            raise query_error(
                 "invalid_write", "Cannot modify a document and its collection in the same query."
             )
         rt.changed.add(("definition", document.id))
     if doc.coll == SystemCollection.DATABASE:
-        for key in keys_for(rt, str(document.data["name"])):
-            rt.view.delete_definition(key.coll, key.id)
-    rt.redefined[doc.coll, document.id] = rt.definer = None
-    rt.view.delete_definition(doc.coll, document.id)
-    wrote(rt)
+        for key in child_database_keys(rt, str(document.data["name"])):
+            rt.view.catalog.delete_definition(key.coll, key.id)
+    rt.redefined[doc.coll, document.id] = rt.definition_site = None
+    rt.view.catalog.delete_definition(doc.coll, document.id)
+    record_write(rt)
     return Doc(doc.coll, document.id, name=doc.name, cause="deleted")
 
 
-def against(rt: Runtime, doc: Doc, name: str) -> list[Failure]:
+def deletion_failures(rt: Runtime, doc: Doc, name: str) -> list[ConstraintFailure]:
     """Say what stands against a deletion: who still names a role, or a protected database."""
     if doc.coll == SystemCollection.COLLECTION and rt.context.protected:
-        return [deletes_collection()]
+        return [collection_deletion_failure()]
     if doc.coll != SystemCollection.ROLE:
         return []
-    found: list[Failure] = []
+    failures: list[ConstraintFailure] = []
     for coll, kind in ((SystemCollection.FUNCTION, "function"), (SystemCollection.KEY, "key")):
         for other in rt.view.scan(coll):
-            rt.tick(1)
-            if other.data.get("role") == name and not _is_for_child(other):
-                called = str(other.data.get("name", other.id))
+            rt.charge(1)
+            if other.data.get("role") == name and not _is_child_database_key(other):
+                label = str(other.data.get("name", other.id))
                 text = (
-                    f"The {kind} `{called}` refers to this document by its previous "
+                    f"The {kind} `{label}` refers to this document by its previous "
                     f"identifier `{name}`."
                 )
-                found.append(((("name",),), text))
-    return found
+                failures.append(((("name",),), text))
+    return failures
 
 
-def keys_for(rt: Runtime, database: str) -> list[Document]:
+def child_database_keys(rt: Runtime, database: str) -> list[Document]:
     """Return the keys that were made here for a child."""
     (index,) = KEYS.indexes
     entries = list(rt.view.scan_index(index, KEYS.id, [database]))
-    rt.tick(READ_STEPS * len(entries))
+    rt.charge(READ_STEPS * len(entries))
     found = [rt.view.get(KEYS.id, entry.id) for entry in entries]
     return [key for key in found if key is not None]
 
 
-def _is_for_child(document: Document) -> bool:
+def _is_child_database_key(document: Document) -> bool:
     """Return whether it is a key whose role is one of a child's."""
     return document.coll == SystemCollection.KEY and document.data.get("database") is not None
 
 
 def create_token(rt: Runtime, owner: Ref, ttl: Time | None) -> Doc:
     """Make the token of a login."""
-    allow_write(rt, "login", "create", SystemCollection.TOKEN)
+    check_write_allowed(rt, "login", "create", SystemCollection.TOKEN)
     doc = Doc(SystemCollection.TOKEN, rt.view.free_id(SystemCollection.TOKEN))
     fields: Fields = {"document": owner}
     if ttl is not None:
         fields["ttl"] = ttl
-    permit(rt, "create", SystemCollection.TOKEN, lambda: [future(rt, doc, fields)])
+    authorize(rt, "create", SystemCollection.TOKEN, lambda: [pending_document(rt, doc, fields)])
     write(rt, doc, add_secret(rt, doc, fields))
     return doc

@@ -10,17 +10,17 @@ from collections.abc import Iterator
 from typing import Any
 
 from faunadb.errors import QueryError
-from faunadb.fql.catalog.protection import destructive
+from faunadb.fql.catalog.protection import destructive_changes
 from faunadb.fql.catalog.validate_source import (
     lambda_failure,
+    non_null,
     parse_failure,
     signature_failure,
-    some,
 )
 from faunadb.fql.documents.field_types import default_value
 from faunadb.fql.fsl.to_definition import split_path
-from faunadb.fql.runtime.documents import shown
-from faunadb.fql.runtime.errors import Failure
+from faunadb.fql.runtime.documents import definition_fields
+from faunadb.fql.runtime.errors import ConstraintFailure
 from faunadb.fql.runtime.names import field_failure, index_failure, names_failures
 from faunadb.fql.runtime.names import identifier_failure as identifier
 from faunadb.fql.runtime.state import Runtime
@@ -28,63 +28,67 @@ from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.parser import parse_expression, parse_schema_type, parse_type
 
 Fields = dict[str, Any]
-_CALLED = re.compile(r"\.\s*(\w+)")
-_MATCHING = frozenset(
+_MEMBER_NAME = re.compile(r"\.\s*(\w+)")
+_REGEX_METHODS = frozenset(
     ("includesRegex", "indexOfRegex", "matches", "matchIndexes", "replaceRegex", "replaceAllRegex",
      "splitRegex")
 )  # fmt: skip
 
 
-def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[Failure]:
-    found = [*names_failures(rt, "Collection", data, old)]
-    found += frozen_status(data, {} if old is None else shown(rt, old))
-    found += _defined_fields(rt, data, {} if old is None else old.data.get("fields", {}))
-    found += _computed_fields(data)
+def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
+    failures = [*names_failures(rt, "Collection", data, old)]
+    failures += _check_status_unchanged(data, {} if old is None else definition_fields(rt, old))
+    failures += _check_defined_fields(rt, data, {} if old is None else old.data.get("fields", {}))
+    failures += _check_computed_fields(data)
     if old is not None and rt.context.protected:
-        found += destructive(old.data, data)
+        failures += destructive_changes(old.data, data)
     if "wildcard" in data:
-        found += some(signature_failure(parse_type, data["wildcard"], ("wildcard",), "*wildcard*"))
-    found += _indexes(data.get("indexes", {}))
-    found += _unbounded(data)
-    found += _constraints(data.get("constraints", []))
+        failures += non_null(
+            signature_failure(parse_type, data["wildcard"], ("wildcard",), "*wildcard*")
+        )
+    failures += _check_indexes(data.get("indexes", {}))
+    failures += _check_no_indexed_regex(data)
+    failures += _check_constraints(data.get("constraints", []))
     for field in ("history_days", "ttl_days"):
         if (data.get(field) or 0) < 0:
-            found.append((((field,),), "Non-negative value required."))
-    found += _migrations(data.get("migrations", []))
-    return found
+            failures.append((((field,),), "Non-negative value required."))
+    failures += _check_migrations(data.get("migrations", []))
+    return failures
 
 
-def _defined_fields(rt: Runtime, data: Fields, before: Any) -> Iterator[Failure]:
+def _check_defined_fields(rt: Runtime, data: Fields, before: Any) -> Iterator[ConstraintFailure]:
     for name, field in data.get("fields", {}).items():
         path = ("fields", name)
-        yield from some(
+        yield from non_null(
             field_failure(name, "fields"),
             signature_failure(parse_schema_type, field["signature"], (*path, "signature")),
         )
         if "default" in field and field["default"] != before.get(name, {}).get("default"):
-            yield from _default(rt, name, field["default"])
+            yield from _check_default(rt, name, field["default"])
 
 
-def _computed_fields(data: Fields) -> Iterator[Failure]:
+def _check_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
     for name, field in data.get("computed_fields", {}).items():
         path = ("computed_fields", name)
-        yield from some(
+        yield from non_null(
             field_failure(name, "computed_fields"),
             lambda_failure(field["body"], (1,), (*path, "body"), "*body*"),
         )
         if "signature" in field:
-            yield from some(signature_failure(parse_type, field["signature"], (*path, "signature")))
+            yield from non_null(
+                signature_failure(parse_type, field["signature"], (*path, "signature"))
+            )
         if name in data.get("fields", {}):
             text = f"Computed field '{name}' collides with a defined field"
             yield ((("computed_fields",),), text)
 
 
-def _default(rt: Runtime, name: str, text: str) -> list[Failure]:
+def _check_default(rt: Runtime, name: str, text: str) -> list[ConstraintFailure]:
     """Try a default: one that fails would fail every document."""
     path = ("fields", name, "default")
-    unparsed = parse_failure(parse_expression, text, path, "*default*")
-    if unparsed is not None:
-        return [unparsed]
+    syntax_failure = parse_failure(parse_expression, text, path, "*default*")
+    if syntax_failure is not None:
+        return [syntax_failure]
     try:
         default_value(rt, text, f"*field:{name}*", (name,))
     except QueryError as error:
@@ -92,7 +96,7 @@ def _default(rt: Runtime, name: str, text: str) -> list[Failure]:
     return []
 
 
-def _migrations(migrations: list[Fields]) -> Iterator[Failure]:
+def _check_migrations(migrations: list[Fields]) -> Iterator[ConstraintFailure]:
     """Check what the texts of migrations say by themselves; `migrations` checks their sense."""
     for number, migration in enumerate(migrations):
         for kind, parts in migration.items():
@@ -102,71 +106,77 @@ def _migrations(migrations: list[Fields]) -> Iterator[Failure]:
             for name, text in parts.items():
                 path = ("migrations", number, kind, name)
                 if name == "value":
-                    yield from some(parse_failure(parse_expression, text, path, "*backfill*"))
+                    yield from non_null(parse_failure(parse_expression, text, path, "*backfill*"))
                     continue
-                for one in text if isinstance(text, list) else [text]:
-                    found = _path(one, path)
-                    if _is_failure(found):
-                        yield found  # type: ignore[misc]
-                    elif any(isinstance(part, int) for part in found):
+                for path_text in text if isinstance(text, list) else [text]:
+                    parsed = _parse_path(path_text, path)
+                    if _is_failure(parsed):
+                        yield parsed  # type: ignore[misc]
+                    elif any(isinstance(part, int) for part in parsed):
                         yield ((path,), "Cannot index into an item in a migration path")
 
 
-def frozen_status(data: Fields, shown: Fields) -> Iterator[Failure]:
-    """A status is told, never written; `shown` is what the definition showed before."""
-    places = [(("indexes", name), index) for name, index in data.get("indexes", {}).items()]
-    places += [(("constraints", n), item) for n, item in enumerate(data.get("constraints", []))]
-    for (part, key), item in places:
-        before = shown.get(part, ())
+def _check_status_unchanged(data: Fields, previous: Fields) -> Iterator[ConstraintFailure]:
+    """A status is told, never written; `previous` is what the definition showed before."""
+    entries = [(("indexes", name), index) for name, index in data.get("indexes", {}).items()]
+    entries += [(("constraints", n), item) for n, item in enumerate(data.get("constraints", []))]
+    for (part, key), item in entries:
+        before = previous.get(part, ())
         known = before[key] if key in (before if part == "indexes" else range(len(before))) else {}
         if item.get("status") not in (None, known.get("status")):
             yield (((part, key, "status"),), "Failed to update field because it is readonly")
 
 
-def _indexes(indexes: Fields) -> Iterator[Failure]:
+def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
     for name, index in indexes.items():
         path = ("indexes", name)
-        yield from some(index_failure(name))
+        yield from non_null(index_failure(name))
         terms, values = index.get("terms", []), index.get("values", [])
         if not terms and not values:
             text = "Union requires fields [terms], [values], or [terms, values]"
             yield ((path,), text)
-        for place, term in enumerate(terms):
-            yield from some(_term(term["field"], (*path, "terms", place, "field")))
-        for place, value in enumerate(values):
-            yield from some(_value(value["field"], (*path, "values", place, "field")))
+        for position, term in enumerate(terms):
+            yield from non_null(
+                _check_index_term(term["field"], (*path, "terms", position, "field"))
+            )
+        for position, value in enumerate(values):
+            yield from non_null(
+                _check_index_value(value["field"], (*path, "values", position, "field"))
+            )
 
 
-def _unbounded(data: Fields) -> Iterator[Failure]:
+def _check_no_indexed_regex(data: Fields) -> Iterator[ConstraintFailure]:
     """Refuse indexes of what no write can wait for: a regular expression may never end."""
-    matching = {
+    regex_fields = {
         name
         for name, field in data.get("computed_fields", {}).items()
-        if not _MATCHING.isdisjoint(_CALLED.findall(field["body"]))
+        if not _REGEX_METHODS.isdisjoint(_MEMBER_NAME.findall(field["body"]))
     }
-    if not matching:
+    if not regex_fields:
         return
     covered: list[tuple[str, tuple[str | int, ...]]] = [
-        (item["field"], ("indexes", name, part, place, "field"))
+        (item["field"], ("indexes", name, part, position, "field"))
         for name, index in data.get("indexes", {}).items()
         for part in ("terms", "values")
-        for place, item in enumerate(index.get(part, []))
+        for position, item in enumerate(index.get(part, []))
     ]
     covered += [
-        (_field(term), ("constraints", number, "unique", place))
+        (_term_path(term), ("constraints", number, "unique", position))
         for number, item in enumerate(data.get("constraints", []))
-        for place, term in enumerate(item.get("unique", []))
+        for position, term in enumerate(item.get("unique", []))
     ]
-    for text, at in covered:
-        if _path(text, at)[0] in matching:
-            yield ((at,), "A computed field that matches regular expressions has no index.")
+    for text, error_path in covered:
+        if _parse_path(text, error_path)[0] in regex_fields:
+            yield ((error_path,), "A computed field that matches regular expressions has no index.")
 
 
-def _field(term: Any) -> str:
+def _term_path(term: Any) -> str:
     return str(term if isinstance(term, str) else term["field"])
 
 
-def _path(text: str, path: tuple[str | int, ...]) -> Failure | tuple[str | int, ...]:
+def _parse_path(
+    text: str, path: tuple[str | int, ...]
+) -> ConstraintFailure | tuple[str | int, ...]:
     if not text:
         return ((path,), "Value cannot be empty.")
     try:
@@ -175,7 +185,7 @@ def _path(text: str, path: tuple[str | int, ...]) -> Failure | tuple[str | int, 
         return ((path,), f"Value `{text}` is not a valid FQL path expression.")
 
 
-_TERM_REFUSED = {
+_UNSUPPORTED_TERMS = {
     "id": "`id` is not supported as an index term, use the native byId method to look up a "
     "document by its id.",
     "coll": "`coll` is not supported as an index term.",
@@ -187,17 +197,17 @@ def _is_failure(found: Any) -> bool:
     return len(found) == 2 and isinstance(found[0], tuple)
 
 
-def _term(text: str, path: tuple[str | int, ...]) -> Failure | None:
-    parts = _path(text, path)
+def _check_index_term(text: str, path: tuple[str | int, ...]) -> ConstraintFailure | None:
+    parts = _parse_path(text, path)
     if _is_failure(parts):
         return parts  # type: ignore[return-value]
-    if len(parts) == 1 and parts[0] in _TERM_REFUSED:
-        return ((path,), _TERM_REFUSED[str(parts[0])])
+    if len(parts) == 1 and parts[0] in _UNSUPPORTED_TERMS:
+        return ((path,), _UNSUPPORTED_TERMS[str(parts[0])])
     return None
 
 
-def _value(text: str, path: tuple[str | int, ...]) -> Failure | None:
-    parts = _path(text, path)
+def _check_index_value(text: str, path: tuple[str | int, ...]) -> ConstraintFailure | None:
+    parts = _parse_path(text, path)
     if _is_failure(parts):
         return parts  # type: ignore[return-value]
     if parts == ("coll",):
@@ -205,14 +215,14 @@ def _value(text: str, path: tuple[str | int, ...]) -> Failure | None:
     return None
 
 
-def _constraints(constraints: list[Fields]) -> Iterator[Failure]:
+def _check_constraints(constraints: list[Fields]) -> Iterator[ConstraintFailure]:
     checks: set[str] = set()
     uniques: set[frozenset[Any]] = set()
-    for place, item in enumerate(constraints):
+    for position, item in enumerate(constraints):
         if "check" in item:
             name, body = item["check"]["name"], item["check"]["body"]
-            path = ("constraints", place, "check")
-            yield from some(
+            path = ("constraints", position, "check")
+            yield from non_null(
                 identifier(name, (*path, "name")),
                 lambda_failure(body, (1,), (*path, "body"), "*body*"),
             )
@@ -220,17 +230,17 @@ def _constraints(constraints: list[Fields]) -> Iterator[Failure]:
                 yield ((("constraints",),), f"Duplicate check constraint name '{name}'")
             checks.add(name)
             continue
-        yield from _unique(item["unique"], ("constraints", place, "unique"), uniques)
+        yield from _check_unique(item["unique"], ("constraints", position, "unique"), uniques)
 
 
-def _unique(
+def _check_unique(
     terms: list[Any], path: tuple[str | int, ...], seen: set[frozenset[Any]]
-) -> Iterator[Failure]:
+) -> Iterator[ConstraintFailure]:
     if not terms:
         yield ((("constraints",),), "Unique constraints must have at least one term")
     paths = []
     for number, term in enumerate(terms):
-        parts = _path(_field(term), (*path, number))
+        parts = _parse_path(_term_path(term), (*path, number))
         if _is_failure(parts):
             yield parts  # type: ignore[misc]
         elif len(parts) == 1 and parts[0] in ("id", "coll", "ts"):

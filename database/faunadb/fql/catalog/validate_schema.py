@@ -11,11 +11,11 @@ from collections.abc import Container, Iterator
 from typing import Any, NamedTuple
 
 from faunadb.fql.documents.field_types import parsed_type
-from faunadb.fql.documents.type_errors import misfits, type_text
-from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, listed
+from faunadb.fql.documents.type_errors import find_mismatches, type_text
+from faunadb.fql.runtime.authorization import BUILT_IN_ROLES, as_object_list
 from faunadb.fql.runtime.budget import ROW_STEPS
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME
-from faunadb.fql.runtime.program import nodes
+from faunadb.fql.runtime.program import walk_nodes
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.syntax.nodes import (
@@ -37,7 +37,7 @@ from faunadb.model.schema import SystemCollection
 
 _PERSISTABLE = frozenset(SCALARS) - {"Never", "UUID", "TransactionTime", "Doc"}
 _APPLICABLE = frozenset({"Array", "Ref"})
-_NAMING = frozenset(
+_SCHEMA_COLLECTIONS = frozenset(
     {
         SystemCollection.COLLECTION,
         SystemCollection.FUNCTION,
@@ -45,11 +45,11 @@ _NAMING = frozenset(
         SystemCollection.ACCESS_PROVIDER,
     }
 )
-_SECRETS = frozenset({"Key", "Token", "Credential"})
-_LOOK_STEPS = 200  # the types of a definition's fields are walked
+_SECRET_TYPES = frozenset({"Key", "Token", "Credential"})
+_CHECK_STEPS = 200  # the types of a definition's fields are walked
 
 
-class Fault(NamedTuple):
+class SchemaError(NamedTuple):
     """A definition, by collection and name, and what is wrong with it.
 
     `field` is the one whose type it is, or whose `default`.
@@ -65,32 +65,32 @@ Problem = tuple[str, str] | tuple[str, str, str] | tuple[str, str, str, bool]
 """A name that is not there, or "", and what a `Fault` has behind its definition."""
 
 
-def faults_of_schema(rt: Runtime) -> list[Fault]:
+def find_schema_errors(rt: Runtime) -> list[SchemaError]:
     """Return what this query left in pieces."""
-    if not any(coll in _NAMING for coll, _ in rt.redefined):
+    if not any(coll in _SCHEMA_COLLECTIONS for coll, _ in rt.redefined):
         return []  # a login costs no look at the schema
     collections = _definitions(rt, SystemCollection.COLLECTION)
-    types = _names(collections) | _SECRETS
+    types = _names(collections) | _SECRET_TYPES
     functions = _names(_definitions(rt, SystemCollection.FUNCTION))
     roles = _definitions(rt, SystemCollection.ROLE)
     providers = _definitions(rt, SystemCollection.ACCESS_PROVIDER)
     resources = types | SYSTEM_BY_NAME.keys()
     before = rt.schema.names.keys() | rt.schema.roles.keys()
-    gone = frozenset(before - types - functions - _names(roles))
+    removed = frozenset(before - types - functions - _names(roles))
     return [
-        *_clashes(rt, collections),
-        *_blamed(rt, collections, gone, types, _type_problems),
-        *_blamed(rt, collections, frozenset(), (rt, types), _default_problems),
-        *_blamed(rt, collections, frozenset(), (rt, types, functions), _index_problems),
-        *_blamed(rt, roles, gone, resources, _members),
-        *_blamed(rt, roles, gone, resources | functions, _privileges),
-        *_blamed(rt, providers, gone, _names(roles), _provider_problems),
+        *_type_name_conflicts(rt, collections),
+        *_new_errors(rt, collections, removed, types, _type_problems),
+        *_new_errors(rt, collections, frozenset(), (rt, types), _default_problems),
+        *_new_errors(rt, collections, frozenset(), (rt, types, functions), _index_problems),
+        *_new_errors(rt, roles, removed, resources, _membership_problems),
+        *_new_errors(rt, roles, removed, resources | functions, _privilege_problems),
+        *_new_errors(rt, providers, removed, _names(roles), _provider_problems),
     ]
 
 
 def _definitions(rt: Runtime, coll: int) -> list[Document]:
     found = list(rt.view.scan(coll))
-    rt.tick(len(found) * ROW_STEPS)
+    rt.charge(len(found) * ROW_STEPS)
     return found
 
 
@@ -99,20 +99,20 @@ def _names(definitions: list[Document]) -> frozenset[str]:
     return frozenset(name for name in names if isinstance(name, str))
 
 
-def _blamed(
-    rt: Runtime, definitions: list[Document], gone: frozenset[str], known: Any, find: Any
-) -> Iterator[Fault]:
+def _new_errors(
+    rt: Runtime, definitions: list[Document], removed: frozenset[str], known: Any, find: Any
+) -> Iterator[SchemaError]:
     """Yield what is wrong with definitions that were written, or that name what is gone."""
     for document in definitions:
         written = (document.coll, document.id) in rt.redefined
-        if written or gone:
-            rt.tick(_LOOK_STEPS)
+        if written or removed:
+            rt.charge(_CHECK_STEPS)
             for name, *problem in find(document.data, known):
-                if written or name in gone:
-                    yield Fault((document.coll, str(document.data["name"])), *problem)
+                if written or name in removed:
+                    yield SchemaError((document.coll, str(document.data["name"])), *problem)
 
 
-def _clashes(rt: Runtime, collections: list[Document]) -> Iterator[Fault]:
+def _type_name_conflicts(rt: Runtime, collections: list[Document]) -> Iterator[SchemaError]:
     """A collection `C` makes the types `C`, `NullC` and `CCollection`, its alias too."""
     names = [
         (document, key, name)
@@ -122,30 +122,36 @@ def _clashes(rt: Runtime, collections: list[Document]) -> Iterator[Fault]:
     ]
     owners: dict[str, set[int]] = {}
     for document, _, name in names:
-        for made in _types_of(name):
-            owners.setdefault(made, set()).add(document.id)
+        for type_name in _generated_types(name):
+            owners.setdefault(type_name, set()).add(document.id)
     for document, key, name in names:
-        known = [made for made in _types_of(name) if owners[made] != {document.id}]
-        if known and (document.coll, document.id) in rt.redefined:
-            yield Fault(
+        conflicts = [
+            type_name for type_name in _generated_types(name) if owners[type_name] != {document.id}
+        ]
+        if conflicts and (document.coll, document.id) in rt.redefined:
+            yield SchemaError(
                 (document.coll, str(document.data["name"])),
                 f"The collection {key} `{name}` generates types that conflict with the following "
-                f"existing types: {', '.join(known)}",
+                f"existing types: {', '.join(conflicts)}",
             )
 
 
-def _types_of(name: str) -> tuple[str, str, str]:
+def _generated_types(name: str) -> tuple[str, str, str]:
     return name, f"Null{name}", f"{name}Collection"
 
 
 def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Problem]:
     for name, field in data.get("fields", {}).items():
         unstorable = f"Field `{name}` in collection {data['name']} is not persistable"
-        for node in nodes(parsed_type(field["signature"])):
+        for node in walk_nodes(parsed_type(field["signature"])):
             match node:
                 case TypeFunction():
                     yield "", unstorable, name
                 case TypeApplication(name=applied) if applied not in _APPLICABLE:
+                    yield "", unstorable, name
+                case TypeApplication(name="Ref", arguments=(TypeName(),)):
+                    pass
+                case TypeApplication(name="Ref"):  # the argument must be one collection name
                     yield "", unstorable, name
                 case TypeName(name=named) if named in SCALARS:
                     if named not in _PERSISTABLE:
@@ -153,7 +159,7 @@ def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Prob
                 case TypeName(name=named) if not {named, named.removeprefix("Null")} & known:
                     yield named.removeprefix("Null"), f"Unknown type `{named}`"
     for field in data.get("computed_fields", {}).values():
-        for node in nodes(parse_type(field.get("signature", "Any"))):
+        for node in walk_nodes(parse_type(field.get("signature", "Any"))):
             if isinstance(node, TypeName) and node.name not in MODULES and node.name not in SCALARS:
                 plain = node.name.removeprefix("Null").removesuffix("Collection")
                 if not {node.name, plain} & known:
@@ -172,13 +178,21 @@ def _default_problems(
     for name, field in data.get("fields", {}).items():
         match parse_expression(field.get("default", "{}")):
             case Literal(value=value) as literal:
-                kind = parsed_type(field["signature"])
-                wide = float(value) if type(value) is int else value  # 1 is a Double, too
-                if misfits(rt, kind, value, ()) and misfits(rt, kind, wide, ()):
-                    given = "Null" if value is None else unparse(literal)
-                    relation = "the value" if isinstance(kind, TypeLiteral) else "a subtype of"
-                    subject = f"`{given}`" if isinstance(kind, TypeLiteral) else f"Type `{given}`"
-                    yield "", f"{subject} is not {relation} `{type_text(kind)}`", name, True
+                field_type = parsed_type(field["signature"])
+                widened = float(value) if type(value) is int else value  # 1 is a Double, too
+                if find_mismatches(rt, field_type, value, ()) and find_mismatches(
+                    rt, field_type, widened, ()
+                ):
+                    literal_text = "Null" if value is None else unparse(literal)
+                    relation = (
+                        "the value" if isinstance(field_type, TypeLiteral) else "a subtype of"
+                    )
+                    subject = (
+                        f"`{literal_text}`"
+                        if isinstance(field_type, TypeLiteral)
+                        else f"Type `{literal_text}`"
+                    )
+                    yield "", f"{subject} is not {relation} `{type_text(field_type)}`", name, True
 
 
 def _index_problems(
@@ -189,13 +203,15 @@ def _index_problems(
     computed = data.get("computed_fields", {})
     if not (rt.context.typechecked and computed):
         return
-    for name in sorted(_indexed(data) & computed.keys()):
+    for name in sorted(_indexed_fields(data) & computed.keys()):
         body = parse_expression(computed[name]["body"])
-        for what in sorted(set(_beyond(body, computed.keys(), types, functions))):
-            yield "", f"Computed fields used in indexes or constraints cannot {what}", name
+        for operation in sorted(
+            set(_forbidden_operations(body, computed.keys(), types, functions))
+        ):
+            yield "", f"Computed fields used in indexes or constraints cannot {operation}", name
 
 
-def _indexed(data: dict[str, Any]) -> frozenset[str]:
+def _indexed_fields(data: dict[str, Any]) -> frozenset[str]:
     """Return the top-level fields that indexes and unique constraints name."""
     parts: list[Any] = []
     for index in data.get("indexes", {}).values():
@@ -206,38 +222,40 @@ def _indexed(data: dict[str, Any]) -> frozenset[str]:
     return frozenset(str(path).lstrip(".").split(".")[0] for path in paths)
 
 
-def _beyond(
+def _forbidden_operations(
     body: Any, computed: Container[str], types: frozenset[str], functions: frozenset[str]
 ) -> Iterator[str]:
     """Yield what a computed field may not do where it is indexed."""
-    own = {each.name for each in body.parameters} if isinstance(body, Lambda) else set()
-    for node in nodes(body):
+    parameters = {each.name for each in body.parameters} if isinstance(body, Lambda) else set()
+    for node in walk_nodes(body):
         match node:
-            case Variable(name=name) if name in own:
+            case Variable(name=name) if name in parameters:
                 pass
             case Variable(name=name) if name in functions:
                 yield "call UDFs"
             case Variable(name=name) if name in types or name in SYSTEM_BY_NAME:
                 yield "access collections"
-            case Chain(base=Variable(name=name), links=(Field(name=field), *_)) if name in own:
-                yield from _beyond_field(field, computed)
+            case Chain(base=Variable(name=name), links=(Field(name=field), *_)) if (
+                name in parameters
+            ):
+                yield from _forbidden_field_access(field, computed)
             case Chain(base=This(), links=(Field(name=field), *_)):
-                yield from _beyond_field(field, computed)
+                yield from _forbidden_field_access(field, computed)
 
 
-def _beyond_field(name: str, computed: Container[str]) -> Iterator[str]:
+def _forbidden_field_access(name: str, computed: Container[str]) -> Iterator[str]:
     if name == "ts":
         yield "use a doc's ts field"
     elif name in computed:
         yield "use computed fields"
 
 
-def _members(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
-    return _resource_problems(listed(data.get("membership")), known)
+def _membership_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
+    return _resource_problems(as_object_list(data.get("membership")), known)
 
 
-def _privileges(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
-    return _resource_problems(listed(data.get("privileges")), known)
+def _privilege_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[tuple[str, str]]:
+    return _resource_problems(as_object_list(data.get("privileges")), known)
 
 
 def _resource_problems(

@@ -1,11 +1,11 @@
-"""What does the type of a field mean to stored values? From its text to a `Kind`.
+"""What does the type of a field mean to stored values? From its text to a `FieldType`.
 
 Trap: a name that nothing has yet means a collection without documents: nothing refers to it.
 """
 
 from collections.abc import Callable
 
-from faunadb.fql.runtime.documents import by_name
+from faunadb.fql.runtime.documents import find_definition
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.nodes import (
     Type,
@@ -25,7 +25,7 @@ from faunadb.model.field_types import (
     AllOf,
     ArrayOf,
     Exactly,
-    Kind,
+    FieldType,
     ObjectOf,
     OneOf,
     ReferenceTo,
@@ -34,51 +34,51 @@ from faunadb.model.field_types import (
 )
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 
-Numbers = Callable[[str], int]
+CollectionResolver = Callable[[str], int]
 """Gives the number of the collection that a type names, 0 for none."""
 
 
-def numbers_of(rt: Runtime) -> Numbers:
+def collection_resolver(rt: Runtime) -> CollectionResolver:
     """Return how names of collections are looked up, those of this query included."""
 
-    def number(name: str) -> int:
-        for plain in (name, name.removeprefix("Null")):
-            known = rt.schema.names.get(plain)
-            if isinstance(known, CollectionDefinition):
-                return known.id
-            written = by_name(rt, SystemCollection.COLLECTION, plain)
-            if written is not None:
-                return written.id
+    def resolve(name: str) -> int:
+        for candidate in (name, name.removeprefix("Null")):
+            committed = rt.schema.names.get(candidate)
+            if isinstance(committed, CollectionDefinition):
+                return committed.id
+            uncommitted = find_definition(rt, SystemCollection.COLLECTION, candidate)
+            if uncommitted is not None:
+                return uncommitted.id
         return 0
 
-    return number
+    return resolve
 
 
-def kind_of(numbers: Numbers, node: Type) -> Kind:
+def to_field_type(resolve_collection: CollectionResolver, node: Type) -> FieldType:
     """Return what a type admits; what cannot be stored admits nothing."""
 
-    def each(parts: tuple[Type, ...]) -> tuple[Kind, ...]:
-        return tuple([kind_of(numbers, part) for part in parts])
+    def convert_all(parts: tuple[Type, ...]) -> tuple[FieldType, ...]:
+        return tuple([to_field_type(resolve_collection, part) for part in parts])
 
     match node:
         case TypeName(name=name) if name in SCALARS:
             return Scalar(name)
         case TypeName(name=name) | TypeApplication(name="Ref", arguments=(TypeName(name=name),)):
-            return ReferenceTo(numbers(name))
+            return ReferenceTo(resolve_collection(name))
         case TypeLiteral(value=value):
             return Exactly(value)
         case TypeNullable(base=base):
-            return OneOf((kind_of(numbers, base), NULL))
+            return OneOf((to_field_type(resolve_collection, base), NULL))
         case TypeUnion(members=members):
-            return OneOf(each(members))
+            return OneOf(convert_all(members))
         case TypeIntersection(members=members):
-            return AllOf(each(members))
+            return AllOf(convert_all(members))
         case TypeTuple(elements=elements):
-            return TupleOf(each(elements))
+            return TupleOf(convert_all(elements))
         case TypeApplication(name="Array", arguments=(element,)):
-            return ArrayOf(kind_of(numbers, element))
+            return ArrayOf(to_field_type(resolve_collection, element))
         case TypeObject(fields=fields, wildcard=wildcard, open=is_open):
-            rest = None if wildcard is None else kind_of(numbers, wildcard)
-            known = {field.key: kind_of(numbers, field.type) for field in fields}
+            rest = None if wildcard is None else to_field_type(resolve_collection, wildcard)
+            known = {field.key: to_field_type(resolve_collection, field.type) for field in fields}
             return ObjectOf(known, ANY if is_open else rest)
     return Scalar("Never")

@@ -1,14 +1,23 @@
-"""Where a stored value does not fit a type, and in which words.
+"""Validation of stored values against field types, and the text of the resulting errors.
 
-The shape is that of the original's `SchemaType.validate`: what is given is looked at first, in its
-order, then what is missing. A union that nothing fits is told by what its variants agree on
-(`_union_failures`): inner failures where one variant is clearly meant, else the whole type.
+A check splits an object or an array into its parts and compares each part with its own type.
+It returns `TypeMismatch` records, which hold data only. The message is formatted on demand, so
+the union variants that a valid value does not match cost no formatting.
 
-Trap: "provided" is the precise type of the value, `[Int, String]`, or a text itself where the type
-wants another text.
+Clients see the errors as `constraint_failures`. Their wording and order match Fauna v10 and are
+specified by the cases in `tests/unit/faunadb/fql/cases/types.yaml`:
+
+- The fields that an object contains are reported first, in the object's order, and the fields
+  that it lacks after them. A null field counts as missing.
+- "provided" names the exact type of the value, such as `[Int, String]`. If a different string or
+  Boolean literal was expected, it shows the value itself.
+- A value that matches no variant of a union is reported as described in `_explain_union`.
 """
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum
+from itertools import repeat
 from typing import Any, NamedTuple
 
 from faunadb.fql.runtime.state import Runtime
@@ -29,230 +38,267 @@ from faunadb.model.field_types import SCALARS
 from faunadb.model.schema import CollectionDefinition
 from faunadb.model.values import INT_MAX, INT_MIN, Date, Ref, Time, TransactionTime, Uuid
 
-MISMATCH, MISSING, UNEXPECTED, OTHER = range(4)
-Fields = dict[str, Any]
+_ANY = TypeName("Any", (0, 0))
+_TYPE_NAMES: dict[type, str] = {
+    type(None): "Null", bool: "Boolean", float: "Double", str: "String", bytes: "Bytes",
+    Time: "Time", TransactionTime: "Time", Date: "Date", Uuid: "UUID", Ref: "Document",
+}  # fmt: skip
 
 
-class Misfit(NamedTuple):
-    """`about` is the provided type of a MISMATCH, the field's name of a MISSING."""
+class Reason(Enum):
+    """The kind of a mismatch. Each value is the template of its error message."""
+
+    WRONG_TYPE = "Expected {expected}, provided {provided}"
+    WRONG_LITERAL = "Expected {expected}, provided {literal}"
+    WRONG_COLLECTION = "Expected {expected} document, provided document from another collection"
+    WRONG_LENGTH = "Invalid tuple arity"
+    MISSING_FIELD = "Missing required field of type {expected}"
+    MISSING_FIELD_SETS = "Union requires fields {field_sets}"
+    UNEXPECTED_FIELD = "Unexpected field provided"
+
+
+class TypeMismatch(NamedTuple):
+    """One location in a value that violates its type."""
 
     path: Path
-    text: str
-    kind: int
-    about: str = ""
+    reason: Reason
+    expected: Type = _ANY
+    value: Any = None
+    # For MISSING_FIELD_SETS: the names of the fields that each variant of the union lacks.
+    field_sets: tuple[tuple[str, ...], ...] = ()
+
+    @property
+    def message(self) -> str:
+        """Return the error message for the client."""
+        is_literal = self.reason is Reason.WRONG_LITERAL
+        return self.reason.value.format(
+            expected=type_text(self.expected),
+            provided=provided_type(self.value),
+            literal=_literal_text(self.value) if is_literal else "",
+            field_sets=_alternatives([f"[{', '.join(names)}]" for names in self.field_sets]),
+        )
 
 
-_ANY = TypeName("Any", (0, 0))
+# A part of a value that remains to be checked: its key or position, its type and the part itself.
+# The type is None for a field that the object's type does not allow.
+_Part = tuple[str | int, Type | None, Any]
 
 
-def misfits(rt: Runtime, kind: Type, value: Any, path: Path) -> list[Misfit]:
-    """Return the places at and below `path` that do not fit."""
-    rt.tick(1)
-    match kind:
-        case TypeObject(fields=fields, wildcard=wildcard) if type(value) is dict:
-            known = {field.key: field.type for field in fields}
-            return struct_misfits(rt, known, _ANY if kind.open else wildcard, value, path)
-        case TypeUnion() | TypeNullable() | TypeApplication(name="Ref"):
-            return _union(rt, kind, value, path)
-        case TypeIntersection(members=members):
-            return [found for member in members for found in misfits(rt, member, value, path)]
-        case TypeTuple(elements=elements) if type(value) is list:
-            if len(value) != len(elements):
-                return [Misfit(path, "Invalid tuple arity", OTHER)]
-            return _array(rt, elements, value, path)
-        case TypeApplication(name="Array", arguments=(element,)) if type(value) is list:
-            return _array(rt, [element] * len(value), value, path)
-        case TypeLiteral(value=literal):
-            return _literal(kind, literal, value, path)
-        case TypeName(name=name) if name in SCALARS:
-            if SCALARS[name](value):
+def find_mismatches(rt: Runtime, expected: Type, value: Any, path: Path) -> list[TypeMismatch]:
+    """Return the mismatches in `value`, which is located at `path`. Empty means valid.
+
+    Each comparison of a value with a type costs one step of the query's budget.
+    """
+    rt.charge(1)
+    if variants := _variants(expected):
+        attempts = []
+        for variant in variants:
+            attempts.append(find_mismatches(rt, variant, value, path))
+            if not attempts[-1]:
                 return []
+        return _explain_union(attempts, TypeMismatch(path, Reason.WRONG_TYPE, expected, value))
+    if isinstance(expected, TypeIntersection):
+        results = [find_mismatches(rt, member, value, path) for member in expected.members]
+        return [mismatch for result in results for mismatch in result]
+    parts = _split(expected, value)
+    if parts is not None:
+        return _check_parts(rt, parts, path)
+    reason = _compare(rt, expected, value)
+    return [] if reason is None else [TypeMismatch(path, reason, expected, value)]
+
+
+def find_field_mismatches(
+    rt: Runtime,
+    field_types: Mapping[str, Type],
+    wildcard: Type | None,
+    fields: dict[str, Any],
+    path: Path,
+) -> list[TypeMismatch]:
+    """Return the mismatches in the fields of a document.
+
+    `wildcard` is the type of all fields that `field_types` does not list. None forbids them.
+    """
+    return _check_parts(rt, _object_parts(field_types, wildcard, fields), path)
+
+
+def _split(expected: Type, value: Any) -> Iterable[_Part] | None:
+    """Pair the parts of a container with their types. Return None if the shapes differ."""
+    if type(value) is dict and isinstance(expected, TypeObject):
+        field_types = {field.key: field.type for field in expected.fields}
+        return _object_parts(field_types, _ANY if expected.open else expected.wildcard, value)
+    if type(value) is list:
+        match expected:
+            case TypeApplication(name="Array", arguments=(element,)):
+                return zip(range(len(value)), repeat(element), value)
+            case TypeTuple(elements=elements) if len(elements) == len(value):
+                return zip(range(len(value)), elements, value, strict=True)
+    return None
+
+
+def _object_parts(
+    field_types: Mapping[str, Type], wildcard: Type | None, fields: dict[str, Any]
+) -> Iterator[_Part]:
+    for name in {**fields, **field_types}:
+        yield name, field_types.get(name, wildcard), fields.get(name)
+
+
+def _check_parts(rt: Runtime, parts: Iterable[_Part], parent: Path) -> list[TypeMismatch]:
+    mismatches: list[TypeMismatch] = []
+    for key, expected, value in parts:
+        path = (*parent, key)
+        if expected is None:
+            mismatches.append(TypeMismatch(path, Reason.UNEXPECTED_FIELD))
+            continue
+        result = find_mismatches(rt, expected, value, path)
+        if len(result) == 1 and value is None and isinstance(key, str):
+            result = [TypeMismatch(path, Reason.MISSING_FIELD, expected)]
+        mismatches += result
+    return mismatches
+
+
+def _compare(rt: Runtime, expected: Type, value: Any) -> Reason | None:
+    """Compare a value that has no parts to check with its type. Return None if it is valid."""
+    match expected:
+        case TypeName(name=name) if name in SCALARS:
+            return None if SCALARS[name](value) else Reason.WRONG_TYPE
         case TypeName(name=name) if type(value) is Ref:
-            return _reference(rt, name, value, path)
-    return [mismatch(kind, value, path)]
+            # Only the collection is checked. The referenced document need not exist.
+            return None if _collection_id(rt, name) == value.coll else Reason.WRONG_COLLECTION
+        case TypeLiteral(value=literal) if type(literal) is type(value):
+            if literal == value:
+                return None
+            return Reason.WRONG_LITERAL if isinstance(value, str | bool) else Reason.WRONG_TYPE
+        case TypeTuple() if type(value) is list:
+            return Reason.WRONG_LENGTH
+    return Reason.WRONG_TYPE
 
 
-def mismatch(kind: Type, value: Any, path: Path, provided: str | None = None) -> Misfit:
-    provided = provided_type(value) if provided is None else provided
-    return Misfit(path, f"Expected {type_text(kind)}, provided {provided}", MISMATCH, provided)
-
-
-def struct_misfits(
-    rt: Runtime, known: Mapping[str, Type], wildcard: Type | None, value: Fields, path: Path
-) -> list[Misfit]:
-    """Look at the fields of an object: the given ones first, then those that are missing."""
-    found: list[Misfit] = []
-    for key, item in value.items():
-        expected = known.get(key, wildcard)
-        if expected is not None:
-            found += _field(rt, expected, item, (*path, key))
-        else:
-            found.append(Misfit((*path, key), "Unexpected field provided", UNEXPECTED))
-    for key, expected in known.items():
-        if key not in value:
-            found += _field(rt, expected, None, (*path, key))
-    return found
-
-
-def _field(rt: Runtime, kind: Type, value: Any, path: Path) -> list[Misfit]:
-    """A null that its type does not allow is a missing field."""
-    found = misfits(rt, kind, value, path)
-    if value is None and len(found) == 1 and found[0].kind == MISMATCH and found[0].path == path:
-        text = f"Missing required field of type {type_text(kind)}"
-        return [Misfit(path, text, MISSING, str(path[-1]))]
-    return found
-
-
-def _array(rt: Runtime, kinds: Sequence[Type], value: list[Any], path: Path) -> list[Misfit]:
-    return [
-        found
-        for place, (kind, item) in enumerate(zip(kinds, value, strict=True))
-        for found in misfits(rt, kind, item, (*path, place))
-    ]
-
-
-def _literal(kind: Type, literal: bool | float | str, value: Any, path: Path) -> list[Misfit]:
-    if type(literal) is type(value) and literal == value:
-        return []
-    if type(literal) is type(value) and type(value) in (str, bool):
-        shown = quote(value) if type(value) is str else str(value).lower()
-        return [mismatch(kind, value, path, shown)]
-    return [mismatch(kind, value, path)]
-
-
-def _reference(rt: Runtime, name: str, value: Ref, path: Path) -> list[Misfit]:
-    """A document of the wrong collection; whether it exists is never asked."""
-    if wanted_collection(rt, name) == value.coll:
-        return []
-    text = f"Expected {name} document, provided document from another collection"
-    return [Misfit(path, text, OTHER)]
-
-
-def wanted_collection(rt: Runtime, name: str) -> int | None:
-    """Return the number of the collection that `C` or `NullC` names."""
-    for known in (name, name.removeprefix("Null")):
-        found = rt.schema.names.get(known)
-        if isinstance(found, CollectionDefinition):
-            return found.id
+def _collection_id(rt: Runtime, type_name: str) -> int | None:
+    """Return the ID of the collection whose document type is `C` or `NullC`."""
+    for name in (type_name, type_name.removeprefix("Null")):
+        if isinstance(definition := rt.schema.names.get(name), CollectionDefinition):
+            return definition.id
     return None
 
 
 # ---------------------------------------------------------------- unions
 
 
-def _members(kind: Type) -> tuple[Type, ...]:
-    """Take a union apart as far as the original sees one: `T?` and `Ref<C>` are unions too."""
-    match kind:
-        case TypeUnion(members=members):
-            return members
-        case TypeNullable(base=base, span=span):
-            return (*(_members(base) if _is_union(base) else (base,)), TypeName("Null", span))
-        case TypeApplication(name="Ref", arguments=(TypeName(name=name),), span=span):
-            return (TypeName(name, span), TypeName(f"Null{name}", span))
-    return (kind,)
+def _variants(node: Type) -> tuple[Type, ...]:
+    """Return the variants of a union, or () for any other type.
 
-
-def _is_union(kind: Type) -> bool:
-    return isinstance(kind, TypeUnion | TypeNullable) or (
-        isinstance(kind, TypeApplication) and kind.name == "Ref"
-    )
-
-
-def _union(rt: Runtime, kind: Type, value: Any, path: Path) -> list[Misfit]:
-    members = _members(kind)
-    checks = []
-    for member in members:
-        found = misfits(rt, member, value, path)
-        if not found:
-            return []
-        checks.append(found)
-    inner = _inner_failures(checks, path)
-    if inner:
-        return inner
-    first = checks[0][0]
-    told = first.about if first.kind == MISMATCH and first.path == path else None
-    return [mismatch(kind, value, path, told)]
-
-
-def _inner_failures(checks: list[list[Misfit]], path: Path) -> list[Misfit]:
-    """Return what to say of the inside of a value, nothing when only the whole can be blamed.
-
-    A field that every variant refuses is unexpected; a field that one variant lacks is missing;
-    fields that several lack are told together.
+    `T?` is short for `T | Null`, and `Ref<C>` for `C | NullC`.
     """
-    inside = [found for found in checks if all(one.path != path for one in found)]
-    refused: dict[Path, list[Misfit]] = {}
-    for one in (one for found in inside for one in found if one.kind == UNEXPECTED):
-        refused.setdefault(one.path, []).append(one)
-    told = [group[0] for group in refused.values() if len(group) == len(checks)]
-    lacking: dict[tuple[Path, ...], list[Misfit]] = {}
-    for found in inside:
-        missing = [one for one in found if one.kind == MISSING]
-        lacking.setdefault(tuple(one.path for one in missing), missing)
-    if lacking and all(lacking.values()):
-        told += _missing_together(list(lacking.values()), path)
-    if told:
-        return told
-    if len(inside) == 1:
-        return inside[0]
-    typed = [found for found in inside if all(o.kind in (MISMATCH, OTHER) for o in found)]
-    return typed[0] if len(typed) == 1 else []
+    if isinstance(node, TypeUnion):
+        return node.members
+    if isinstance(node, TypeNullable):
+        return (*(_variants(node.base) or (node.base,)), TypeName("Null", node.span))
+    match node:
+        case TypeApplication(name="Ref", arguments=(TypeName() as collection,)):
+            return (collection, TypeName(f"Null{collection.name}", node.span))
+    return ()
 
 
-def _missing_together(lacking: list[list[Misfit]], path: Path) -> list[Misfit]:
-    if len(lacking) == 1 and len(lacking[0]) == 1:
-        return lacking[0]
-    listed = [f"[{', '.join(one.about for one in missing)}]" for missing in lacking]
-    text = listed[0]
-    if len(listed) == 2:
-        text = f"{listed[0]} or {listed[1]}"
-    elif len(listed) > 2:
-        text = f"{', '.join(listed[:-1])}, or {listed[-1]}"
-    return [Misfit(path, f"Union requires fields {text}", OTHER)]
+def _explain_union(attempts: list[list[TypeMismatch]], generic: TypeMismatch) -> list[TypeMismatch]:
+    """Choose the most specific errors for a value that matches no variant of a union.
+
+    `attempts` holds the mismatches of each variant. A variant is a candidate if it accepts the
+    outer shape of the value, so that all its mismatches lie inside the value. The first of these
+    rules that yields an error applies:
+
+    1. Report the fields that no variant allows. If every candidate lacks fields, report them too.
+    2. If there is only one candidate, report its mismatches.
+    3. If only one candidate has the right set of fields, report its mismatches.
+    4. Report `generic`, which names the entire union.
+    """
+    path = generic.path
+    candidates = [result for result in attempts if path not in {each.path for each in result}]
+    shared = _rejected_by_all(candidates, len(attempts)) + _required_fields(candidates, path)
+    if shared:
+        return shared
+    if len(candidates) > 1:
+        wrong_fields = {Reason.MISSING_FIELD, Reason.UNEXPECTED_FIELD}
+        candidates = [
+            result for result in candidates if wrong_fields.isdisjoint(m.reason for m in result)
+        ]
+    if len(candidates) == 1:
+        return candidates[0]
+    first = attempts[0][0]
+    if (first.path, first.reason) == (path, Reason.WRONG_LITERAL):
+        return [generic._replace(reason=Reason.WRONG_LITERAL)]
+    return [generic]
 
 
-# ---------------------------------------------------------------- texts
+def _rejected_by_all(candidates: list[list[TypeMismatch]], variants: int) -> list[TypeMismatch]:
+    rejections = Counter(
+        mismatch.path
+        for result in candidates
+        for mismatch in result
+        if mismatch.reason is Reason.UNEXPECTED_FIELD
+    )
+    return [
+        TypeMismatch(path, Reason.UNEXPECTED_FIELD)
+        for path, count in rejections.items()
+        if count == variants
+    ]
 
 
-def type_text(kind: Type) -> str:
-    """Write a type as errors show it."""
-    match kind:
-        case TypeUnion() | TypeNullable() | TypeApplication(name="Ref"):
-            return " | ".join(type_text(member) for member in _members(kind))
-        case TypeApplication(name=name, arguments=arguments):
-            return f"{name}<{', '.join(map(type_text, arguments))}>"
-        case TypeTuple(elements=elements):
-            return f"[{', '.join(map(type_text, elements))}]"
-        case TypeObject(fields=fields, wildcard=wildcard):
-            parts = [f"{_key(field.key)}: {type_text(field.type)}" for field in fields]
-            if wildcard is not None:
-                parts.append(f"*: {type_text(wildcard)}")
-            return f"{{ {', '.join(parts)} }}" if parts else "{}"
-    return unparse(kind)
+def _required_fields(candidates: list[list[TypeMismatch]], path: Path) -> list[TypeMismatch]:
+    """Return one error that lists what each candidate lacks, or none if one lacks nothing."""
+    missing = [[m for m in result if m.reason is Reason.MISSING_FIELD] for result in candidates]
+    if not missing or not all(missing):
+        return []
+    path_sets = list(dict.fromkeys(tuple(m.path for m in result) for result in missing))
+    if len(path_sets) == len(missing[0]) == 1:
+        return missing[0]
+    names = tuple(tuple(str(field[-1]) for field in paths) for paths in path_sets)
+    return [TypeMismatch(path, Reason.MISSING_FIELD_SETS, field_sets=names)]
 
 
-def _key(key: str) -> str:
-    return key if key.isidentifier() and key.isascii() else quote(key)
+# ---------------------------------------------------------------- formatting
+
+
+def type_text(node: Type) -> str:
+    """Format a type for an error message: without defaults, and with `T?` written out."""
+    if variants := _variants(node):
+        return " | ".join(map(type_text, variants))
+    if isinstance(node, TypeObject):
+        entries = [(_key_text(field.key), type_text(field.type)) for field in node.fields]
+        wildcard = [] if node.wildcard is None else [("*", type_text(node.wildcard))]
+        return _object_text(entries + wildcard)
+    if isinstance(node, TypeTuple):
+        return f"[{', '.join(map(type_text, node.elements))}]"
+    if isinstance(node, TypeApplication):
+        return f"{node.name}<{', '.join(map(type_text, node.arguments))}>"
+    return unparse(node)
 
 
 def provided_type(value: Any) -> str:
-    """Return the precise type of a stored value."""
-    match value:
-        case None:
-            return "Null"
-        case list():
-            return f"[{', '.join(map(provided_type, value))}]"
-        case dict():
-            parts = [f"{_key(key)}: {provided_type(item)}" for key, item in value.items()]
-            return f"{{ {', '.join(parts)} }}" if parts else "{}"
-        case Ref():
-            return "Document"
-        case int() if type(value) is not bool:
-            return "Int" if INT_MIN <= value <= INT_MAX else "Long"
-    return _NAMES[type(value)]
+    """Format the exact type of a stored value, such as `{ a: [Int, String] }`."""
+    if isinstance(value, dict):
+        return _object_text([(_key_text(key), provided_type(item)) for key, item in value.items()])
+    if isinstance(value, list):
+        return f"[{', '.join(map(provided_type, value))}]"
+    if type(value) in _TYPE_NAMES:
+        return _TYPE_NAMES[type(value)]
+    return "Int" if INT_MIN <= value <= INT_MAX else "Long"
 
 
-_NAMES: dict[type, str] = {
-    bool: "Boolean", float: "Double", str: "String", bytes: "Bytes", Time: "Time",
-    TransactionTime: "Time", Date: "Date", Uuid: "UUID",
-}  # fmt: skip
+def _object_text(entries: list[tuple[str, str]]) -> str:
+    body = ", ".join(f"{key}: {text}" for key, text in entries)
+    return f"{{ {body} }}" if body else "{}"
+
+
+def _key_text(key: str) -> str:
+    return key if key.isascii() and key.isidentifier() else quote(key)
+
+
+def _literal_text(value: str | bool) -> str:  # noqa: FBT001 - a value, not a flag
+    return quote(value) if isinstance(value, str) else str(value).lower()
+
+
+def _alternatives(options: list[str]) -> str:
+    """Join options as `a`, `a or b`, or `a, b, or c`."""
+    if len(options) <= 2:
+        return " or ".join(options)
+    return f"{', '.join(options[:-1])}, or {options[-1]}"

@@ -26,35 +26,37 @@ STEPS_MAX = STEPS_OFF_LOOP * 3 // 4  # for one field of one document
 STORED_STEPS_MAX = STEPS_OFF_LOOP  # the next version may count a little more for what is there
 
 
-class _Blind:
+class _NoReadView:
     """A view of nothing."""
 
     bytes_read = 0
-    above = ()
+    ancestors = ()
 
     def __init__(self, schema: Schema) -> None:
         self.schema = schema
 
-    def _refuse(self, *_: Any, **__: Any) -> NoReturn:
+    def _reject(self, *_: Any, **__: Any) -> NoReturn:
         raise QueryError("invalid_effect", "Computed fields in indexes cannot read.")
 
     @property
     def snapshot_ts(self) -> int:
-        self._refuse()
+        self._reject()
 
-    get = was_deleted = put = delete = put_definition = delete_definition = _refuse
-    next_definition_id = next_index_id = new_id = free_id = _refuse
-    is_empty = forget_staged = _refuse
-    secret = database = child = _refuse
+    @property
+    def catalog(self) -> NoReturn:
+        self._reject()
+
+    get = was_deleted = put = delete = is_empty = _reject
+    new_id = free_id = _reject
+    secret = database = child = _reject
 
     def scan(self, *_: Any, **__: Any) -> Iterator[Document]:
-        self._refuse()
+        self._reject()
 
     scan_index: Any = scan
-    staging: Any = _refuse
 
 
-def computer(
+def index_field_evaluator(
     schema: Schema, compiler: Compiler
 ) -> Callable[[CollectionDefinition, str, Document, int], Value]:
     """Return the function that the store calls for indexed computed fields."""
@@ -62,10 +64,10 @@ def computer(
     def compute(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
         field = next(field for field in coll.computed_fields if field.name == name)
         steps_max = STEPS_MAX if document.ts is None else STORED_STEPS_MAX
-        rt = Runtime(_Blind(schema), Context(), compiler, left=steps_max)
-        rt.limit, rt.place, rt.computing = READ, "computed fields", 1
+        rt = Runtime(_NoReadView(schema), Context(), compiler, steps_left=steps_max)
+        rt.effect_limit, rt.effect_scope, rt.computing = READ, "computed fields", 1
         doc = Doc(coll.id, document.id)
-        doc.version, doc.epoch = _dated(document, now_us), rt.epoch
+        doc.version, doc.epoch = _with_timestamp(document, now_us), rt.epoch
         try:
             code = compiler.function(field.body, f"*computed_field:{coll.name}:{name}*")
             stored: Value = to_stored(rt, rt.call(Lambda(code, []), [doc]))
@@ -83,7 +85,7 @@ def computer(
     return compute
 
 
-def _dated(document: Document, now_us: int) -> Document:
+def _with_timestamp(document: Document, now_us: int) -> Document:
     if document.ts is not None:
         return document
     data = {k: resolved(value, Time.from_micros(now_us)) for k, value in document.data.items()}

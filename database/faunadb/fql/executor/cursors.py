@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from faunadb.errors import Malformed
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.executor.member_access import SCHEMA_MODULE, find_method
-from faunadb.fql.executor.sets import SETS, IndexSet, fixed
+from faunadb.fql.executor.sets import SETS, IndexSet, freeze_order
 from faunadb.fql.runtime.documents import DELETED_COLLECTION, MODULES
 from faunadb.fql.runtime.errors import invalid_cursor
 from faunadb.fql.runtime.registry import GLOBALS
@@ -44,7 +44,16 @@ from faunadb.fql.runtime.state import (
 from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import Bound
 from faunadb.model.times import parse_time
-from faunadb.model.values import Date, Long, Ref, Time, TransactionTime, Uuid, resolved, whole
+from faunadb.model.values import (
+    Date,
+    Long,
+    Ref,
+    Time,
+    TransactionTime,
+    Uuid,
+    replace_surrogates,
+    resolved,
+)
 
 VERSION = 3
 KEY_BYTES = 32
@@ -52,7 +61,7 @@ TOKEN_CHARS_MAX = 8 * 1024 * 1024
 _PLAIN = frozenset(
     {type(None), bool, int, float, str, bytes, Time, Date, Uuid, Ref, TransactionTime}
 )
-_DOTTED = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
+_NESTED_MODULES = {module.name: module for module in (DELETED_COLLECTION, SCHEMA_MODULE)}
 
 
 def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cursor:
@@ -66,15 +75,17 @@ def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cu
         rt.base_at if rt.base_at is not None else (None if rt.writes else rt.view.snapshot_ts)
     )
     if snapshot is None and position is not None:
-        source = fixed(rt, source)
-    text = _seal(rt, "page", snapshot, size, position, source)
+        source = freeze_order(rt, source)
+    text = _encrypt_token(rt, "page", snapshot, size, position, source)
     return Cursor(text, begins_now=snapshot is None)
 
 
 def encode_event_source(rt: Runtime, source: EventSource) -> str:
     """Return the token of an event source; that of a query that wrote has no start in it."""
     snapshot = None if rt.writes else rt.view.snapshot_ts
-    return _seal(rt, "events", snapshot, 0, [list(path) for path in source.fields], source.source)
+    return _encrypt_token(
+        rt, "events", snapshot, 0, [list(path) for path in source.fields], source.source
+    )
 
 
 def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | None]:
@@ -86,7 +97,7 @@ def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | Non
     return EventSource(source, tuple(tuple(path) for path in fields)), start
 
 
-def _seal(
+def _encrypt_token(
     rt: Runtime, kind: str, snapshot: int | None, size: int, position: Any, source: SetValue
 ) -> str:
     context = rt.context
@@ -94,7 +105,7 @@ def _seal(
         [VERSION, kind, rt.schema.scope, context.incarnation, snapshot, size,
          _encode(rt, position), _encode(rt, source)]
     )  # fmt: skip
-    rt.tick(len(body) >> 5)
+    rt.charge(len(body) >> 5)
     return base64.b64encode(_cipher(context.cursor_key).encrypt(body, None)).decode()
 
 
@@ -113,22 +124,22 @@ def decode_cursor(
     """
     if len(text) > TOKEN_CHARS_MAX:
         raise invalid_cursor()
-    rt.tick(len(text) >> 5)
-    signed, _, written = text.partition(".")
-    time = parse_time(written)
-    if written and (time is None or time.micros < 0):
+    rt.charge(len(text) >> 5)
+    token, _, time_suffix = text.partition(".")
+    time = parse_time(time_suffix)
+    if time_suffix and (time is None or time.micros < 0):
         raise invalid_cursor()
     try:
-        raw = base64.b64decode(signed, validate=True)
+        raw = base64.b64decode(token, validate=True)
         body = _cipher(rt.context.cursor_key).decrypt(raw, None)
     except (binascii.Error, ValueError, InvalidTag):
         raise invalid_cursor() from None
     try:
         decoded: Any = decode_value(body)
-        version, what, scope, incarnation, snapshot, size, position, tree = decoded
+        version, token_kind, scope, incarnation, snapshot, size, position, tree = decoded
     except (Malformed, ValueError, TypeError):
         raise invalid_cursor() from None
-    if (version, what, scope, incarnation) != (
+    if (version, token_kind, scope, incarnation) != (
         VERSION, kind, rt.schema.scope, rt.context.incarnation,
     ):  # fmt: skip
         raise invalid_cursor()
@@ -149,17 +160,20 @@ def decode_cursor(
 def _encode(rt: Runtime, value: Any) -> Any:
     kind = type(value)
     if kind is str:
-        return whole(value)
+        return replace_surrogates(value)
     if kind in _PLAIN:
         return value
-    rt.tick(1)
+    rt.charge(1)
     match value:
         case Long():
             return ["L", int(value)]
         case list() | tuple():
             return ["[", *(_encode(rt, item) for item in value)]
         case dict():
-            return ["{", {whole(key): _encode(rt, item) for key, item in value.items()}]
+            return [
+                "{",
+                {replace_surrogates(key): _encode(rt, item) for key, item in value.items()},
+            ]
         case Id():
             return str(value.value)
         case Doc():
@@ -181,20 +195,20 @@ def _encode(rt: Runtime, value: Any) -> Any:
         case Lambda():
             return _encode_lambda(rt, value)
         case SetValue():
-            fields = [_encode(rt, getattr(value, name)) for name in _fields(type(value))]
-            return ["s", value.tag, *fields, _index_number(rt, value)]
+            fields = [_encode(rt, getattr(value, name)) for name in _encoded_fields(type(value))]
+            return ["s", value.tag, *fields, _index_id(rt, value)]
     raise AssertionError(f"{kind.__name__} cannot be in a cursor")
 
 
-def _index_number(rt: Runtime, source: SetValue) -> int | None:
+def _index_id(rt: Runtime, source: SetValue) -> int | None:
     """Return what tells an index from a later one of its name, where a place means nothing."""
     index = source.definition(rt) if isinstance(source, IndexSet) else None
     return None if index is None else index.id
 
 
-def _fields(kind: type) -> tuple[str, ...]:
-    every = kind.__dataclass_fields__  # type: ignore[attr-defined]
-    return tuple(name for name, field in every.items() if field.compare)
+def _encoded_fields(set_type: type) -> tuple[str, ...]:
+    declared = set_type.__dataclass_fields__  # type: ignore[attr-defined]
+    return tuple(name for name, field in declared.items() if field.compare)
 
 
 def _encode_lambda(rt: Runtime, value: Lambda) -> Any:
@@ -205,7 +219,7 @@ def _encode_lambda(rt: Runtime, value: Lambda) -> Any:
 def _decode(rt: Runtime, value: Any) -> Any:
     if type(value) is not list:
         return value
-    rt.tick(1)
+    rt.charge(1)
     match value:
         case ["L", number]:
             return Long(number)
@@ -216,7 +230,7 @@ def _decode(rt: Runtime, value: Any) -> Any:
         case ["d", coll, doc_id, name, at]:
             return Doc(coll, doc_id, at, name=name)
         case ["m", name]:
-            return MODULES.get(name) or _DOTTED[name]
+            return MODULES.get(name) or _NESTED_MODULES[name]
         case ["c", coll, name]:
             return Collection(coll, name)
         case ["k", text]:
@@ -230,11 +244,11 @@ def _decode(rt: Runtime, value: Any) -> Any:
         case ["r", values, doc_id, exclusive]:
             return Bound(tuple(values), doc_id, exclusive)
         case ["f", text, captures, captured]:
-            code = rt.compiler.closed(text, tuple(captures), "*decoded_set*")
+            code = rt.compiler.closure(text, tuple(captures), "*decoded_set*")
             return Lambda(code, [_decode(rt, item) for item in captured])
         case ["s", tag, *fields, index]:
             source = _decode_set(rt, tag, fields)
-            if _index_number(rt, source) != index:
+            if _index_id(rt, source) != index:
                 raise invalid_cursor()
             return source
     raise invalid_cursor()
@@ -260,13 +274,13 @@ def _decode_method(rt: Runtime, this: Any, name: str) -> Any:
 
 
 def _decode_set(rt: Runtime, tag: str, fields: list[Any]) -> SetValue:
-    kind = SETS[tag]
+    set_type = SETS[tag]
     decoded = [_decode(rt, item) for item in fields]
     if tag == "order":
         decoded[1] = tuple((function, descending) for function, descending in decoded[1])
-    made = kind(*decoded)
-    if isinstance(made, IndexSet):
-        made = replace(made, terms=tuple(made.terms))
-        if made.definition(rt) is None:
+    source = set_type(*decoded)
+    if isinstance(source, IndexSet):
+        source = replace(source, terms=tuple(source.terms))
+        if source.definition(rt) is None:
             raise invalid_cursor()
-    return made
+    return source

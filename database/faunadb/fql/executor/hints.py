@@ -16,25 +16,25 @@ from typing import Any
 import msgspec
 
 from faunadb.fql.executor.sets import AllSet, ConcatSet, IndexSet, TakeSet
-from faunadb.fql.runtime.documents import computed
+from faunadb.fql.runtime.documents import computed_field_names
 from faunadb.fql.runtime.stack_traces import Site
 from faunadb.fql.runtime.state import Collection, Doc, LogLine, Module, Runtime, SetValue
 
-READ_WHOLE = frozenset(
+FULL_READ_METHODS = frozenset(
     ("aggregate", "count", "distinct", "every", "fold", "foldRight", "forEach", "includes",
      "order", "reduce", "reduceRight", "toArray")
 )  # fmt: skip
-SEARCHES = frozenset(("where", "firstWhere"))
-CALLS = READ_WHOLE | SEARCHES
+SCAN_METHODS = frozenset(("where", "firstWhere"))
+HINTED_METHODS = FULL_READ_METHODS | SCAN_METHODS
 COLLECTIONS = frozenset(
     ("AccessProvider", "Collection", "Credential", "Database", "Function", "Key", "Role", "Token")
 )
 SMALL_TAKE_MAX = 99  # elements: a set that is cut to so few is not worth a hint
-NEVER_COVERED = frozenset(("id", "coll", "name"))  # and never needed: a reference has them
-LINK = "https://docs.fauna.com/performance_hint/"
+REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # and never needed: a reference has them
+DOCS_URL = "https://docs.fauna.com/performance_hint/"
 
 
-class Origin(msgspec.Struct, frozen=True):
+class IndexCallSite(msgspec.Struct, frozen=True):
     """Which call made an index set: the name of the collection as it was called, and where."""
 
     collection: str
@@ -44,50 +44,50 @@ class Origin(msgspec.Struct, frozen=True):
 class Hints:
     """The hints of one query, in the order in which they were met."""
 
-    __slots__ = ("_given", "_sources", "_told")
+    __slots__ = ("_hints", "_returned", "_sources")
 
     def __init__(self) -> None:
-        self._told: dict[tuple[str, Site], None] = {}
+        self._hints: dict[tuple[str, Site], None] = {}
         self._sources: dict[tuple[int, int | str], list[IndexSet]] = {}
-        self._given: dict[int, tuple[Doc, IndexSet]] = {}  # by identity: the very value
+        self._returned: dict[int, tuple[Doc, IndexSet]] = {}  # by identity: the very value
 
     def lines(self) -> tuple[LogLine, ...]:
         """Return the hints as the summary has them."""
         return tuple(
-            LogLine(text, span, long=True, source=source, word="performance_hint")
-            for text, (source, span) in self._told
+            LogLine(text, span, long=True, source=source, severity="performance_hint")
+            for text, (source, span) in self._hints
         )
 
-    def called(self, this: Any, name: str, site: Site) -> None:
+    def on_call(self, this: Any, name: str, site: Site) -> None:
         """A method of `CALLS` is called on `this`."""
         if isinstance(this, SetValue):
-            if name in READ_WHOLE and _reads_database(this):
-                self._tell("full_set_read", f"Using {name}() causes the full set to be read.", site)
-        elif name in SEARCHES and (
+            if name in FULL_READ_METHODS and _reads_database(this):
+                self._add("full_set_read", f"Using {name}() causes the full set to be read.", site)
+        elif name in SCAN_METHODS and (
             type(this) is Collection or (type(this) is Module and this.name in COLLECTIONS)
         ):
             text = f"Using {name}() on collection {this.name} can cause a read of every document."
-            self._tell("collection_scan", text, site)
+            self._add("collection_scan", text, site)
 
-    def made(self, this: Any, value: Any, site: Site) -> Any:
+    def with_call_site(self, this: Any, value: Any, site: Site) -> Any:
         """Return what a method gave; an index set remembers the call that made it."""
         if type(value) is IndexSet and type(this) is Collection:
-            return replace(value, origin=Origin(this.name, site))
+            return replace(value, origin=IndexCallSite(this.name, site))
         return value
 
-    def gave(self, source: IndexSet, doc: Doc) -> None:
+    def on_index_result(self, source: IndexSet, doc: Doc) -> None:
         """An index gave a document."""
         if source.origin is None:  # out of a cursor: its place is not in this text
             return
-        self._given[id(doc)] = doc, source
+        self._returned[id(doc)] = doc, source
         sources = self._sources.setdefault(doc.key, [])
         if source not in sources:
             sources.append(source)
 
-    def read(self, rt: Runtime, doc: Doc, name: str, site: Site) -> None:
+    def on_field_read(self, rt: Runtime, doc: Doc, name: str, site: Site) -> None:
         """A field of a document is read."""
         sources = self._sources.get(doc.key)
-        if not sources or name in NEVER_COVERED or name in computed(rt, doc.coll):
+        if not sources or name in REFERENCE_FIELDS or name in computed_field_names(rt, doc.coll):
             return
         if any(_covers(rt, source, name) for source in sources):
             return
@@ -96,29 +96,29 @@ class Hints:
             text = f".{name} is not covered by the {names[0]} index."
         else:
             text = f"`.{name}` is not covered by the following indexes: [{','.join(names)}]."
-        self._tell("non_covered_document_read", text, site)
+        self._add("non_covered_document_read", text, site)
 
-    def read_whole(self, doc: Doc) -> None:
+    def on_document_read(self, doc: Doc) -> None:
         """All fields of a document are read."""
-        found = self._given.get(id(doc))
+        found = self._returned.get(id(doc))
         if found is not None:
             origin = found[1].origin
             text = f"Full documents returned from {origin.collection}.{found[1].index}."
-            self._tell("non_covered_document_read", text, origin.site)
+            self._add("non_covered_document_read", text, origin.site)
 
-    def _tell(self, code: str, text: str, site: Site) -> None:
-        self._told[f"{code} - {text} See {LINK}{code}.", site] = None
+    def _add(self, code: str, text: str, site: Site) -> None:
+        self._hints[f"{code} - {text} See {DOCS_URL}{code}.", site] = None
 
 
-def _reads_database(found: SetValue) -> bool:
-    match found:
+def _reads_database(set_value: SetValue) -> bool:
+    match set_value:
         case AllSet() | IndexSet():
             return True
         case TakeSet(limit=limit) if limit <= SMALL_TAKE_MAX:
             return False
         case ConcatSet(first=first, second=second):
             return _reads_database(first) or _reads_database(second)
-    source = getattr(found, "source", None)
+    source = getattr(set_value, "source", None)
     return source is not None and _reads_database(source)
 
 

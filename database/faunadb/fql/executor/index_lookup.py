@@ -11,8 +11,8 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.sets import AllSet, IndexSet
 from faunadb.fql.runtime.authorization import may_list
 from faunadb.fql.runtime.documents import collection_name, lookup
-from faunadb.fql.runtime.errors import denied, fail, invalid_argument, wrong_arity
-from faunadb.fql.runtime.registry import MISFIT, coerce_id
+from faunadb.fql.runtime.errors import invalid_argument, permission_denied, query_error, wrong_arity
+from faunadb.fql.runtime.registry import MISMATCH, coerce_id
 from faunadb.fql.runtime.state import PAGE_SIZE, READ, Doc, Runtime
 from faunadb.fql.runtime.storable import to_stored
 from faunadb.model.schema import Bound, CollectionDefinition, IndexDefinition, IndexStatus
@@ -23,18 +23,18 @@ def index_call(
     rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, args: Sequence[Any]
 ) -> IndexSet:
     """Return the set of documents with these terms; nothing is read yet."""
-    wanted = len(index.terms)
-    if len(args) not in (wanted, wanted + 1):
-        raise wrong_arity((wanted, wanted + 1), len(args))
-    rt.need(READ, f"`{index.name}`")
-    permit_list(rt, coll.id)
+    term_count = len(index.terms)
+    if len(args) not in (term_count, term_count + 1):
+        raise wrong_arity((term_count, term_count + 1), len(args))
+    rt.require_effect(READ, f"`{index.name}`")
+    authorize_list(rt, coll.id)
     if not index.queryable or index.status is not IndexStatus.COMPLETE:
-        raise fail(
+        raise query_error(
             "invalid_index_invocation",
             f"The index `{coll.name}.{index.name}` is not queryable.",
         )
     terms = []
-    for number, value in enumerate(args[:wanted], 1):
+    for number, value in enumerate(args[:term_count], 1):
         try:
             terms.append(to_stored(rt, value))
         except QueryError as error:
@@ -44,8 +44,8 @@ def index_call(
                 f"term{number}", "Argument cannot be used as lookup term"
             ) from None
     lower = upper = None
-    if len(args) > wanted:
-        start, end = range_of(args[wanted])
+    if len(args) > term_count:
+        start, end = parse_range(args[term_count])
         lower = None if start is _OPEN else index_bound(rt, index, "from", start)
         upper = None if end is _OPEN else index_bound(rt, index, "to", end)
     return IndexSet(
@@ -55,7 +55,7 @@ def index_call(
         lower,
         upper,
         backward=False,
-        at=rt.own_at,
+        at=rt.explicit_at,
         size=PAGE_SIZE,
     )
 
@@ -74,14 +74,14 @@ class IndexMethod:
         return self.index.name
 
     def arity(self) -> tuple[tuple[int, ...], bool]:
-        wanted = len(self.index.terms)
-        return (wanted, wanted + 1), False
+        term_count = len(self.index.terms)
+        return (term_count, term_count + 1), False
 
     def accepts(self, count: int) -> bool:
         return count in self.arity()[0]
 
     def __call__(self, rt: Runtime, _: Any, args: Sequence[Any]) -> IndexSet:
-        rt.tick(1)
+        rt.charge(1)
         return index_call(rt, self.coll, self.index, args)
 
 
@@ -95,13 +95,13 @@ def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
 _OPEN = object()
 
 
-def permit_list(rt: Runtime, coll: int) -> None:
+def authorize_list(rt: Runtime, coll: int) -> None:
     """Raise `permission_denied` unless the caller may read something of a collection."""
     if not may_list(rt, coll):
-        raise denied(collection_name(rt, coll))
+        raise permission_denied(collection_name(rt, coll))
 
 
-def range_of(value: Any) -> tuple[Any, Any]:
+def parse_range(value: Any) -> tuple[Any, Any]:
     """Take `{from, to}` apart; a missing end is `_OPEN`."""
     if type(value) is not dict or not value.keys() & {"from", "to"}:
         raise invalid_argument(
@@ -145,7 +145,7 @@ def _covered_id(value: Any) -> int:
     if value is None:
         return LONG_MIN
     found = value.id if type(value) is Doc else coerce_id(value)
-    return LONG_MAX if found is MISFIT else int(found)
+    return LONG_MAX if found is MISMATCH else int(found)
 
 
 def document_bound(rt: Runtime, end: str, value: Any) -> int | None:
@@ -155,7 +155,7 @@ def document_bound(rt: Runtime, end: str, value: Any) -> int | None:
             lookup(rt, value)  # a definition has its number from its name
         return value.id
     doc_id = coerce_id(value)
-    if doc_id is MISFIT:
+    if doc_id is MISMATCH:
         raise invalid_argument("range", f"The `{end}` field must be a document id.")
     assert isinstance(doc_id, int)
     return doc_id
@@ -165,7 +165,7 @@ def all_documents(rt: Runtime, coll: int, bounds: Any = _OPEN) -> AllSet:
     """Return `Coll.all()` or `Coll.all({from, to})`."""
     lower = upper = None
     if bounds is not _OPEN:
-        start, end = range_of(bounds)
+        start, end = parse_range(bounds)
         lower = None if start is _OPEN else document_bound(rt, "from", start)
         upper = None if end is _OPEN else document_bound(rt, "to", end)
-    return AllSet(coll, lower, upper, backward=False, at=rt.own_at, size=PAGE_SIZE)
+    return AllSet(coll, lower, upper, backward=False, at=rt.explicit_at, size=PAGE_SIZE)

@@ -37,33 +37,38 @@ from faunadb.fql.wire.result import (
 )
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
 
-SETS_DEEP_MAX = 10
+SET_DEPTH_MAX = 10
 _PLAIN = frozenset(
     {type(None), bool, int, Long, float, str, bytes, Time, Date, Uuid, TransactionTime}
 )
 
 
-def materialize(rt: Runtime, value: Any, sets: int = 0, *, inside: bool = False) -> Result:
-    """Return the result tree; `inside` is true within a document."""
+def materialize(
+    rt: Runtime, value: Any, set_depth: int = 0, *, in_document: bool = False
+) -> Result:
+    """Return the result tree; `in_document` is true within a document."""
     kind = type(value)
     if kind is str and len(value) > 64:
-        rt.tick(len(value) >> 6)
+        rt.charge(len(value) >> 6)
     if kind in _PLAIN:
         return value
     if kind is dict or kind is list:
-        rt.tick(1 + (len(value) >> 2))
+        rt.charge(1 + (len(value) >> 2))
     else:
-        rt.tick(1)
+        rt.charge(1)
     if kind is dict:
-        return {key: materialize(rt, item, sets, inside=inside) for key, item in value.items()}
+        return {
+            key: materialize(rt, item, set_depth, in_document=in_document)
+            for key, item in value.items()
+        }
     if kind is list:
-        return [materialize(rt, item, sets, inside=inside) for item in value]
+        return [materialize(rt, item, set_depth, in_document=in_document) for item in value]
     if kind is Id:
         return IdResult(value.value)
     if kind is Doc:
-        return _reference(rt, value) if inside else _document(rt, value, sets)
+        return _reference(rt, value) if in_document else _document(rt, value, set_depth)
     if isinstance(value, SetValue):
-        return _set(rt, value, sets, inside=inside)
+        return _set(rt, value, set_depth, in_document=in_document)
     match value:
         case Module() | Collection():
             return ModuleResult(value.name)
@@ -75,14 +80,16 @@ def materialize(rt: Runtime, value: Any, sets: int = 0, *, inside: bool = False)
     return OpaqueResult(debug(rt, value))
 
 
-def _document(rt: Runtime, doc: Doc, sets: int) -> Result:
+def _document(rt: Runtime, doc: Doc, set_depth: int) -> Result:
     document = read(rt, doc)
     coll = collection_name(rt, doc.coll)
     if document is None:
-        return _named(doc, coll, missing_cause(rt, doc))
+        return _reference_result(doc, coll, missing_cause(rt, doc))
     known = all_fields(rt, doc, document)
-    rt.tick(len(known) >> 2)
-    fields = {key: materialize(rt, value, sets, inside=True) for key, value in known.items()}
+    rt.charge(len(known) >> 2)
+    fields = {
+        key: materialize(rt, value, set_depth, in_document=True) for key, value in known.items()
+    }
     name = None
     if doc.name is not None:
         name = str(document.data.get("name", doc.name))
@@ -92,19 +99,19 @@ def _document(rt: Runtime, doc: Doc, sets: int) -> Result:
 
 
 def _reference(rt: Runtime, doc: Doc) -> Result:
-    return _named(doc, collection_name(rt, doc.coll), "")
+    return _reference_result(doc, collection_name(rt, doc.coll), "")
 
 
-def _named(doc: Doc, coll: str, cause: str) -> ReferenceResult:
+def _reference_result(doc: Doc, coll: str, cause: str) -> ReferenceResult:
     return ReferenceResult(coll, None if doc.name is not None else doc.id, doc.name, cause)
 
 
-def _set(rt: Runtime, source: SetValue, sets: int, *, inside: bool) -> Result:
-    if inside or sets >= SETS_DEEP_MAX:
+def _set(rt: Runtime, source: SetValue, set_depth: int, *, in_document: bool) -> Result:
+    if in_document or set_depth >= SET_DEPTH_MAX:
         return SetTokenResult(_token(encode_cursor(rt, source, None, source.size)))
-    items, place = page(rt, source, source.size, None)
-    after = None if place is None else _token(encode_cursor(rt, source, place, source.size))
-    return PageResult([materialize(rt, item, sets + 1) for item in items], after)
+    items, position = page(rt, source, source.size, None)
+    after = None if position is None else _token(encode_cursor(rt, source, position, source.size))
+    return PageResult([materialize(rt, item, set_depth + 1) for item in items], after)
 
 
 def _token(cursor: Cursor) -> TokenResult:

@@ -14,13 +14,19 @@ from faunadb.errors import QueryError
 from faunadb.fql.executor.index_lookup import index_method
 from faunadb.fql.runtime.calls import is_callable
 from faunadb.fql.runtime.display import type_name
-from faunadb.fql.runtime.documents import MODULES, existing, field, read
-from faunadb.fql.runtime.errors import fail, no_function, null_access, out_of_bounds, wrong_arity
+from faunadb.fql.runtime.documents import MODULES, document_field, read, read_existing
+from faunadb.fql.runtime.errors import (
+    null_access,
+    out_of_bounds,
+    query_error,
+    unknown_function,
+    wrong_arity,
+)
 from faunadb.fql.runtime.registry import (
     FIELDS,
     GLOBALS,
     METHODS,
-    MISFIT,
+    MISMATCH,
     STATIC_FIELDS,
     STATICS,
     SYSTEM_METHODS,
@@ -64,8 +70,8 @@ def global_value(rt: Runtime, name: str) -> Any:
     return UserFunction(definition, name)
 
 
-def unbound(name: str) -> QueryError:
-    return fail("unbound_variable", f"Unbound variable `{name}`")
+def unbound_variable(name: str) -> QueryError:
+    return query_error("unbound_variable", f"Unbound variable `{name}`")
 
 
 # ---------------------------------------------------------------- access
@@ -79,10 +85,10 @@ def find_method(this: Any, name: str) -> Method | None:
     elif kind is Doc:
         found = METHODS[Doc].get(name)
         if this.coll < 1024:
-            own = SYSTEM_METHODS.get(this.coll)
+            system_methods = SYSTEM_METHODS.get(this.coll)
             return (
-                own[name]
-                if own is not None and name in own
+                system_methods[name]
+                if system_methods is not None and name in system_methods
                 else (None if name in ("updateData", "replaceData") else found)
             )
         return found
@@ -100,7 +106,11 @@ def get_member(rt: Runtime, this: Any, name: str) -> Any:
         raise null_access(name)
     if kind is Doc:
         method = find_method(this, name)
-        return field(rt, this, name) if method is None else _of_document(rt, this, method)
+        return (
+            document_field(rt, this, name)
+            if method is None
+            else _bind_document_method(rt, this, method)
+        )
     fields = STATIC_FIELDS.get(this.name) if kind is Module else FIELDS.get(kind)
     if fields is not None:
         getter = fields.get(name)
@@ -116,7 +126,7 @@ def get_member(rt: Runtime, this: Any, name: str) -> Any:
     return None if index is None else BoundMethod(this, index)
 
 
-def lacks(rt: Runtime, this: Any, name: str) -> bool:
+def is_missing_method(rt: Runtime, this: Any, name: str) -> bool:
     """Return whether `.name?.(…)` finds null where the function should be."""
     if this is None or find_method(this, name) is not None:
         return False
@@ -136,42 +146,42 @@ def fql_member(name: str) -> Any:
     return module if module is not None else GLOBALS.get(name, UNBOUND)
 
 
-def function_of(rt: Runtime, this: Any, name: str) -> Any:
+def resolve_callee(rt: Runtime, this: Any, name: str) -> Any:
     """Return what `this.name(…)` calls; it must be there before an argument is looked at."""
     method = find_method(this, name)
     kind = type(this)
     if method is not None:
-        return _of_document(rt, this, method) if kind is Doc else BoundMethod(this, method)
+        return _bind_document_method(rt, this, method) if kind is Doc else BoundMethod(this, method)
     if kind is Collection:
         index = index_method(rt, this.id, name)
         if index is None:
-            raise no_function(name, this.name)
+            raise unknown_function(name, this.name)
         return BoundMethod(this, index)
     if kind is dict:
         if name not in this:
-            raise no_function(name, type_name(this))
+            raise unknown_function(name, type_name(this))
         value = this[name]
     else:
-        value = field(rt, this, name) if kind is Doc else get_member(rt, this, name)
+        value = document_field(rt, this, name) if kind is Doc else get_member(rt, this, name)
         if value is None:
-            raise no_function(name, "Doc" if kind is Doc else type_name(this))
+            raise unknown_function(name, "Doc" if kind is Doc else type_name(this))
     if is_callable(value):
         return value
-    raise fail(
+    raise query_error(
         "invalid_function_invocation",
         f"`{name}`: Expected a function, found `{type_name(value)}`",
     )
 
 
-def _of_document(rt: Runtime, this: Doc, method: Method) -> BoundMethod:
+def _bind_document_method(rt: Runtime, this: Doc, method: Method) -> BoundMethod:
     """Bind a method; a document that is not there for the caller has only `exists`."""
     if method.name != "exists":
-        rt.need(READ, "Reading a field")
-        existing(rt, this, method.name)
+        rt.require_effect(READ, "Reading a field")
+        read_existing(rt, this, method.name)
     return BoundMethod(this, method)
 
 
-INDEXED = frozenset({type(None), list, str, dict, Doc})
+SUBSCRIPTABLE = frozenset({type(None), list, str, dict, Doc})
 
 
 def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
@@ -179,21 +189,21 @@ def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
     if this is None:
         raise null_access("[]")
     kind = type(this)
-    if kind not in INDEXED:
-        raise no_function("[]", type_name(this))
+    if kind not in SUBSCRIPTABLE:
+        raise unknown_function("[]", type_name(this))
     if len(args) != 1:
         raise wrong_arity((1,), len(args))
     key = args[0]
     if kind is dict or kind is Doc:
         if type(key) is not str:
-            raise fail(
+            raise query_error(
                 "invalid_argument",
                 f"expected value for `key0` of type String, received {type_name(key)}",
             )
         return get_member(rt, this, key)
     index = coerce_int(key)
-    if index is MISFIT:
-        raise fail(
+    if index is MISMATCH:
+        raise query_error(
             "invalid_argument",
             f"expected value for `index0` of type Int, received {type_name(key)}",
         )
@@ -207,7 +217,7 @@ def is_null(rt: Runtime, value: Any) -> bool:
     return value is None or (type(value) is Doc and read(rt, value) is None)
 
 
-def has_anyway(value: Doc | None, name: str, *, called: bool) -> bool:
+def null_has_member(value: Doc | None, name: str, *, called: bool) -> bool:
     """Return whether null, or a document that need not be there, has a member: `?.` goes on."""
     if value is None:
         return name == "toString"
@@ -216,13 +226,8 @@ def has_anyway(value: Doc | None, name: str, *, called: bool) -> bool:
     )
 
 
-def has_key_anyway(value: Doc | None, args: Sequence[Any]) -> bool:
+def null_has_key(value: Doc | None, args: Sequence[Any]) -> bool:
     """Return whether `value?.[key]` gives what a document has that need not be there."""
     if value is None or len(args) != 1 or type(args[0]) is not str:
         return False
-    return has_anyway(value, args[0], called=False)
-
-
-def project_base(rt: Runtime, value: Doc) -> bool:
-    """Return whether a projection of a document gives an object (else null)."""
-    return read(rt, value) is not None
+    return null_has_member(value, args[0], called=False)

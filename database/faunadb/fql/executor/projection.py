@@ -29,9 +29,9 @@ def project(rt: Runtime, value: Any, function: Lambda) -> Any:
     if kind is list:
         return [rt.call(function, (item,)) for item in value]
     if isinstance(value, SetValue):
-        return MapSet(value, function, rt.own_at, value.size)
+        return MapSet(value, function, rt.explicit_at, value.size)
     if kind is EventSource:
         return EventSource(
-            MapSet(value.source, function, rt.own_at, value.source.size), value.fields
+            MapSet(value.source, function, rt.explicit_at, value.source.size), value.fields
         )
     return value

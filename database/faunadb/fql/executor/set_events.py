@@ -19,47 +19,55 @@ from typing import Any, Literal, NamedTuple
 
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.sets import AllSet, IndexSet, MapSet, SingleSet, WhereSet
-from faunadb.fql.runtime.calls import apply, truth
-from faunadb.fql.runtime.comparison import same
+from faunadb.fql.runtime.calls import call_set_callback, predicate_result
+from faunadb.fql.runtime.comparison import structurally_equal
+from faunadb.fql.runtime.documents import document_field as field_of
 from faunadb.fql.runtime.documents import document_value, read
-from faunadb.fql.runtime.documents import field as field_of
 from faunadb.fql.runtime.state import Doc, EventSource, Runtime, SetValue
 from faunadb.fql.runtime.view import Document
 from faunadb.fql.wire.result import Result
 
-Kind = Literal["add", "update", "remove"]
+EventType = Literal["add", "update", "remove"]
 Layer = WhereSet | MapSet
 
 
-class Happened(NamedTuple):
+class SetEvent(NamedTuple):
     """An event: what it did to the set, and what the client is shown."""
 
-    kind: Kind
+    kind: EventType
     data: Result
 
 
-class Parts(NamedTuple):
-    """A source taken apart. `guard` are the layers up to the last `where`, `shape` those above."""
+class SourceParts(NamedTuple):
+    """A source taken apart. `filters` are the layers up to the last `where`, `projections` those above."""
 
     base: SetValue
     coll: int
-    guard: tuple[Layer, ...]
-    shape: tuple[Layer, ...]
+    filters: tuple[Layer, ...]
+    projections: tuple[Layer, ...]
     fields: tuple[tuple[str | int, ...], ...]
 
 
-def parts_of(source: EventSource) -> Parts:
+def decompose_source(source: EventSource) -> SourceParts:
     """Take apart a source that `check_source` let through."""
     layers: list[Layer] = []
     base = source.source
     while isinstance(base, WhereSet | MapSet):
         layers.insert(0, base)
         base = base.source
-    guards = 1 + max([n for n, layer in enumerate(layers) if type(layer) is WhereSet], default=-1)
-    return Parts(base, _coll(base), tuple(layers[:guards]), tuple(layers[guards:]), source.fields)
+    filter_count = 1 + max(
+        [n for n, layer in enumerate(layers) if type(layer) is WhereSet], default=-1
+    )
+    return SourceParts(
+        base,
+        _base_collection(base),
+        tuple(layers[:filter_count]),
+        tuple(layers[filter_count:]),
+        source.fields,
+    )
 
 
-def _coll(base: SetValue) -> int:
+def _base_collection(base: SetValue) -> int:
     match base:
         case AllSet() | IndexSet():
             return base.coll
@@ -68,34 +76,34 @@ def _coll(base: SetValue) -> int:
     raise AssertionError(f"{base.tag} cannot be followed")
 
 
-def happened(
-    parts: Parts,
+def compute_event(
+    parts: SourceParts,
     doc_id: int,
     before: Runtime,
     after: Runtime,
-    inside: Callable[[Document], bool],
-) -> Happened | None:
+    in_base: Callable[[Document], bool],
+) -> SetEvent | None:
     """Return what the transaction at `after`'s time did to the set by writing this document.
 
-    `inside` says whether a version is in the base. Raises `QueryError`, `OverBudget`.
+    `in_base` says whether a version is in the base. Raises `QueryError`, `OverBudget`.
     """
     written = after.view.get(parts.coll, doc_id)
-    after.weigh()
+    after.charge_bytes_read()
     if written is not None and written.ts != after.view.snapshot_ts:
         return None  # only an index was filled
-    known = before.view.get(parts.coll, doc_id)
-    before.weigh()
-    old = _readable(before, known if known is not None and inside(known) else None)
-    new = _readable(after, written if written is not None and inside(written) else None)
-    if not _watched(parts.fields, before, old, after, new):
+    previous = before.view.get(parts.coll, doc_id)
+    before.charge_bytes_read()
+    old = _readable(before, previous if previous is not None and in_base(previous) else None)
+    new = _readable(after, written if written is not None and in_base(written) else None)
+    if not _watched_fields_changed(parts.fields, before, old, after, new):
         return None
-    was, old_value = _passes(before, old, parts.guard)
-    is_now, new_value = _passes(after, new, parts.guard)
-    if is_now:
-        kind: Kind = "update" if was else "add"
-        return Happened(kind, _shown(after, new_value, parts.shape))
-    if was:
-        return Happened("remove", _shown(before, old_value, parts.shape))
+    was_member, old_value = _apply_filters(before, old, parts.filters)
+    is_member, new_value = _apply_filters(after, new, parts.filters)
+    if is_member:
+        kind: EventType = "update" if was_member else "add"
+        return SetEvent(kind, _event_data(after, new_value, parts.projections))
+    if was_member:
+        return SetEvent("remove", _event_data(before, old_value, parts.projections))
     return None
 
 
@@ -106,26 +114,26 @@ def _readable(rt: Runtime, document: Document | None) -> Doc | None:
     return doc if read(rt, doc) is not None else None
 
 
-def _passes(rt: Runtime, value: Any, guard: tuple[Layer, ...]) -> tuple[bool, Any]:
+def _apply_filters(rt: Runtime, value: Any, filters: tuple[Layer, ...]) -> tuple[bool, Any]:
     """Return whether a document of the base is in the set, and its value so far."""
     if value is None:
         return False, None
-    for layer in guard:
-        given = apply(rt, layer.function, (value,), None)
+    for layer in filters:
+        result = call_set_callback(rt, layer.function, (value,), None)
         if type(layer) is MapSet:
-            value = given
-        elif not truth(given):
+            value = result
+        elif not predicate_result(result):
             return False, None
     return True, value
 
 
-def _shown(rt: Runtime, value: Any, shape: tuple[Layer, ...]) -> Result:
-    for layer in shape:
-        value = apply(rt, layer.function, (value,), None)
+def _event_data(rt: Runtime, value: Any, projections: tuple[Layer, ...]) -> Result:
+    for layer in projections:
+        value = call_set_callback(rt, layer.function, (value,), None)
     return materialize(rt, value)
 
 
-def _watched(
+def _watched_fields_changed(
     fields: tuple[tuple[str | int, ...], ...],
     before: Runtime,
     old: Doc | None,
@@ -134,16 +142,19 @@ def _watched(
 ) -> bool:
     if not fields:
         return True
-    were = [_at(before, old, path) for path in fields]
-    are = [_at(after, new, path) for path in fields]
+    old_values = [_value_at(before, old, path) for path in fields]
+    new_values = [_value_at(after, new, path) for path in fields]
     if old is None:
-        return any(value is not None for value in are)
+        return any(value is not None for value in new_values)
     if new is None:
-        return all(value is not None for value in were)
-    return any(not same(after, one, other) for one, other in zip(were, are, strict=True))
+        return all(value is not None for value in old_values)
+    return any(
+        not structurally_equal(after, one, other)
+        for one, other in zip(old_values, new_values, strict=True)
+    )
 
 
-def _at(rt: Runtime, doc: Doc | None, path: tuple[str | int, ...]) -> Any:
+def _value_at(rt: Runtime, doc: Doc | None, path: tuple[str | int, ...]) -> Any:
     """Return the value at a path, None when there is none."""
     if doc is None:
         return None

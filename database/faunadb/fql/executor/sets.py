@@ -18,17 +18,17 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from faunadb.fql.runtime.authorization import may_read, may_see_some
+from faunadb.fql.runtime.authorization import may_read, may_read_any
 from faunadb.fql.runtime.budget import READ_STEPS, ROW_STEPS
-from faunadb.fql.runtime.calls import apply, holds, made_by
-from faunadb.fql.runtime.comparison import hash_key, same, sort_key
+from faunadb.fql.runtime.calls import add_callback_frame, call_set_callback, set_predicate_holds
+from faunadb.fql.runtime.comparison import hash_key, sort_key, structurally_equal
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.documents import document_value, read
 from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large, type_mismatch
 from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Doc, Runtime, SetValue
 from faunadb.model.schema import Bound, IndexDefinition
 
-WHERE_STEP_MIN = 16  # elements, as the original
+WHERE_BATCH_MIN = 16  # elements, as the original
 Elements = Iterator[tuple[Any, Any]]
 
 
@@ -45,26 +45,26 @@ class AllSet(SetValue):
     size: int
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        if rt.limit < READ:
-            raise invalid_effect("Reading a set", READ, rt.place)
+        if rt.effect_limit < READ:
+            raise invalid_effect("Reading a set", READ, rt.effect_scope)
         if self.coll >= 1024 and self.coll not in rt.schema.collections:
             raise invalid_cursor()
-        kept = self.at if self.at is not None else rt.base_at
-        at = kept if kept is not None else rt.at
-        everything = rt.context.role == "admin"
-        if not everything and not may_see_some(rt, self.coll, kept):
+        pinned_ts = self.at if self.at is not None else rt.base_at
+        at = pinned_ts if pinned_ts is not None else rt.at
+        is_admin = rt.context.role == "admin"
+        if not is_admin and not may_read_any(rt, self.coll, pinned_ts):
             return
         lower = None if self.lower is None else Bound((), self.lower)
         upper = None if self.upper is None else Bound((), self.upper)
         if after is not None:
-            here = Bound((), after, exclusive=True)
-            lower, upper = (lower, here) if self.backward else (here, upper)
+            resume_after = Bound((), after, exclusive=True)
+            lower, upper = (lower, resume_after) if self.backward else (resume_after, upper)
         view = rt.view.scan(self.coll, lower=lower, upper=upper, reverse=self.backward, at=at)
         for document in view:
-            rt.tick(ROW_STEPS)
-            rt.weigh()
+            rt.charge(ROW_STEPS)
+            rt.charge_bytes_read()
             doc = document_value(rt, document, self.at, at)
-            if everything or may_read(rt, doc, document):
+            if is_admin or may_read(rt, doc, document):
                 yield doc, document.id
 
     def reverse(self) -> SetValue:
@@ -87,32 +87,32 @@ class IndexSet(SetValue):
     origin: Any = field(default=None, compare=False)  # for `hints`: no part of what the set is
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
-        if rt.limit < READ:
-            raise invalid_effect("Reading a set", READ, rt.place)
+        if rt.effect_limit < READ:
+            raise invalid_effect("Reading a set", READ, rt.effect_scope)
         definition = self.definition(rt)
         if definition is None:
             raise invalid_cursor()
-        kept = self.at if self.at is not None else rt.base_at
-        at = kept if kept is not None else rt.at
+        pinned_ts = self.at if self.at is not None else rt.base_at
+        at = pinned_ts if pinned_ts is not None else rt.at
         lower, upper = self.lower, self.upper
         if after is not None:
-            here = Bound(tuple(after[0]), after[1], exclusive=True)
-            lower, upper = (lower, here) if self.backward else (here, upper)
+            resume_after = Bound(tuple(after[0]), after[1], exclusive=True)
+            lower, upper = (lower, resume_after) if self.backward else (resume_after, upper)
 
-        def pay() -> None:
-            rt.tick(ROW_STEPS)
-            rt.weigh()
+        def charge_row() -> None:
+            rt.charge(ROW_STEPS)
+            rt.charge_bytes_read()
 
         entries = rt.view.scan_index(
             definition, self.coll, self.terms,
-            lower=lower, upper=upper, reverse=self.backward, at=at, pay=pay,
+            lower=lower, upper=upper, reverse=self.backward, at=at, charge=charge_row,
         )  # fmt: skip
         for entry in entries:
-            rt.tick(READ_STEPS)
+            rt.charge(READ_STEPS)
             doc = Doc(entry.coll, entry.id, self.at)
             if read(rt, doc) is not None:
                 if rt.hints is not None:
-                    rt.hints.gave(self, doc)
+                    rt.hints.on_index_result(self, doc)
                 yield doc, [list(entry.values), entry.id]
 
     def definition(self, rt: Runtime) -> IndexDefinition | None:
@@ -132,7 +132,7 @@ class ArraySet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         for offset in range(after or 0, len(self.items)):
-            rt.tick(1)
+            rt.charge(1)
             yield self.items[offset], offset + 1
 
     def reverse(self) -> SetValue:
@@ -150,7 +150,7 @@ class SingleSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         if after is None:
-            rt.tick(1)
+            rt.charge(1)
             yield self.value, 1
 
     def reverse(self) -> SetValue:
@@ -168,7 +168,7 @@ class SequenceSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         for offset in range(after or 0, max(0, self.until - self.start)):
-            rt.tick(1)
+            rt.charge(1)
             value = self.until - 1 - offset if self.backward else self.start + offset
             yield value, offset + 1
 
@@ -186,7 +186,7 @@ class WhereSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         for value, position in self.source.elements(rt, after):
-            if holds(rt, self.function, value, self.at):
+            if set_predicate_holds(rt, self.function, value, self.at):
                 yield value, position
 
     def reverse(self) -> SetValue:
@@ -203,7 +203,7 @@ class MapSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         for value, position in self.source.elements(rt, after):
-            yield apply(rt, self.function, (value,), self.at), position
+            yield call_set_callback(rt, self.function, (value,), self.at), position
 
     def reverse(self) -> SetValue:
         return replace(self, source=self.source.reverse())
@@ -221,15 +221,15 @@ class FlatMapSet(SetValue):
     def elements(self, rt: Runtime, after: Any) -> Elements:
         outer, inner = (None, None) if after is None else after
         for value, position in self.source.elements(rt, outer):
-            for item, place in self.part(rt, value).elements(rt, inner):
-                yield item, [outer, place]
+            for item, inner_position in self.part(rt, value).elements(rt, inner):
+                yield item, [outer, inner_position]
             outer, inner = position, None
 
     def part(self, rt: Runtime, value: Any) -> SetValue:
         """Return the set that an element of the source gives."""
-        part = apply(rt, self.function, (value,), self.at)
+        part = call_set_callback(rt, self.function, (value,), self.at)
         if not isinstance(part, SetValue):
-            raise made_by(type_mismatch("Set<Any>", type_name(part)), self.function)
+            raise add_callback_frame(type_mismatch("Set<Any>", type_name(part)), self.function)
         return part.reverse() if self.backward else part
 
     def reverse(self) -> SetValue:
@@ -328,7 +328,7 @@ class DistinctSet(SetValue):
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         items = read_all(rt, self.source)
-        rt.tick(len(items) * 8)
+        rt.charge(len(items) * 8)
         items = distinct(rt, sorted(items, key=lambda item: sort_key(rt, item)))
         for offset in range(after or 0, len(items)):
             yield items[offset], offset + 1
@@ -381,7 +381,7 @@ def read_all(rt: Runtime, source: SetValue, limit: int = ELEMENTS_MAX) -> list[A
 def iterate(rt: Runtime, source: SetValue) -> Iterator[Any]:
     """Yield all elements, however many."""
     for item, _ in source.elements(rt, None):
-        rt.tick(1)
+        rt.charge(1)
         yield item
 
 
@@ -395,97 +395,99 @@ def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
     So nobody looks into the next part of a `concat` or `flatMap` when one ends with the page: the
     page behind it may be empty (as the original).
     """
-    own = _PAGES.get(type(source))
-    if own is not None:
-        return own(rt, source, size, after)
+    paginate = _PAGINATORS.get(type(source))
+    if paginate is not None:
+        return paginate(rt, source, size, after)
     items: list[Any] = []
-    place = None
+    next_after = None
     for item, position in source.elements(rt, after):
         if len(items) == size:
-            return items, place
+            return items, next_after
         items.append(item)
-        place = position
+        next_after = position
     return items, None
 
 
-def _page_of_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Page:
+def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Page:
     """Look at 16 elements, or as many as wanted; then at four times as many, and so on.
 
     A page that is full at the end of such a step ends there, so that nobody reads a whole
     collection to learn that nothing follows: the page behind it may be empty (as the original).
     """
     items: list[Any] = []
-    place = None
-    left = step = max(size, WHERE_STEP_MIN)
+    next_after = None
+    left = step = max(size, WHERE_BATCH_MIN)
     for value, position in source.source.elements(rt, after):
         if left == 0:
             if len(items) == size:
-                return items, place
+                return items, next_after
             left = step = min(step * 4, ELEMENTS_MAX)
         left -= 1
-        if holds(rt, source.function, value, source.at):
+        if set_predicate_holds(rt, source.function, value, source.at):
             if len(items) == size:
-                return items, place
+                return items, next_after
             items.append(value)
-            place = position
+            next_after = position
     return items, None
 
 
-def _page_of_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
-    items, place = page(rt, source.source, size, after)
-    return [apply(rt, source.function, (item,), source.at) for item in items], place
+def _paginate_map(rt: Runtime, source: MapSet, size: int, after: Any) -> Page:
+    items, next_after = page(rt, source.source, size, after)
+    return [
+        call_set_callback(rt, source.function, (item,), source.at) for item in items
+    ], next_after
 
 
-def _page_of_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:
+def _paginate_take(rt: Runtime, source: TakeSet, size: int, after: Any) -> Page:
     taken, inner = (0, None) if after is None else after
-    items, place = page(rt, source.source, min(size, source.limit - taken), inner)
+    items, next_after = page(rt, source.source, min(size, source.limit - taken), inner)
     taken += len(items)
-    return items, None if place is None or taken >= source.limit else [taken, place]
+    return items, None if next_after is None or taken >= source.limit else [taken, next_after]
 
 
-def _page_of_drop(rt: Runtime, source: DropSet, size: int, after: Any) -> Page:
+def _paginate_drop(rt: Runtime, source: DropSet, size: int, after: Any) -> Page:
     dropped = max(0, source.amount) if after is None else 0
-    items, place = page(rt, source.source, dropped + size, after)
-    return items[dropped:], place
+    items, next_after = page(rt, source.source, dropped + size, after)
+    return items[dropped:], next_after
 
 
-def _page_of_concat(rt: Runtime, source: ConcatSet, size: int, after: Any) -> Page:
+def _paginate_concat(rt: Runtime, source: ConcatSet, size: int, after: Any) -> Page:
     side, inner = (0, None) if after is None else after
     items: list[Any] = []
     if side == 0:
-        items, place = page(rt, source.first, size, inner)
-        if place is not None or len(items) == size:
-            return items, [1, None] if place is None else [0, place]
+        items, next_after = page(rt, source.first, size, inner)
+        if next_after is not None or len(items) == size:
+            return items, [1, None] if next_after is None else [0, next_after]
         inner = None
-    more, place = page(rt, source.second, size - len(items), inner)
-    return items + more, None if place is None else [1, place]
+    more, next_after = page(rt, source.second, size - len(items), inner)
+    return items + more, None if next_after is None else [1, next_after]
 
 
-def _page_of_flat_map(rt: Runtime, source: FlatMapSet, size: int, after: Any) -> Page:
+def _paginate_flat_map(rt: Runtime, source: FlatMapSet, size: int, after: Any) -> Page:
     outer, inner = (None, None) if after is None else after
     items: list[Any] = []
     for value, position in source.source.elements(rt, outer):
         if len(items) == size:
             return items, [outer, None]
-        more, place = page(rt, source.part(rt, value), size - len(items), inner)
+        more, next_after = page(rt, source.part(rt, value), size - len(items), inner)
         items += more
-        if place is not None:
-            return items, [outer, place]
+        if next_after is not None:
+            return items, [outer, next_after]
         outer, inner = position, None
     return items, None
 
 
-_PAGES: dict[type[SetValue], Callable[[Runtime, Any, int, Any], Page]] = {
-    WhereSet: _page_of_where,
-    MapSet: _page_of_map,
-    TakeSet: _page_of_take,
-    DropSet: _page_of_drop,
-    ConcatSet: _page_of_concat,
-    FlatMapSet: _page_of_flat_map,
+_PAGINATORS: dict[type[SetValue], Callable[[Runtime, Any, int, Any], Page]] = {
+    WhereSet: _paginate_where,
+    MapSet: _paginate_map,
+    TakeSet: _paginate_take,
+    DropSet: _paginate_drop,
+    ConcatSet: _paginate_concat,
+    FlatMapSet: _paginate_flat_map,
 }
 
 
-def fixed(rt: Runtime, source: SetValue) -> SetValue:
+def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
     """Return a set with the same positions, its order read now where only reading tells it.
 
     Otherwise a page that is read at another time would begin elsewhere.
@@ -494,18 +496,18 @@ def fixed(rt: Runtime, source: SetValue) -> SetValue:
         items = [item for item, _ in source.elements(rt, None)]
         return ArraySet(items, source.size)
     parts = {
-        name: fixed(rt, getattr(source, name))
+        name: freeze_order(rt, getattr(source, name))
         for name in ("source", "first", "second")
         if hasattr(source, name)
     }
     return replace(source, **parts) if parts else source  # type: ignore[type-var]
 
 
-def fixed_before(rt: Runtime, source: SetValue, at: int) -> SetValue:
+def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
     """Return `fixed` of a set as it was at `at`."""
     saved, rt.base_at = rt.base_at, at
     try:
-        return fixed(rt, source)
+        return freeze_order(rt, source)
     finally:
         rt.base_at = saved
 
@@ -514,26 +516,26 @@ def ordered(
     rt: Runtime, items: list[Any], orderings: tuple[tuple[Any, bool], ...], at: int | None
 ) -> list[Any]:
     """Sort stably; a bare order() sorts by the value itself."""
-    rt.tick(len(items) * 8 * (len(orderings) or 1))
+    rt.charge(len(items) * 8 * (len(orderings) or 1))
     items = list(items)
     for function, descending in reversed(orderings or ((None, False),)):
         keys = [
-            sort_key(rt, item if function is None else apply(rt, function, (item,), at))
+            sort_key(rt, item if function is None else call_set_callback(rt, function, (item,), at))
             for item in items
         ]
-        places = sorted(range(len(items)), key=keys.__getitem__, reverse=descending)
-        items = [items[place] for place in places]
+        order = sorted(range(len(items)), key=keys.__getitem__, reverse=descending)
+        items = [items[index] for index in order]
     return items
 
 
 def distinct(rt: Runtime, items: list[Any]) -> list[Any]:
     """Keep the first of equal values, by hash and structural equality."""
     seen: dict[Any, list[Any]] = {}
-    kept = []
+    unique = []
     for item in items:
-        rt.tick(1)
+        rt.charge(1)
         bucket = seen.setdefault(hash_key(item), [])
-        if not any(same(rt, item, other) for other in bucket):
+        if not any(structurally_equal(rt, item, other) for other in bucket):
             bucket.append(item)
-            kept.append(item)
-    return kept
+            unique.append(item)
+    return unique

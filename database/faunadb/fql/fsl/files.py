@@ -19,18 +19,18 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.fql.fsl.nodes import Item
 from faunadb.fql.fsl.parser import parse_schema
-from faunadb.fql.fsl.printer import written
-from faunadb.fql.fsl.to_definition import Fields, fields_of
+from faunadb.fql.fsl.printer import print_definition
+from faunadb.fql.fsl.to_definition import Fields, item_to_definition
 from faunadb.fql.runtime.state import Runtime
 from faunadb.fql.syntax.diagnostics import InvalidQuery
-from faunadb.fql.syntax.error_summary import Source, draw
+from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic
 from faunadb.fql.syntax.nodes import Span
 from faunadb.model.schema import SystemCollection
 
 MAIN = "main.fsl"
 STAGED = "*staged"  # names what is no file: theirs do not begin with a star
 FILES_MAX = 1024
-GENERATED = """// The items of this file were written by queries, or changed by them.
+GENERATED_HEADER = """// The items of this file were written by queries, or changed by them.
 // They may be edited here and pushed: comments stay.
 """  # two lines, as in the original: errors tell lines of such a file
 KINDS = {
@@ -44,19 +44,19 @@ _NAMESPACES = {  # collections and functions share one
     SystemCollection.FUNCTION: "collection or function",
 }
 _COMMENTS = re.compile(r"(//[^\n]*\n)*")
-Key = tuple[int, str]
+DefinitionKey = tuple[int, str]
 Files = dict[str, str]
-Definitions = dict[Key, Fields]
+Definitions = dict[DefinitionKey, Fields]
 
 
-class BadFiles(QueryError):
+class InvalidSchemaFiles(QueryError):
     """The files cannot be a schema; the message is drawn already."""
 
     def __init__(self, message: str) -> None:
         super().__init__("invalid_schema", message)
 
 
-class Place(msgspec.Struct, frozen=True):
+class Location(msgspec.Struct, frozen=True):
     """Where an item stands."""
 
     file: str
@@ -68,55 +68,60 @@ class Place(msgspec.Struct, frozen=True):
         return f"{self.file}:{self.line}:{self.column}"
 
 
-class Parsed(msgspec.Struct, frozen=True):
+class ParsedSchema(msgspec.Struct, frozen=True):
     """What files define, and where."""
 
     definitions: Definitions
-    places: dict[Key, Place]
-    items: dict[Key, Item]
+    locations: dict[DefinitionKey, Location]
+    items: dict[DefinitionKey, Item]
 
 
-def parse_files(files: Mapping[str, str]) -> Parsed:
+def parse_files(files: Mapping[str, str]) -> ParsedSchema:
     """Read all files; raises `BadFiles` with every problem of every file."""
-    found = Parsed({}, {}, {})
+    parsed = ParsedSchema({}, {}, {})
     seen: dict[tuple[str, str], str] = {}
     problems = []
     for name in sorted(files):
         try:
             items = parse_schema(files[name])
         except InvalidQuery as error:
-            problems += [draw(one, Source(files[name], name)) for one in error.diagnostics]
+            problems += [
+                render_diagnostic(diagnostic, SourceText(files[name], name))
+                for diagnostic in error.diagnostics
+            ]
             continue
         for item in items:
-            coll, fields = fields_of(item, files[name])
+            coll, fields = item_to_definition(item, files[name])
             kind = _NAMESPACES.get(SystemCollection(coll), KINDS[SystemCollection(coll)])
-            own = str(fields["name"])
-            if (kind, own) in seen:
-                first = seen[kind, own]
-                problems.append(f"Duplicate {kind} `{own}` in {name} (originally seen in {first})")
-            seen.setdefault((kind, own), name)
-            found.definitions[coll, own] = fields
-            found.places[coll, own] = _place(name, files[name], item)
-            found.items[coll, own] = item
+            item_name = str(fields["name"])
+            if (kind, item_name) in seen:
+                first = seen[kind, item_name]
+                problems.append(
+                    f"Duplicate {kind} `{item_name}` in {name} (originally seen in {first})"
+                )
+            seen.setdefault((kind, item_name), name)
+            parsed.definitions[coll, item_name] = fields
+            parsed.locations[coll, item_name] = _locate(name, files[name], item)
+            parsed.items[coll, item_name] = item
     if problems:
-        raise BadFiles("\n".join(problems))
-    return found
+        raise InvalidSchemaFiles("\n".join(problems))
+    return parsed
 
 
-def _place(name: str, text: str, item: Item) -> Place:
+def _locate(name: str, text: str, item: Item) -> Location:
     start = item.span[0]
     line_start = text.rfind("\n", 0, start) + 1
-    return Place(name, item.span, text.count("\n", 0, start) + 1, start - line_start + 1)
+    return Location(name, item.span, text.count("\n", 0, start) + 1, start - line_start + 1)
 
 
 def live_definitions(rt: Runtime) -> Definitions:
     """Return what is defined, as the schema language can say it."""
-    found: Definitions = {}
+    definitions: Definitions = {}
     for coll in KINDS:
         for document in rt.view.scan(coll):
-            rt.tick(10)
-            found[coll, str(document.data["name"])] = document.data
-    return found
+            rt.charge(10)
+            definitions[coll, str(document.data["name"])] = document.data
+    return definitions
 
 
 def stored_files(rt: Runtime) -> Files:
@@ -129,7 +134,7 @@ def stored_files(rt: Runtime) -> Files:
     }
 
 
-def source_numbers(rt: Runtime) -> dict[str, int]:
+def source_document_ids(rt: Runtime) -> dict[str, int]:
     """Return the documents of the files by name, and of what is `STAGED`."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     return {str(source.data["name"]): source.id for source in sources}
@@ -145,49 +150,55 @@ def patched_files(files: Files, live: Definitions) -> Files:
     parsed = parse_files(files)
     patched = dict(files)
     edits = [
-        (place, _rewritten(patched[place.file], place, key[0], live.get(key)))
-        for key, place in parsed.places.items()
+        (location, _replacement_text(patched[location.file], location, key[0], live.get(key)))
+        for key, location in parsed.locations.items()
         if not _is_same(key, parsed.definitions[key], live.get(key))
     ]
-    for place, text in sorted(edits, key=lambda edit: edit[0].span, reverse=True):
-        start, end = place.span
-        patched[place.file] = patched[place.file][:start] + text + patched[place.file][end:]
-    missing = [written(key[0], live[key]) for key in live if key not in parsed.places]
+    for location, text in sorted(edits, key=lambda edit: edit[0].span, reverse=True):
+        start, end = location.span
+        patched[location.file] = (
+            patched[location.file][:start] + text + patched[location.file][end:]
+        )
+    missing = [print_definition(key[0], live[key]) for key in live if key not in parsed.locations]
     if missing:
-        before = patched.get(MAIN, GENERATED).rstrip("\n")
+        before = patched.get(MAIN, GENERATED_HEADER).rstrip("\n")
         patched[MAIN] = "\n\n".join([before, *missing]) + "\n"
     return {name: text for name, text in patched.items() if text.strip()}
 
 
-def _rewritten(file: str, place: Place, coll: int, live: Fields | None) -> str:
+def _replacement_text(file: str, location: Location, coll: int, live: Fields | None) -> str:
     """Return what takes the place of an item; the lines of comment above it stay."""
     if live is None:
         return ""
-    comment = _COMMENTS.match(file, *place.span)
-    return f"{comment[0] if comment else ''}{written(coll, live)}"
+    comment = _COMMENTS.match(file, *location.span)
+    return f"{comment[0] if comment else ''}{print_definition(coll, live)}"
 
 
-def _is_same(key: Key, wanted: Fields, live: Fields | None) -> bool:
-    return live is not None and written(key[0], wanted) == written(key[0], live)
+def _is_same(key: DefinitionKey, desired: Fields, live: Fields | None) -> bool:
+    return live is not None and print_definition(key[0], desired) == print_definition(key[0], live)
 
 
 class Change(msgspec.Struct, frozen=True):
     """One definition before and after; None is none."""
 
-    key: Key
+    key: DefinitionKey
     before: Fields | None
     after: Fields | None
 
 
-def changes_of(live: Definitions, wanted: Definitions) -> Iterator[Change]:
+def diff_definitions(live: Definitions, desired: Definitions) -> Iterator[Change]:
     """Yield what differs, by kind and name."""
-    for key in sorted({*live, *wanted}):
-        before, after = live.get(key), wanted.get(key)
-        if before is None or after is None or not _is_same(key, _open(after), _open(before)):
+    for key in sorted({*live, *desired}):
+        before, after = live.get(key), desired.get(key)
+        if (
+            before is None
+            or after is None
+            or not _is_same(key, _with_explicit_wildcard(after), _with_explicit_wildcard(before))
+        ):
             yield Change(key, before, after)
 
 
-def _open(fields: Fields) -> Fields:
+def _with_explicit_wildcard(fields: Fields) -> Fields:
     """Say it of a definition that any other field is allowed, where no field says the contrary.
 
     Only collections have fields; for the other kinds it means nothing.
@@ -195,10 +206,10 @@ def _open(fields: Fields) -> Fields:
     return fields if fields.get("fields") else {"wildcard": "Any", **fields}
 
 
-def checked_names(files: Mapping[str, Any]) -> None:
+def check_file_names(files: Mapping[str, Any]) -> None:
     """Raise `BadFiles` for names and numbers of files that are not accepted."""
     for name in files:
         if not name.endswith(".fsl") or name.startswith("*"):
-            raise BadFiles(f"Invalid filename `{name}`")
+            raise InvalidSchemaFiles(f"Invalid filename `{name}`")
     if len(files) > FILES_MAX - (MAIN not in files):
-        raise BadFiles("Too many files")
+        raise InvalidSchemaFiles("Too many files")

@@ -86,7 +86,7 @@ def parse_schema(text: str) -> tuple[Item, ...]:
     return items
 
 
-class _Seen:
+class _DuplicateTracker:
     """First places of what may stand once, by name ("" for what has none)."""
 
     def __init__(self, parser: Parser) -> None:
@@ -115,50 +115,50 @@ class SchemaParser(Parser):
     def file(self) -> tuple[Item, ...]:
         """file := [item (sep item)*]"""
         items: list[Item] = []
-        seen = _Seen(self)
+        seen = _DuplicateTracker(self)
         self._separators()
-        while self.kinds[self.at] != "end":
+        while self.kinds[self.pos] != "end":
             items.append(self._item(seen))
-            if not self._separators() and self.kinds[self.at] != "end":
+            if not self._separators() and self.kinds[self.pos] != "end":
                 self.fail("end-of-input")
         return tuple(items)
 
     def _separators(self) -> bool:
         """sep := (";" | newline)+"""
-        found = self.at in self.newlines
-        while self.kinds[self.at] == ";":
-            self.at += 1
+        found = self.pos in self.newlines
+        while self.kinds[self.pos] == ";":
+            self.pos += 1
             found = True
         return found
 
-    def _item(self, seen: _Seen) -> Item:
+    def _item(self, seen: _DuplicateTracker) -> Item:
         """item := ("@" name "(" name ")")* keyword .."""
         start = self._comment_start()
         annotations: dict[str, Name] = {}
-        once = _Seen(self)
-        while self.kinds[self.at] == "@":
-            at = self.at
-            self.at += 1
+        duplicates = _DuplicateTracker(self)
+        while self.kinds[self.pos] == "@":
+            pos = self.pos
+            self.pos += 1
             keyword = self.identifier()
             if keyword not in ("alias", "role"):
-                self.at -= 1
+                self.pos -= 1
                 self.fail("identifier")
             self.expect("(")
             value = self._name()
             self.expect(")")
-            once.add("annotation", (self.starts[at], self.ends[self.at - 1]), keyword)
+            duplicates.add("annotation", (self.starts[pos], self.ends[self.pos - 1]), keyword)
             annotations.setdefault(keyword, value)
-        at = self.at
+        pos = self.pos
         keyword = self.identifier()
         read = _ITEMS.get(keyword)
         if read is None:
-            self.refuse(f"Invalid schema item `{keyword}`", self.span(at))
+            self.reject(f"Invalid schema item `{keyword}`", self.span(pos))
         return read(self, start, annotations, seen)
 
     def _comment_start(self) -> int:
         """Return where the comment directly above the current token begins, else the token."""
-        position = self.ends[self.at - 1] if self.at else 0
-        end = self.starts[self.at]
+        position = self.ends[self.pos - 1] if self.pos else 0
+        end = self.starts[self.pos]
         start: int | None = None
         while position < end:
             if self.text.startswith("//", position):
@@ -166,13 +166,13 @@ class SchemaParser(Parser):
                 position = self.text.find("\n", position) + 1
             elif self.text.startswith("/*", position):
                 start = position if start is None else start
-                position = _behind_block_comment(self.text, position)
+                position = _block_comment_end(self.text, position)
             else:
                 start = None
                 position += 1
         return end if start is None else start
 
-    def _allow(self, annotations: dict[str, Name], *allowed: str) -> None:
+    def _check_annotations(self, annotations: dict[str, Name], *allowed: str) -> None:
         for keyword, value in annotations.items():
             if keyword not in allowed:
                 message = "Annotation not supported here" if allowed else None
@@ -182,37 +182,37 @@ class SchemaParser(Parser):
 
     def _name(self) -> Name:
         """name := identifier | quoted name of the older kind"""
-        at = self.at
-        if self.kinds[at] != "string":
-            return Name(self.identifier(), self.span(at))
-        text = str(self.values[at])
+        pos = self.pos
+        if self.kinds[pos] != "string":
+            return Name(self.identifier(), self.span(pos))
+        text = str(self.values[pos])
         if not _QUOTED_NAME.fullmatch(text):
             self.fail("identifier")
-        self.at = at + 1
-        return Name(text, self.span(at))
+        self.pos = pos + 1
+        return Name(text, self.span(pos))
 
-    def _need_name(self) -> Name:
+    def _require_name(self) -> Name:
         """name, behind a word that would also be a member without one"""
-        if self.kinds[self.at] not in NAMES and self.kinds[self.at] != "string":
-            self.refuse("Missing required name", self.span(self.at - 1))
+        if self.kinds[self.pos] not in NAMES and self.kinds[self.pos] != "string":
+            self.reject("Missing required name", self.span(self.pos - 1))
         return self._name()
 
-    def _need_value(self) -> None:
+    def _require_value(self) -> None:
         """Refuse an item or member that ends before its value."""
-        at = self.at
-        if at in self.newlines or self.kinds[at] in ("}", ";", "end"):
-            start = at - 1
+        pos = self.pos
+        if pos in self.newlines or self.kinds[pos] in ("}", ";", "end"):
+            start = pos - 1
             while start and start not in self.newlines and self.kinds[start - 1] not in ("{", ";"):
                 start -= 1
-            self.refuse("Missing required value", (self.starts[start], self.ends[at - 1]))
+            self.reject("Missing required value", (self.starts[start], self.ends[pos - 1]))
 
-    def _no_name(self) -> None:
+    def _forbid_name(self) -> None:
         """Refuse a name behind a word whose member has none, and read on behind it."""
-        at = self.at
-        quoted = self.kinds[at] == "string" and _QUOTED_NAME.fullmatch(str(self.values[at]))
-        if at not in self.newlines and (self.kinds[at] == "identifier" or quoted):
-            self.report("Name is not allowed here", self.span(at))
-            self.at += 1
+        pos = self.pos
+        quoted = self.kinds[pos] == "string" and _QUOTED_NAME.fullmatch(str(self.values[pos]))
+        if pos not in self.newlines and (self.kinds[pos] == "identifier" or quoted):
+            self.report("Name is not allowed here", self.span(pos))
+            self.pos += 1
 
     def _members(
         self, read: Callable[[], None], what: str = "a block", *, on_one_line: bool = False
@@ -221,243 +221,243 @@ class SchemaParser(Parser):
 
         Members whose end is plain may stand `on_one_line`, without a separator.
         """
-        if self.kinds[self.at] != "{":
-            self._need_value()
-            self.refuse(f"Expected {what}", self.here())
-        start = self.starts[self.at]
-        self.at += 1
+        if self.kinds[self.pos] != "{":
+            self._require_value()
+            self.reject(f"Expected {what}", self.current_span())
+        start = self.starts[self.pos]
+        self.pos += 1
         self._separators()
-        while self.kinds[self.at] != "}":
+        while self.kinds[self.pos] != "}":
             read()
-            if not (self._separators() or on_one_line or self.kinds[self.at] == "}"):
+            if not (self._separators() or on_one_line or self.kinds[self.pos] == "}"):
                 self.fail("`}`")
-        self.at += 1
-        return (start, self.ends[self.at - 1])
+        self.pos += 1
+        return (start, self.ends[self.pos - 1])
 
     # ------------------------------------------------------------------- collections
 
-    def collection(self, start: int, annotations: dict[str, Name], seen: _Seen) -> Item:
+    def collection(self, start: int, annotations: dict[str, Name], seen: _DuplicateTracker) -> Item:
         """collection := "collection" name "{" member* "}" """
-        name = self._need_name()
-        self._allow(annotations, "alias")
+        name = self._require_name()
+        self._check_annotations(annotations, "alias")
         alias = annotations.get("alias")
         for one in (name, *((alias,) if alias else ())):
             seen.add("collection or function", one.span, one.text)
         members: list[Member] = []
-        once = _Seen(self)
-        _, end = self._members(lambda: members.append(self._member(once)))
+        duplicates = _DuplicateTracker(self)
+        _, end = self._members(lambda: members.append(self._member(duplicates)))
         return Collection(name, alias, tuple(members), (start, end))
 
-    def _member(self, once: _Seen) -> Member:
+    def _member(self, duplicates: _DuplicateTracker) -> Member:
         """member := field | "compute" field | "*" ":" type | keyword .."""
-        at = self.at
-        kind = self.kinds[at]
+        pos = self.pos
+        kind = self.kinds[pos]
         if kind == "@":
-            self.refuse("Annotations are not allowed here", self.span(at))
+            self.reject("Annotations are not allowed here", self.span(pos))
         if kind not in NAMES and kind not in ("string", "*"):
             self.fail("identifier")
-        word = self.word(at)
-        after = self.kinds[at + 1]
-        if after in (":", "=") and at + 1 not in self.newlines:
-            return self._defined_field(once)
-        if word == "compute" and (after in NAMES or after == "string"):
-            return self._computed(once)
-        self.at = at + 1
-        if word in _SETTINGS:
-            return self._setting(at, word, once)
-        read = _MEMBERS.get(word)
+        keyword = self.token_text(pos)
+        after = self.kinds[pos + 1]
+        if after in (":", "=") and pos + 1 not in self.newlines:
+            return self._defined_field(duplicates)
+        if keyword == "compute" and (after in NAMES or after == "string"):
+            return self._computed(duplicates)
+        self.pos = pos + 1
+        if keyword in _SETTINGS:
+            return self._setting(pos, keyword, duplicates)
+        read = _MEMBERS.get(keyword)
         if read is None:
-            self.refuse(f"Invalid field or member `{word}`", self.span(at))
-        return read(self, at, once)
+            self.reject(f"Invalid field or member `{keyword}`", self.span(pos))
+        return read(self, pos, duplicates)
 
-    def _field_name(self, once: _Seen) -> Name:
-        at = self.at
-        if self.kinds[at] == "*":
-            self.at = at + 1
-            return Name("*", self.span(at))
+    def _field_name(self, duplicates: _DuplicateTracker) -> Name:
+        pos = self.pos
+        if self.kinds[pos] == "*":
+            self.pos = pos + 1
+            return Name("*", self.span(pos))
         name = self._name()
         if not _IDENTIFIER.fullmatch(name.text):
             self.report(f"Invalid identifier `{name.text}`", name.span)
         elif name.text in RESERVED_FIELDS:
             self.report(f"Invalid reserved name `{name.text}`", name.span)
-        once.add("field", name.span, name.text)
+        duplicates.add("field", name.span, name.text)
         return name
 
-    def _defined_field(self, once: _Seen) -> Member:
+    def _defined_field(self, duplicates: _DuplicateTracker) -> Member:
         """field := name ":" type ["=" expr] | "*" ":" type"""
-        name = self._field_name(once)
-        if self.kinds[self.at] != ":":
-            self.refuse("Expected a type signature", self.here())
-        self.at += 1
+        name = self._field_name(duplicates)
+        if self.kinds[self.pos] != ":":
+            self.reject("Expected a type signature", self.current_span())
+        self.pos += 1
         found = self.schema_type()
         default = None
-        if self.follows("="):
-            self.at += 1
+        if self.peek_same_line("="):
+            self.pos += 1
             default = self.expression()
             if name.text == "*":
                 self.report("No default allowed for wildcard field", default.span)
         end = (default or found).span[1]
         if name.text == "*":
-            once.add("field", name.span, "*")
+            duplicates.add("field", name.span, "*")
         return DefinedField(name, found, default, (name.span[0], end))
 
-    def _computed(self, once: _Seen) -> Member:
+    def _computed(self, duplicates: _DuplicateTracker) -> Member:
         """computed := "compute" name [":" type] "=" lambda"""
-        start = self.starts[self.at]
-        self.at += 1
-        name = self._field_name(once)
+        start = self.starts[self.pos]
+        self.pos += 1
+        name = self._field_name(duplicates)
         found: Type | None = None
-        if self.follows(":"):
-            self.at += 1
+        if self.peek_same_line(":"):
+            self.pos += 1
             found = self.annotation()
-        if not self.follows("="):
-            self.refuse("Computed fields require a value", name.span)
-        self.at += 1
-        body = self._lambda_of(self.expression(), "lambda")
-        return ComputedField(name, found, body, (start, self.ends[self.at - 1]))
+        if not self.peek_same_line("="):
+            self.reject("Computed fields require a value", name.span)
+        self.pos += 1
+        body = self._as_lambda(self.expression(), "lambda")
+        return ComputedField(name, found, body, (start, self.ends[self.pos - 1]))
 
-    def _lambda_of(self, value: Expr, what: str, annotation: str = "") -> Lambda | ShortLambda:
+    def _as_lambda(self, value: Expr, what: str, annotation: str = "") -> Lambda | ShortLambda:
         """Return the lambda that `value` is, in parentheses or not; refuse anything else."""
         if isinstance(value, Tuple) and len(value.elements) == 1:
             value = value.elements[0]
         if not isinstance(value, Lambda | ShortLambda):
-            self.refuse(f"Expected {what}", value.span, annotation)
+            self.reject(f"Expected {what}", value.span, annotation)
         return value
 
-    def _setting(self, at: int, word: str, once: _Seen) -> Member:
+    def _setting(self, pos: int, keyword: str, duplicates: _DuplicateTracker) -> Member:
         """setting := "history_days" int | "ttl_days" int | "document_ttls" bool"""
-        if word != "document_ttls":
-            self._no_name()
-        self._need_value()
+        if keyword != "document_ttls":
+            self._forbid_name()
+        self._require_value()
         value = self.expression()
-        span = (self.starts[at], value.span[1])
-        once.add(_SETTINGS[word], span)
-        wanted = bool if word == "document_ttls" else int
-        if not isinstance(value, Literal) or type(value.value) is not wanted:
-            what = "boolean" if wanted is bool else "integer"
-            self.refuse(f"Expected {what} literal", value.span)
-        return Setting(word, wanted(value.value), span)
+        span = (self.starts[pos], value.span[1])
+        duplicates.add(_SETTINGS[keyword], span)
+        expected_type = bool if keyword == "document_ttls" else int
+        if not isinstance(value, Literal) or type(value.value) is not expected_type:
+            what = "boolean" if expected_type is bool else "integer"
+            self.reject(f"Expected {what} literal", value.span)
+        return Setting(keyword, expected_type(value.value), span)
 
-    def index(self, at: int, once: _Seen) -> Member:
+    def index(self, pos: int, duplicates: _DuplicateTracker) -> Member:
         """index := "index" id "{" ["terms" paths] ["values" paths] "}" """
         name = self._identifier_name()
-        once.add("index name", name.span, name.text)
+        duplicates.add("index name", name.span, name.text)
         parts: dict[str, tuple[IndexedPath, ...]] = {}
-        only = _Seen(self)
+        nested_duplicates = _DuplicateTracker(self)
 
         def part() -> None:
-            start = self.at
-            word = self.identifier()
-            if word not in ("terms", "values"):
-                self.refuse(f"Invalid member `{word}`", self.span(start))
-            only.add(f"{word} definition", self.span(start))
-            paths = self._paths(word)
-            parts.setdefault(word, paths)
+            start = self.pos
+            keyword = self.identifier()
+            if keyword not in ("terms", "values"):
+                self.reject(f"Invalid member `{keyword}`", self.span(start))
+            nested_duplicates.add(f"{keyword} definition", self.span(start))
+            paths = self._paths(keyword)
+            parts.setdefault(keyword, paths)
 
         _, end = self._members(part, on_one_line=True)
-        return Index(name, parts.get("terms", ()), parts.get("values", ()), (self.starts[at], end))
+        return Index(name, parts.get("terms", ()), parts.get("values", ()), (self.starts[pos], end))
 
     def _identifier_name(self) -> Name:
-        at = self.at
-        if self.kinds[at] not in ("identifier", "string"):
-            self.refuse("Missing required name", self.span(at - 1))
+        pos = self.pos
+        if self.kinds[pos] not in ("identifier", "string"):
+            self.reject("Missing required name", self.span(pos - 1))
         name = self._name()
         if not _IDENTIFIER.fullmatch(name.text):
             self.report(f"Invalid identifier `{name.text}`", name.span)
         return name
 
-    def unique(self, at: int, once: _Seen) -> Member:
+    def unique(self, pos: int, duplicates: _DuplicateTracker) -> Member:
         """unique := "unique" "[" term,+ "]" """
         message = "Expected non-empty terms for a unique constraint"
-        self._no_name()
-        if self.kinds[self.at] != "[":
-            self._need_value()
-            self.report("Expected an array of terms", self.here())
-            self.refuse(message, self.here())
-        opening = self.starts[self.at]
+        self._forbid_name()
+        if self.kinds[self.pos] != "[":
+            self._require_value()
+            self.report("Expected an array of terms", self.current_span())
+            self.reject(message, self.current_span())
+        opening = self.starts[self.pos]
         terms = self._paths("terms")
-        span = (self.starts[at], self.ends[self.at - 1])
+        span = (self.starts[pos], self.ends[self.pos - 1])
         if not terms:
             self.report(message, (opening, span[1]))
         key = ", ".join(sorted(repr((term.path, term.mva)) for term in terms))
-        once.add_unique(key, span)
+        duplicates.add_unique(key, span)
         return Unique(terms, span)
 
-    def _paths(self, word: str) -> tuple[IndexedPath, ...]:
+    def _paths(self, keyword: str) -> tuple[IndexedPath, ...]:
         """paths := "[" [path | ("mva" | "asc" | "desc") "(" .. ")",..] "]" """
-        self._no_name()
-        if self.kinds[self.at] != "[":
-            self._need_value()
-            self.refuse(f"Expected an array of {word}", self.here())
+        self._forbid_name()
+        if self.kinds[self.pos] != "[":
+            self._require_value()
+            self.reject(f"Expected an array of {keyword}", self.current_span())
         elements, _ = self.arguments("]")
-        return tuple(self._indexed(element, word) for element in elements)
+        return tuple(self._indexed(element, keyword) for element in elements)
 
-    def _indexed(self, whole: Expr, word: str) -> IndexedPath:
-        allowed = ("mva",) if word == "terms" else ("asc", "desc", "mva")
-        given: list[str] = []
-        inner = whole
+    def _indexed(self, expr: Expr, keyword: str) -> IndexedPath:
+        allowed = ("mva",) if keyword == "terms" else ("asc", "desc", "mva")
+        modifiers: list[str] = []
+        inner = expr
         while isinstance(inner, Chain) and isinstance(inner.base, Variable):
             match inner.links:
                 case (Call(arguments=(argument,), optional=False),):
                     name = inner.base.name
                 case _:
                     break
-            if name not in allowed or (given and (name == "mva") == (given[0] == "mva")):
-                names = "'mva'" if word == "terms" else "'asc', 'desc', or 'mva'"
-                self.refuse(f"Expected {names}", inner.base.span)
-            given.append(name)
+            if name not in allowed or (modifiers and (name == "mva") == (modifiers[0] == "mva")):
+                names = "'mva'" if keyword == "terms" else "'asc', 'desc', or 'mva'"
+                self.reject(f"Expected {names}", inner.base.span)
+            modifiers.append(name)
             inner = argument
         path = field_path(inner)
         if path is None:
             self.report("Invalid field path", inner.span)
-        return IndexedPath(path or (), "mva" in given, "desc" in given, whole.span)
+        return IndexedPath(path or (), "mva" in modifiers, "desc" in modifiers, expr.span)
 
-    def check(self, at: int, once: _Seen) -> Member:
+    def check(self, pos: int, duplicates: _DuplicateTracker) -> Member:
         """check := "check" id "(" lambda ")" """
         name = self._identifier_name()
-        once.add("check constraint name", name.span, name.text)
-        self._need_value()
-        if self.kinds[self.at] == "{":
-            self.refuse("Expected an expression literal", self.here())
+        duplicates.add("check constraint name", name.span, name.text)
+        self._require_value()
+        if self.kinds[self.pos] == "{":
+            self.reject("Expected an expression literal", self.current_span())
         value = self.expression()
         note = "Check constraints require parenthesis around the lambda"
         if not isinstance(value, Tuple):
-            self.refuse("Expected lambda check predicate", value.span, note)
-        body = self._lambda_of(value, "lambda check predicate", note)
-        return Check(name, body, (self.starts[at], value.span[1]))
+            self.reject("Expected lambda check predicate", value.span, note)
+        body = self._as_lambda(value, "lambda check predicate", note)
+        return Check(name, body, (self.starts[pos], value.span[1]))
 
-    def migrations(self, at: int, once: _Seen) -> Member:
+    def migrations(self, pos: int, duplicates: _DuplicateTracker) -> Member:
         """migrations := "migrations" "{" migration+ "}" """
-        once.add("migration block", self.span(at))
-        self._no_name()
+        duplicates.add("migration block", self.span(pos))
+        self._forbid_name()
         steps: list[Migration] = []
         start, end = self._members(lambda: steps.append(self._migration()), "a migration block")
         if not steps:
             self.report("Empty migration blocks are not allowed", (start, end))
-        return Migrations(tuple(steps), (self.starts[at], end))
+        return Migrations(tuple(steps), (self.starts[pos], end))
 
     def _migration(self) -> Migration:
         """migration := word path ["->" path,..] | "backfill" path "=" expr | "add_wildcard" """
-        at = self.at
+        pos = self.pos
         kind = self.identifier()
         if kind not in _MIGRATIONS:
-            self.refuse("Only migrations are allowed in migration blocks", self.span(at))
+            self.reject("Only migrations are allowed in migration blocks", self.span(pos))
         paths: list[tuple[str | int, ...]] = []
         value: Expr | None = None
         if kind != "add_wildcard":
             paths.append(self._migration_path())
-        targets = self.at
+        targets = self.pos
         if kind in ("move", "split"):
             self.expect("->")
-            targets = self.at
+            targets = self.pos
             paths.append(self._migration_path())
-        while kind == "split" and self.kinds[self.at] == ",":
-            self.at += 1
+        while kind == "split" and self.kinds[self.pos] == ",":
+            self.pos += 1
             paths.append(self._migration_path())
         if kind == "backfill":
             self.expect("=")
             value = self.expression()
-        span = (self.starts[at], self.ends[self.at - 1])
+        span = (self.starts[pos], self.ends[self.pos - 1])
         if kind == "split" and len(paths) < 3:
             self.report("Expected at least two fields to split into", span)
         elif kind == "split" and len(set(paths[1:])) < len(paths) - 1:
@@ -466,7 +466,7 @@ class SchemaParser(Parser):
         return Migration(kind, tuple(paths), value, span)
 
     def _migration_path(self) -> tuple[str | int, ...]:
-        start = self.here()
+        start = self.current_span()
         path = self.path()
         if any(isinstance(part, int) for part in path):
             self.report("Cannot index into an item in a migration path", start)
@@ -474,60 +474,60 @@ class SchemaParser(Parser):
 
     # ------------------------------------------------------------------- functions
 
-    def function(self, start: int, annotations: dict[str, Name], seen: _Seen) -> Item:
+    def function(self, start: int, annotations: dict[str, Name], seen: _DuplicateTracker) -> Item:
         """function := "function" name "(" [arg,..] ["..." arg] ")" [":" type] block"""
         name = self._name()
-        self._allow(annotations, "alias", "role")
+        self._check_annotations(annotations, "alias", "role")
         alias = annotations.get("alias")
         for one in (name, *((alias,) if alias else ())):
             seen.add("collection or function", one.span, one.text)
         signature_start = self.expect("(")
-        arguments, variadic = self._arguments_of_function()
-        closing = self.span(self.at - 1)
+        arguments, variadic = self._function_arguments()
+        closing = self.span(self.pos - 1)
         result = None
-        if self.kinds[self.at] == ":":
-            self.at += 1
+        if self.kinds[self.pos] == ":":
+            self.pos += 1
             result = self.annotation()
-        signature = (signature_start, self.ends[self.at - 1])
+        signature = (signature_start, self.ends[self.pos - 1])
         self._check_signature([*arguments, *((variadic,) if variadic else ())], result, closing)
-        if self.kinds[self.at] != "{":
-            self.refuse("Expected a function definition", (signature_start, self.here()[1]))
+        if self.kinds[self.pos] != "{":
+            self.reject("Expected a function definition", (signature_start, self.current_span()[1]))
         body_start = self.expect("{")
         statements = self.body("}", "block")
-        self.at += 1
-        end = self.ends[self.at - 1]
+        self.pos += 1
+        end = self.ends[self.pos - 1]
         body = Block(statements, (body_start, end))
         role = annotations.get("role")
         return Function(
             name, alias, role, tuple(arguments), variadic, result, signature, body, (start, end)
         )
 
-    def _arguments_of_function(self) -> tuple[list[Argument], Argument | None]:
+    def _function_arguments(self) -> tuple[list[Argument], Argument | None]:
         """args := [["..."] name [":" type] ("," ..)* [","]] ")" """
         found: list[Argument] = []
         variadic: Argument | None = None
-        while self.kinds[self.at] != ")":
-            start = self.starts[self.at]
-            many = self.kinds[self.at] == "..."
-            self.at += many
-            at = self.at
-            name = Name(self.identifier(), self.span(at))
-            given = None
-            if self.kinds[self.at] == ":":
-                self.at += 1
-                given = self.annotation()
+        while self.kinds[self.pos] != ")":
+            start = self.starts[self.pos]
+            is_variadic = self.kinds[self.pos] == "..."
+            self.pos += is_variadic
+            pos = self.pos
+            name = Name(self.identifier(), self.span(pos))
+            arg_type = None
+            if self.kinds[self.pos] == ":":
+                self.pos += 1
+                arg_type = self.annotation()
             if variadic:
                 message = "Variadic argument must be the last argument."
                 self.report(message, variadic.span)
-            argument = Argument(name, given, (start, self.ends[self.at - 1]))
-            variadic = argument if many else None
-            if not many:
+            argument = Argument(name, arg_type, (start, self.ends[self.pos - 1]))
+            variadic = argument if is_variadic else None
+            if not is_variadic:
                 found.append(argument)
-            if self.kinds[self.at] == ",":
-                self.at += 1
-            elif self.kinds[self.at] != ")":
+            if self.kinds[self.pos] == ",":
+                self.pos += 1
+            elif self.kinds[self.pos] != ")":
                 self.fail("`)`", "`,`")
-        self.at += 1
+        self.pos += 1
         return found, variadic
 
     def _check_signature(self, arguments: list[Argument], result: Type | None, end: Span) -> None:
@@ -540,134 +540,136 @@ class SchemaParser(Parser):
                 self.report("Duplicate lambda argument", one.name.span, hints=(hint,))
         if not arguments:
             return
-        given = arguments[0].type
-        if given is None:
+        arg_type = arguments[0].type
+        if arg_type is None:
             text = "Expecting no types due to this argument not having a type"
             hint = Hint(text, arguments[0].name.span)
         else:
-            hint = Hint("Expecting types due to this type annotation", given.span)
+            hint = Hint("Expecting types due to this type annotation", arg_type.span)
         for one in arguments:
-            if (one.type is None) != (given is None):
+            if (one.type is None) != (arg_type is None):
                 text = "All or no arguments must have a type"
                 self.report(text, one.name.span, hints=(hint,))
-        if given is not None and result is None:
+        if arg_type is not None and result is None:
             text = "Return type is required when arguments have a type"
             self.report(text, end, hints=(hint,))
-        elif given is None and result is not None:
+        elif arg_type is None and result is not None:
             text = "Return type is not allowed when arguments do not have a type"
             self.report(text, result.span, hints=(hint,))
 
     # ------------------------------------------------------------------- access
 
-    def role(self, start: int, annotations: dict[str, Name], seen: _Seen) -> Item:
+    def role(self, start: int, annotations: dict[str, Name], seen: _DuplicateTracker) -> Item:
         """role := "role" name "{" (privileges | membership)* "}" """
-        name = self._need_name()
-        self._allow(annotations)
+        name = self._require_name()
+        self._check_annotations(annotations)
         seen.add("role", name.span, name.text)
         privileges: list[Privileges] = []
         memberships: list[Membership] = []
-        once = _Seen(self)
+        duplicates = _DuplicateTracker(self)
 
         def member() -> None:
-            at = self.at
-            word = self.identifier()
-            if word == "privileges":
-                privileges.append(self._privileges(at, once))
-            elif word == "membership":
-                memberships.append(self._membership(at, once))
+            pos = self.pos
+            keyword = self.identifier()
+            if keyword == "privileges":
+                privileges.append(self._privileges(pos, duplicates))
+            elif keyword == "membership":
+                memberships.append(self._membership(pos, duplicates))
             else:
-                self.refuse(f"Invalid member `{word}`", self.span(at))
+                self.reject(f"Invalid member `{keyword}`", self.span(pos))
 
         _, end = self._members(member)
         return Role(name, tuple(privileges), tuple(memberships), (start, end))
 
-    def _privileges(self, at: int, once: _Seen) -> Privileges:
+    def _privileges(self, pos: int, duplicates: _DuplicateTracker) -> Privileges:
         """privileges := "privileges" name "{" (action [predicate])* "}" """
-        resource = self._need_name()
-        once.add("privileges", resource.span, resource.text)
+        resource = self._require_name()
+        duplicates.add("privileges", resource.span, resource.text)
         actions: list[Action] = []
-        only = _Seen(self)
+        nested_duplicates = _DuplicateTracker(self)
 
         def action() -> None:
-            place = self.at
-            word = self.identifier()
-            if word not in ACTIONS:
-                self.refuse(f"Invalid action `{word}`", self.span(place))
-            only.add("action", self.span(place), word)
+            action_pos = self.pos
+            keyword = self.identifier()
+            if keyword not in ACTIONS:
+                self.reject(f"Invalid action `{keyword}`", self.span(action_pos))
+            nested_duplicates.add("action", self.span(action_pos), keyword)
             predicate = self._predicate()
-            actions.append(Action(word, predicate, (self.starts[place], self.ends[self.at - 1])))
+            actions.append(
+                Action(keyword, predicate, (self.starts[action_pos], self.ends[self.pos - 1]))
+            )
 
         _, end = self._members(action)
-        return Privileges(resource, tuple(actions), (self.starts[at], end))
+        return Privileges(resource, tuple(actions), (self.starts[pos], end))
 
-    def _membership(self, at: int, once: _Seen) -> Membership:
+    def _membership(self, pos: int, duplicates: _DuplicateTracker) -> Membership:
         """membership := "membership" name [predicate], or "role" name [predicate]"""
-        resource = self._need_name()
-        once.add(self.word(at), resource.span, resource.text)
+        resource = self._require_name()
+        duplicates.add(self.token_text(pos), resource.span, resource.text)
         predicate = self._predicate()
-        return Membership(resource, predicate, (self.starts[at], self.ends[self.at - 1]))
+        return Membership(resource, predicate, (self.starts[pos], self.ends[self.pos - 1]))
 
     def _predicate(self) -> Lambda | ShortLambda | None:
         """predicate := ["{" "predicate" "(" lambda ")" "}"]"""
-        if not self.follows("{"):
-            if self.at not in self.newlines and self.kinds[self.at] not in ("}", ";", ",", "end"):
-                self.refuse("Expected a block", self.here())
+        if not self.peek_same_line("{"):
+            if self.pos not in self.newlines and self.kinds[self.pos] not in ("}", ";", ",", "end"):
+                self.reject("Expected a block", self.current_span())
             return None
         found: list[Lambda | ShortLambda] = []
 
         def predicate() -> None:
-            at = self.at
+            pos = self.pos
             if self.identifier() != "predicate":
-                self.refuse("Expecting a predicate", self.span(at))
-            self._need_value()
-            found.append(self._lambda_of(self.expression(), "lambda predicate"))
+                self.reject("Expecting a predicate", self.span(pos))
+            self._require_value()
+            found.append(self._as_lambda(self.expression(), "lambda predicate"))
 
         span = self._members(predicate)
         if len(found) != 1:
-            self.refuse("Expected a single predicate member", span)
+            self.reject("Expected a single predicate member", span)
         return found[0]
 
-    def access(self, start: int, annotations: dict[str, Name], seen: _Seen) -> Item:
+    def access(self, start: int, annotations: dict[str, Name], seen: _DuplicateTracker) -> Item:
         """access := "access" "provider" name "{" issuer jwks_uri role* "}" """
-        if self.kinds[self.at] != "identifier" or self.word(self.at) != "provider":
+        if self.kinds[self.pos] != "identifier" or self.token_text(self.pos) != "provider":
             self.fail("provider")
-        self.at += 1
+        self.pos += 1
         name = self._name()
-        self._allow(annotations)
+        self._check_annotations(annotations)
         seen.add("access provider", name.span, name.text)
         texts: dict[str, str] = {}
         roles: list[Membership] = []
-        once = _Seen(self)
+        duplicates = _DuplicateTracker(self)
 
         def member() -> None:
-            at = self.at
-            word = self.identifier()
-            if word == "role":
-                roles.append(self._membership(at, once))
-            elif word in ("issuer", "jwks_uri"):
-                once.add(word.replace("_", " "), self.span(at))
-                texts.setdefault(word, self._string_literal())
+            pos = self.pos
+            keyword = self.identifier()
+            if keyword == "role":
+                roles.append(self._membership(pos, duplicates))
+            elif keyword in ("issuer", "jwks_uri"):
+                duplicates.add(keyword.replace("_", " "), self.span(pos))
+                texts.setdefault(keyword, self._string_literal())
             else:
-                self.refuse(f"Invalid member `{word}`", self.span(at))
+                self.reject(f"Invalid member `{keyword}`", self.span(pos))
 
         span = self._members(member)
-        for word in ("issuer", "jwks_uri"):
-            if word not in texts:
-                self.report(f"Missing {word.replace('_', ' ')}", span)
+        for keyword in ("issuer", "jwks_uri"):
+            if keyword not in texts:
+                self.report(f"Missing {keyword.replace('_', ' ')}", span)
         issuer, uri = texts.get("issuer", ""), texts.get("jwks_uri", "")
         return AccessProvider(name, issuer, uri, tuple(roles), (start, span[1]))
 
     def _string_literal(self) -> str:
-        at = self.at
-        if self.kinds[at] == "template":
-            self.refuse("Cannot interpolate values in a string literal", self.here())
-        if self.kinds[at] not in ("string", "heredoc"):
-            self.refuse("Expected string literal", self.here())
-        self.at = at + 1
-        return str(self.values[at])
+        pos = self.pos
+        if self.kinds[pos] == "template":
+            self.reject("Cannot interpolate values in a string literal", self.current_span())
+        if self.kinds[pos] not in ("string", "heredoc"):
+            self.reject("Expected string literal", self.current_span())
+        self.pos = pos + 1
+        return str(self.values[pos])
 
 
-def _behind_block_comment(text: str, start: int) -> int:
+def _block_comment_end(text: str, start: int) -> int:
     """Return where a comment that the lexer accepted ends, its line included."""
     depth, position = 0, start
     while True:
@@ -684,13 +686,13 @@ def _behind_block_comment(text: str, start: int) -> int:
     return position + text.startswith("\n", position)
 
 
-_ITEMS: dict[str, Callable[[SchemaParser, int, dict[str, Name], _Seen], Item]] = {
+_ITEMS: dict[str, Callable[[SchemaParser, int, dict[str, Name], _DuplicateTracker], Item]] = {
     "collection": SchemaParser.collection,
     "function": SchemaParser.function,
     "role": SchemaParser.role,
     "access": SchemaParser.access,
 }
-_MEMBERS: dict[str, Callable[[SchemaParser, int, _Seen], Member]] = {
+_MEMBERS: dict[str, Callable[[SchemaParser, int, _DuplicateTracker], Member]] = {
     "index": SchemaParser.index,
     "unique": SchemaParser.unique,
     "check": SchemaParser.check,

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from faunadb.fql.fsl.to_definition import Fields, path_text, split_path
-from faunadb.fql.runtime.authorization import listed
+from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.runtime.names import is_identifier
 from faunadb.fql.syntax.nodes import Block, Lambda, TypeFunction
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_schema_type, parse_type
@@ -20,7 +20,7 @@ from faunadb.model.schema import SystemCollection
 from faunadb.model.values import LONG_MAX
 
 
-def written(coll: int, fields: Fields) -> str:
+def print_definition(coll: int, fields: Fields) -> str:
     """Return the item that defines this, without a newline at its end."""
     if coll == SystemCollection.COLLECTION:
         return _collection(fields)
@@ -104,13 +104,15 @@ def _computed(name: str, field: Fields) -> str:
 
 def _index(name: str, index: Fields) -> str:
     lines = [
-        f"{word} {paths_written(index[word])}" for word in ("terms", "values") if index.get(word)
+        f"{keyword} {print_index_paths(index[keyword])}"
+        for keyword in ("terms", "values")
+        if index.get(keyword)
     ]
     body = "".join(f"  {line}\n" for line in lines)
     return f"index {name} {{\n{body}}}"
 
 
-def paths_written(items: list[Any]) -> str:
+def print_index_paths(items: list[Any]) -> str:
     """Return the terms or values of an index."""
     return f"[{', '.join(map(_indexed, items))}]"
 
@@ -126,7 +128,7 @@ def _indexed(item: Any) -> str:
 def _constraint(item: Fields) -> str:
     if _is_check(item):
         return f"check {item['check']['name']} {_in_parentheses(item['check']['body'])}"
-    return f"unique {paths_written(item['unique'])}"
+    return f"unique {print_index_paths(item['unique'])}"
 
 
 def _in_parentheses(body: str) -> str:
@@ -167,8 +169,8 @@ def _signature(names: list[str], variadic: str | None, signature: str | None) ->
 
 def role_members(fields: Fields) -> dict[str, str]:
     """Return what a role has, by name: privileges on and membership of resources."""
-    found = {}
-    for item in listed(fields.get("privileges")):
+    members = {}
+    for item in as_object_list(fields.get("privileges")):
         lines = [
             action
             if allowed is True
@@ -178,14 +180,14 @@ def role_members(fields: Fields) -> dict[str, str]:
         ]
         body = "".join(f"{_indented(line)}\n" for line in lines)
         resource = name_text(item["resource"])
-        found[f"privileges `{item['resource']}`"] = f"privileges {resource} {{\n{body}}}"
-    for item in listed(fields.get("membership")):
-        found[f"membership `{item['resource']}`"] = _member("membership", "resource", item)
-    return found
+        members[f"privileges `{item['resource']}`"] = f"privileges {resource} {{\n{body}}}"
+    for item in as_object_list(fields.get("membership")):
+        members[f"membership `{item['resource']}`"] = _member("membership", "resource", item)
+    return members
 
 
-def _member(word: str, key: str, item: Fields) -> str:
-    head = f"{word} {name_text(item[key])}"
+def _member(keyword: str, key: str, item: Fields) -> str:
+    head = f"{keyword} {name_text(item[key])}"
     if item.get("predicate") is None:
         return head
     return f"{head} {{\n  predicate {_in_parentheses(item['predicate'])}\n}}"

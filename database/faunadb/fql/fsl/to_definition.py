@@ -35,18 +35,18 @@ from faunadb.model.schema import SystemCollection
 Fields = dict[str, Any]
 
 
-def fields_of(item: Item, text: str) -> tuple[int, Fields]:
+def item_to_definition(item: Item, text: str) -> tuple[int, Fields]:
     """Return the system collection and the fields of an item of the file `text`."""
-    source = _Source(text)
+    converter = _ItemConverter(text)
     match item:
         case Collection():
-            return SystemCollection.COLLECTION, source.collection(item)
+            return SystemCollection.COLLECTION, converter.collection(item)
         case Function():
-            return SystemCollection.FUNCTION, source.function(item)
+            return SystemCollection.FUNCTION, converter.function(item)
         case Role():
-            return SystemCollection.ROLE, source.role(item)
+            return SystemCollection.ROLE, converter.role(item)
         case AccessProvider():
-            return SystemCollection.ACCESS_PROVIDER, source.access_provider(item)
+            return SystemCollection.ACCESS_PROVIDER, converter.access_provider(item)
     assert_never(item)
 
 
@@ -67,48 +67,48 @@ def split_path(text: str) -> tuple[str | int, ...]:
     return parse_path(text if text[:1] in (".", "[") else f".{text}")
 
 
-class _Source:
+class _ItemConverter:
     def __init__(self, text: str) -> None:
         self._text = text
 
-    def _at(self, span: Span) -> str:
+    def _slice(self, span: Span) -> str:
         return self._text[span[0] : span[1]]
 
     def _lambda(self, node: Lambda | ShortLambda) -> str:
-        text = self._at(node.span)
+        text = self._slice(node.span)
         return f"({text})" if isinstance(node, ShortLambda) else text
 
     def collection(self, item: Collection) -> Fields:
-        found: Fields = {"name": item.name.text}
+        fields: Fields = {"name": item.name.text}
         if item.alias is not None:
-            found["alias"] = item.alias.text
+            fields["alias"] = item.alias.text
         for member in item.members:
             match member:
                 case DefinedField(name=name) if name.text == "*":
-                    found["wildcard"] = unparse(member.type)
+                    fields["wildcard"] = unparse(member.type)
                 case DefinedField():
                     field = {"signature": unparse(member.type)}
                     if member.default is not None:
                         field["default"] = unparse(member.default)
-                    found.setdefault("fields", {})[member.name.text] = field
+                    fields.setdefault("fields", {})[member.name.text] = field
                 case ComputedField():
                     field = {"body": self._lambda(member.body)}
                     if member.type is not None:
                         field["signature"] = unparse(member.type)
-                    found.setdefault("computed_fields", {})[member.name.text] = field
+                    fields.setdefault("computed_fields", {})[member.name.text] = field
                 case Index():
-                    found.setdefault("indexes", {})[member.name.text] = _index(member)
+                    fields.setdefault("indexes", {})[member.name.text] = _index(member)
                 case Unique(terms=terms):
                     unique = {"unique": [_indexed(term) for term in terms]}
-                    found.setdefault("constraints", []).append(unique)
+                    fields.setdefault("constraints", []).append(unique)
                 case Check(name=name, body=body):
                     check = {"check": {"name": name.text, "body": self._lambda(body)}}
-                    found.setdefault("constraints", []).append(check)
+                    fields.setdefault("constraints", []).append(check)
                 case Setting(name=setting, value=value):
-                    found[setting] = value
+                    fields[setting] = value
                 case Migrations(steps=steps):
-                    found["migrations"] = [self._migration(step) for step in steps]
-        return found
+                    fields["migrations"] = [self._migration(step) for step in steps]
+        return fields
 
     def _migration(self, step: Migration) -> Fields:
         paths = [path_text(path) for path in step.paths]
@@ -121,24 +121,24 @@ class _Source:
                 return {step.kind: {"field": paths[0], "to": paths[1]}}
             case "split":
                 return {step.kind: {"field": paths[0], "to": paths[1:]}}
-        found = {"field": paths[0]}
+        fields = {"field": paths[0]}
         if step.value is not None:
-            found["value"] = unparse(step.value)
-        return {step.kind: found}
+            fields["value"] = unparse(step.value)
+        return {step.kind: fields}
 
     def function(self, item: Function) -> Fields:
         names = [argument.name.text for argument in item.arguments]
         if item.variadic is not None:
             names.append(f"...{item.variadic.name.text}")
-        found: Fields = {"name": item.name.text}
+        fields: Fields = {"name": item.name.text}
         if item.alias is not None:
-            found["alias"] = item.alias.text
+            fields["alias"] = item.alias.text
         if item.role is not None:
-            found["role"] = item.role.text
+            fields["role"] = item.role.text
         if item.result is not None:
-            found["signature"] = self._signature(item)
-        found["body"] = f"({', '.join(names)}) => {self._at(item.body.span)}"
-        return found
+            fields["signature"] = self._signature(item)
+        fields["body"] = f"({', '.join(names)}) => {self._slice(item.body.span)}"
+        return fields
 
     def _signature(self, item: Function) -> str:
         assert item.result is not None
@@ -167,10 +167,10 @@ class _Source:
         return True if action.predicate is None else self._lambda(action.predicate)
 
     def _membership(self, item: Membership, key: str = "resource") -> Fields:
-        found: Fields = {key: item.resource.text}
+        fields: Fields = {key: item.resource.text}
         if item.predicate is not None:
-            found["predicate"] = self._lambda(item.predicate)
-        return found
+            fields["predicate"] = self._lambda(item.predicate)
+        return fields
 
     def access_provider(self, item: AccessProvider) -> Fields:
         return {
@@ -185,11 +185,11 @@ class _Source:
 
 
 def _index(item: Index) -> Fields:
-    found: Fields = {}
+    fields: Fields = {}
     if item.terms:
-        found["terms"] = [_indexed(term) for term in item.terms]
+        fields["terms"] = [_indexed(term) for term in item.terms]
     if item.values:
-        found["values"] = [
+        fields["values"] = [
             {
                 "field": path_text(value.path),
                 "order": "desc" if value.descending else "asc",
@@ -197,7 +197,7 @@ def _index(item: Index) -> Fields:
             }
             for value in item.values
         ]
-    return found
+    return fields
 
 
 def _indexed(item: IndexedPath) -> Fields:

@@ -2,7 +2,7 @@
 
 A problem points into the definition, not into a text: definitions come from queries and from
 files. `Incompatible` says its problems as a query is told them; a push of files draws them again
-over its own text (`drawn`).
+over its own text (`render`).
 """
 
 import re
@@ -14,10 +14,10 @@ import msgspec
 from faunadb.errors import QueryError
 from faunadb.fql.fsl.nodes import Collection, DefinedField, Migrations
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, Span
-from faunadb.fql.syntax.error_summary import Source, draw, draw_hint
+from faunadb.fql.syntax.error_summary import SourceText, render_diagnostic, render_hint
 from faunadb.fql.syntax.nodes import Type, TypeObject
 from faunadb.fql.syntax.parser import parse_schema_type
-from faunadb.model.migration_steps import Place
+from faunadb.model.migration_steps import FieldPath
 
 Pointer = tuple[str | int, ...]
 """("fields", name, ..), ("types", name, ..), ("migrations", number), ("paths", number) for its
@@ -25,7 +25,7 @@ first path, or () for the collection."""
 _PATH = re.compile(r"""\.(?:[^\s,="']|"[^"]*"|'[^']*')+""")
 
 
-class Advice(msgspec.Struct, frozen=True):
+class Suggestion(msgspec.Struct, frozen=True):
     """`text` goes behind what `at` points to, or `before` it; None only points, "" takes it away.
 
     With `steps` these lines are to be migrations: in the block of them, or in a new one there.
@@ -41,10 +41,10 @@ class Advice(msgspec.Struct, frozen=True):
 class Problem(msgspec.Struct, frozen=True):
     message: str
     at: Pointer = ()
-    advice: tuple[Advice, ...] = ()
+    suggestions: tuple[Suggestion, ...] = ()
 
 
-class Incompatible(QueryError):
+class MigrationError(QueryError):
     """A definition does not fit the documents of its collection, or its migrations no sense.
 
     What a query defined has no text to point into, but for the signatures of its fields.
@@ -53,73 +53,82 @@ class Incompatible(QueryError):
     def __init__(self, definition: Mapping[str, Any], problems: Iterable[Problem]) -> None:
         self.name = str(definition["name"])
         self.problems = tuple(problems)
-        lines = [line for problem in self.problems for line in _unplaced(problem, definition)]
+        lines = [
+            line for problem in self.problems for line in _render_without_file(problem, definition)
+        ]
         text = "\n".join(["Invalid database schema update.", *(f"    {line}" for line in lines)])
         super().__init__("invalid_schema", text)
 
-    def drawn(self, item: Collection, source: Source) -> str:
+    def render(self, item: Collection, source: SourceText) -> str:
         """Return all problems as they look in the text that `item` was read from."""
         assert source.text is not None
         return "\n".join(
-            draw(_diagnostic(problem, item, source.text), source) for problem in self.problems
+            render_diagnostic(_diagnostic(problem, item, source.text), source)
+            for problem in self.problems
         )
 
 
-def _unplaced(problem: Problem, definition: Mapping[str, Any]) -> Iterator[str]:
-    source, span = _signature(problem.at, definition)
-    yield from draw(Diagnostic(problem.message, span), source).split("\n")
-    for advice in problem.advice:
-        source, span = _signature(() if advice.steps else advice.at, definition)
-        hint = Hint(advice.message, _edited(span, advice), advice.text)
-        yield from draw_hint(hint, source).split("\n")
+def _render_without_file(problem: Problem, definition: Mapping[str, Any]) -> Iterator[str]:
+    source, span = _signature_location(problem.at, definition)
+    yield from render_diagnostic(Diagnostic(problem.message, span), source).split("\n")
+    for suggestion in problem.suggestions:
+        source, span = _signature_location(() if suggestion.steps else suggestion.at, definition)
+        hint = Hint(suggestion.message, _edit_span(span, suggestion), suggestion.text)
+        yield from render_hint(hint, source).split("\n")
 
 
-def _signature(at: Pointer, definition: Mapping[str, Any]) -> tuple[Source, Span]:
+def _signature_location(at: Pointer, definition: Mapping[str, Any]) -> tuple[SourceText, Span]:
     match at:
         case ("types", str(name), *rest):
             text = definition["fields"][name]["signature"]
-            kind = _type_at(parse_schema_type(text), [str(part) for part in rest])
-            return Source(text, f"*field:{definition['name']}:{name}*"), kind.span
-    return Source(None), (0, 0)
+            node = _type_at(parse_schema_type(text), [str(part) for part in rest])
+            return SourceText(text, f"*field:{definition['name']}:{name}*"), node.span
+    return SourceText(None), (0, 0)
 
 
 def _diagnostic(problem: Problem, item: Collection, text: str) -> Diagnostic:
-    hints = tuple([_hint(advice, item, text) for advice in problem.advice])
+    hints = tuple([_hint(suggestion, item, text) for suggestion in problem.suggestions])
     return Diagnostic(problem.message, _span(problem.at, item, text), hints=hints)
 
 
-def _hint(advice: Advice, item: Collection, text: str) -> Hint:
-    if not advice.steps:
-        return Hint(advice.message, _edited(_span(advice.at, item, text), advice), advice.text)
-    steps = "\n    ".join(advice.steps)
+def _hint(suggestion: Suggestion, item: Collection, text: str) -> Hint:
+    if not suggestion.steps:
+        return Hint(
+            suggestion.message,
+            _edit_span(_span(suggestion.at, item, text), suggestion),
+            suggestion.text,
+        )
+    steps = "\n    ".join(suggestion.steps)
     for member in item.members:
         if isinstance(member, Migrations):
             end = member.span[1] - 1  # before the brace
-            return Hint(advice.message, (end, end), f"  {steps}\n")
-    start, end = _span(advice.at, item, text)
-    place = start if advice.at else end - 1
-    return Hint(advice.message, (place, place), f"migrations {{\n    {steps}\n  }}\n")
+            return Hint(suggestion.message, (end, end), f"  {steps}\n")
+    start, end = _span(suggestion.at, item, text)
+    offset = start if suggestion.at else end - 1
+    return Hint(suggestion.message, (offset, offset), f"migrations {{\n    {steps}\n  }}\n")
 
 
-def _edited(span: Span, advice: Advice) -> Span:
+def _edit_span(span: Span, suggestion: Suggestion) -> Span:
     """Return where a text is to be put, or what is to be taken away or looked at."""
-    place = span[0] if advice.before else span[1]
-    return (place, place) if advice.text else span
+    offset = span[0] if suggestion.before else span[1]
+    return (offset, offset) if suggestion.text else span
 
 
 def _span(at: Pointer, item: Collection, text: str) -> Span:
     match at:
-        case ("migrations" | "paths" as what, int(number)):
+        case ("migrations" | "paths" as target, int(number)):
             for member in item.members:
                 if isinstance(member, Migrations):
                     span = member.steps[number].span
-                    return _first_path(text, span) if what == "paths" else span
-        case ("fields" | "types" as what, str(name), *rest):
+                    return _first_path(text, span) if target == "paths" else span
+        case ("fields" | "types" as target, str(name), *rest):
             for member in item.members:
                 if isinstance(member, DefinedField) and member.name.text == name:
                     if name == "*":
                         return member.name.span[0], member.type.span[1]
-                    return _inside(member, [str(part) for part in rest], types=what == "types")
+                    return _nested_span(
+                        member, [str(part) for part in rest], types=target == "types"
+                    )
     return item.span
 
 
@@ -129,35 +138,35 @@ def _first_path(text: str, step: Span) -> Span:
     return found.span() if found else step
 
 
-def _inside(member: DefinedField, path: list[str], *, types: bool) -> Span:
+def _nested_span(member: DefinedField, path: list[str], *, types: bool) -> Span:
     if types:
         return _type_at(member.type, path).span
-    span, kind = member.name.span, member.type
+    span, node = member.name.span, member.type
     for name in path:
-        found = _part(kind, name)
+        found = _object_field(node, name)
         if found is None:
             break
-        span, kind = found
+        span, node = found
     return span
 
 
-def _type_at(kind: Type, path: list[str]) -> Type:
+def _type_at(node: Type, path: list[str]) -> Type:
     for name in path:
-        found = _part(kind, name)
+        found = _object_field(node, name)
         if found is None:
             break
-        kind = found[1]
-    return kind
+        node = found[1]
+    return node
 
 
-def _part(kind: Type, name: str) -> tuple[Span, Type] | None:
-    if isinstance(kind, TypeObject):
-        for field in kind.fields:
+def _object_field(node: Type, name: str) -> tuple[Span, Type] | None:
+    if isinstance(node, TypeObject):
+        for field in node.fields:
             if field.key == name:
                 return field.span, field.type
     return None
 
 
-def shown(path: Place) -> str:
+def format_path(path: FieldPath) -> str:
     """Return a path as errors name it."""
     return "".join(f".{name}" for name in path)

@@ -15,58 +15,64 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.documents.type_conversion import numbers_of
-from faunadb.fql.migrations.compatibility import explained
-from faunadb.fql.migrations.errors import Incompatible
-from faunadb.fql.migrations.reverse import Draft, Given, Item, Rewinder, Told
-from faunadb.fql.migrations.shapes import is_compatible, shape_of
+from faunadb.fql.documents.type_conversion import collection_resolver
+from faunadb.fql.migrations.compatibility import explain_incompatibility
+from faunadb.fql.migrations.errors import MigrationError
+from faunadb.fql.migrations.reverse import (
+    DefaultValue,
+    PendingStep,
+    Rewinder,
+    Statement,
+    StepSummary,
+)
+from faunadb.fql.migrations.shapes import build_shape, is_compatible
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.state import OBSERVATION, Lambda, Runtime
 from faunadb.fql.runtime.storable import to_stored
 from faunadb.fql.syntax.parser import parse_expression, parse_path
 from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.field_types import admits
-from faunadb.model.migration_steps import Add, Place, Split, Step
+from faunadb.model.migration_steps import Add, FieldPath, Split, Step
 from faunadb.model.values import Value
 
 Definition = Mapping[str, Any]
 
 
-def planned(
+def plan_migration(
     rt: Runtime, after: Definition, before: Definition | None, *, has_documents: bool
 ) -> tuple[Step, ...]:
     """Return the steps from `before` to `after`.
 
     Raises `Incompatible`, or `constraint_failure` for a value that does not fit.
     """
-    every = items_of(after)
-    numbers = numbers_of(rt)
-    rewinder = Rewinder(shape_of(numbers, after))
+    statements = parse_statements(after)
+    resolve_collection = collection_resolver(rt)
+    rewinder = Rewinder(build_shape(resolve_collection, after))
     if before is None or not has_documents:
-        rewinder.rewind(every)
+        rewinder.rewind(statements)
         if rewinder.problems:
-            raise Incompatible(after, rewinder.problems)
+            raise MigrationError(after, rewinder.problems)
         return ()
     if all(after.get(part) == before.get(part) for part in ("fields", "wildcard", "migrations")):
         return ()
-    rewinder.rewind(_new(every, items_of(before)))
-    live = shape_of(numbers, before)
+    rewinder.rewind(_unapplied(statements, parse_statements(before)))
+    live = build_shape(resolve_collection, before)
     problems = rewinder.problems
     if not problems and not is_compatible(rewinder.shape, live):
-        problems = explained(rewinder.shape, live)
+        problems = explain_incompatibility(rewinder.shape, live)
     if problems:
-        raise Incompatible(after, problems)
-    return tuple([_finished(rt, draft) for draft in rewinder.steps])
+        raise MigrationError(after, problems)
+    return tuple([_evaluate_step(rt, pending) for pending in rewinder.steps])
 
 
-def told(rt: Runtime, after: Definition, before: Definition) -> list[Told]:
+def summarize_migration(rt: Runtime, after: Definition, before: Definition) -> list[StepSummary]:
     """Return for people what the new migrations do, as far as they make sense."""
-    rewinder = Rewinder(shape_of(numbers_of(rt), after))
-    rewinder.rewind(_new(items_of(after), items_of(before)))
-    return rewinder.told
+    rewinder = Rewinder(build_shape(collection_resolver(rt), after))
+    rewinder.rewind(_unapplied(parse_statements(after), parse_statements(before)))
+    return rewinder.summaries
 
 
-def items_of(definition: Definition) -> list[Item]:
+def parse_statements(definition: Definition) -> list[Statement]:
     """Return the migrations of a definition whose types and paths were checked."""
     found = []
     for number, migration in enumerate(definition.get("migrations") or ()):
@@ -76,63 +82,67 @@ def items_of(definition: Definition) -> list[Item]:
         texts += targets if isinstance(targets, list) else [targets]
         value = parts.get("value")
         text = None if value is None else unparse(parse_expression(value))
-        found.append(Item(kind, tuple(map(place_of, texts)), text, number))
+        found.append(Statement(kind, tuple(map(parse_field_path, texts)), text, number))
     return found
 
 
-def place_of(text: str) -> Place:
+def parse_field_path(text: str) -> FieldPath:
     """Read the path of a field; raises `InvalidQuery`."""
     return tuple(map(str, parse_path(text if text[:1] in (".", "[") else f".{text}")))
 
 
-def _new(items: Sequence[Item], done: Sequence[Item]) -> Sequence[Item]:
+def _unapplied(
+    statements: Sequence[Statement], applied: Sequence[Statement]
+) -> Sequence[Statement]:
     """Return the migrations that were not done before."""
-    known = [_unnumbered(item) for item in done]
-    for count in range(len(items), 0, -1):
-        if known[-count:] == [_unnumbered(item) for item in items[:count]]:
-            return items[count:]
-    return items
+    known = [_unnumbered(statement) for statement in applied]
+    for count in range(len(statements), 0, -1):
+        if known[-count:] == [_unnumbered(statement) for statement in statements[:count]]:
+            return statements[count:]
+    return statements
 
 
-def _unnumbered(item: Item) -> Item:
-    return msgspec.structs.replace(item, number=0)
+def _unnumbered(statement: Statement) -> Statement:
+    return msgspec.structs.replace(statement, number=0)
 
 
-def _finished(rt: Runtime, draft: Draft) -> Step:
-    values = [None if given is None else _value(rt, given) for given in draft.values]
-    match draft.step:
+def _evaluate_step(rt: Runtime, pending: PendingStep) -> Step:
+    values = [
+        None if default is None else _evaluate_default(rt, default) for default in pending.values
+    ]
+    match pending.step:
         case Add():
-            return msgspec.structs.replace(draft.step, value=values[0])
+            return msgspec.structs.replace(pending.step, value=values[0])
         case Split():
-            return msgspec.structs.replace(draft.step, value=values[0], spilled=values[1])
-    return draft.step
+            return msgspec.structs.replace(pending.step, value=values[0], spilled=values[1])
+    return pending.step
 
 
-def _value(rt: Runtime, given: Given) -> Value:
-    limit, place = rt.limit, rt.place
-    rt.limit, rt.place = min(rt.limit, OBSERVATION), "migrations"
-    source = f"*field:{'.'.join(given.path)}*"
+def _evaluate_default(rt: Runtime, default: DefaultValue) -> Value:
+    limit, place = rt.effect_limit, rt.effect_scope
+    rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "migrations"
+    source = f"*field:{'.'.join(default.path)}*"
     found: Any = None
     try:
-        found = rt.call(Lambda(rt.compiler.expression(given.text, source), []), [])
-        stored: Value = to_stored(rt, found, given.path)
+        found = rt.call(Lambda(rt.compiler.expression(default.text, source), []), [])
+        stored: Value = to_stored(rt, found, default.path)
     except QueryError as error:
         if error.code == "invalid_type":
             reason = f"Value has type {type_name(found)}, which cannot be persisted."
-            raise _unfit(given, "migration", reason) from None
+            raise _conversion_error(default, "migration", reason) from None
         error.span = (0, 0)
         raise
     finally:
-        rt.limit, rt.place = limit, place
-    if not admits(given.kind, stored):
+        rt.effect_limit, rt.effect_scope = limit, place
+    if not admits(default.kind, stored):
         reason = f"Value has type {type_name(found)}, which the field does not admit."
-        raise _unfit(given, "backfill value", reason)
+        raise _conversion_error(default, "backfill value", reason)
     return stored
 
 
-def _unfit(given: Given, what: str, reason: str) -> QueryError:
+def _conversion_error(default: DefaultValue, subject: str, reason: str) -> QueryError:
     return QueryError(
         "invalid_schema",
-        f"Failed to convert {what}.",
-        constraint_failures=(((given.path,), reason),),
+        f"Failed to convert {subject}.",
+        constraint_failures=(((default.path,), reason),),
     )

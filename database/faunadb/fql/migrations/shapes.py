@@ -13,17 +13,17 @@ from typing import Any, Literal
 import msgspec
 
 from faunadb.fql.documents.field_types import parsed_type
-from faunadb.fql.documents.type_conversion import Numbers, kind_of
+from faunadb.fql.documents.type_conversion import CollectionResolver, to_field_type
 from faunadb.fql.documents.type_errors import type_text
 from faunadb.fql.syntax.nodes import Type, TypeObject
 from faunadb.fql.syntax.unparse import unparse
-from faunadb.model.field_types import ANY, NULL, Kind, ObjectOf, contains
-from faunadb.model.migration_steps import Place
+from faunadb.model.field_types import ANY, NULL, FieldType, ObjectOf, contains
+from faunadb.model.migration_steps import FieldPath
 
 Definition = Mapping[str, Any]
 
 
-class Origin(Enum):
+class FieldOrigin(Enum):
     SCHEMA = auto()  # the definition has it
     BACKFILL = auto()  # and a value for it was given, which an add or split must take
     SPLIT = auto()  # what was split, as it was before
@@ -33,7 +33,7 @@ class Origin(Enum):
     MOVED_INTO = auto()
 
 
-_ABSENT = frozenset((Origin.ADD, Origin.SPLIT_INTO, Origin.MOVED_INTO))
+_ABSENT = frozenset((FieldOrigin.ADD, FieldOrigin.SPLIT_INTO, FieldOrigin.MOVED_INTO))
 
 
 class Wildcard(Enum):
@@ -46,21 +46,21 @@ class Wildcard(Enum):
 class Field(msgspec.Struct):
     """`inner` are the fields of an object type, else `plain` is its type; `text` shows it."""
 
-    origin: Origin
+    origin: FieldOrigin
     text: str = "Any"
-    plain: Kind = ANY
+    plain: FieldType = ANY
     inner: "dict[str, Field] | None" = None
-    rest: Kind | None = None  # wildcard of an object type
+    rest: FieldType | None = None  # wildcard of an object type
     default: str | None = None  # text of an expression: its default or what it is backfilled with
     step: int = -1  # which migration `origin` speaks of
-    is_made: bool = False  # by moving a wildcard's fields into it, if it was not there before
+    is_implicit: bool = False  # by moving a wildcard's fields into it, if it was not there before
 
     @property
     def is_present(self) -> bool:
         return self.origin not in _ABSENT
 
     @property
-    def kind(self) -> Kind:
+    def kind(self) -> FieldType:
         if self.inner is None:
             return self.plain
         return ObjectOf({n: f.kind for n, f in self.inner.items() if f.is_present}, self.rest)
@@ -68,29 +68,29 @@ class Field(msgspec.Struct):
     @property
     def is_required(self) -> bool:
         """Return whether a document cannot be without it."""
-        if self.origin is Origin.DROP:
+        if self.origin is FieldOrigin.DROP:
             return True
-        given = self.origin is Origin.SCHEMA and self.default is not None
-        return self.is_present and not given and not contains(self.kind, NULL)
+        has_default = self.origin is FieldOrigin.SCHEMA and self.default is not None
+        return self.is_present and not has_default and not contains(self.kind, NULL)
 
 
 class Shape(msgspec.Struct):
     fields: dict[str, Field]
     wildcard: Wildcard | None
 
-    def get(self, path: Place) -> Field | Literal["missing", "wildcard"]:
+    def get(self, path: FieldPath) -> Field | Literal["missing", "wildcard"]:
         """Return a field, or why there is none: `wildcard` when its object has one."""
         fields = self.fields
         for name in path[:-1]:
             parent = fields.get(name)
-            if parent is None or parent.inner is None or parent.origin is not Origin.SCHEMA:
+            if parent is None or parent.inner is None or parent.origin is not FieldOrigin.SCHEMA:
                 return "missing"
             if parent.rest is not None:
                 return "wildcard"
             fields = parent.inner
         return fields.get(path[-1], "missing")
 
-    def put(self, path: Place, field: Field) -> None:
+    def put(self, path: FieldPath, field: Field) -> None:
         """Set a field; what lies in no object is left alone."""
         fields = self.fields
         for name in path[:-1]:
@@ -101,10 +101,10 @@ class Shape(msgspec.Struct):
         fields[path[-1]] = field
 
 
-def shape_of(numbers: Numbers, definition: Definition) -> Shape:
+def build_shape(resolve_collection: CollectionResolver, definition: Definition) -> Shape:
     """Return the shape that a definition gives to documents."""
     fields = {
-        name: _field(numbers, parsed_type(item["signature"]), item.get("default"))
+        name: _build_field(resolve_collection, parsed_type(item["signature"]), item.get("default"))
         for name, item in (definition.get("fields") or {}).items()
     }
     if definition.get("wildcard") is not None:
@@ -112,18 +112,27 @@ def shape_of(numbers: Numbers, definition: Definition) -> Shape:
     return Shape(fields, None if fields else Wildcard.IMPLICIT)
 
 
-def _field(numbers: Numbers, node: Type, default: str | None) -> Field:
+def _build_field(resolve_collection: CollectionResolver, node: Type, default: str | None) -> Field:
     if not isinstance(node, TypeObject):
-        return Field(Origin.SCHEMA, type_text(node), kind_of(numbers, node), default=default)
-    whole = kind_of(numbers, node)
+        return Field(
+            FieldOrigin.SCHEMA,
+            type_text(node),
+            to_field_type(resolve_collection, node),
+            default=default,
+        )
+    object_type = to_field_type(resolve_collection, node)
     inner = {
-        field.key: _field(
-            numbers, field.type, None if field.default is None else unparse(field.default)
+        field.key: _build_field(
+            resolve_collection,
+            field.type,
+            None if field.default is None else unparse(field.default),
         )
         for field in node.fields
     }
-    assert isinstance(whole, ObjectOf)
-    return Field(Origin.SCHEMA, type_text(node), inner=inner, rest=whole.rest, default=default)
+    assert isinstance(object_type, ObjectOf)
+    return Field(
+        FieldOrigin.SCHEMA, type_text(node), inner=inner, rest=object_type.rest, default=default
+    )
 
 
 def is_compatible(rewound: Shape, live: Shape) -> bool:
@@ -133,11 +142,11 @@ def is_compatible(rewound: Shape, live: Shape) -> bool:
         if field is None:
             return False
         if before is None:
-            if not _may_appear(field, rewound):
+            if not _may_be_new(field, rewound):
                 return False
         elif not (
             field.is_present
-            and field.origin is not Origin.BACKFILL
+            and field.origin is not FieldOrigin.BACKFILL
             and contains(field.kind, before.kind)
         ):
             return False
@@ -146,17 +155,17 @@ def is_compatible(rewound: Shape, live: Shape) -> bool:
     return rewound.wildcard is not None
 
 
-def _may_appear(field: Field, shape: Shape) -> bool:
-    if field.origin is Origin.SCHEMA:
+def _may_be_new(field: Field, shape: Shape) -> bool:
+    if field.origin is FieldOrigin.SCHEMA:
         return shape.wildcard is None and all(
-            part.origin is Origin.ADD for _, part in leaves(field)
+            part.origin is FieldOrigin.ADD for _, part in leaves(field)
         )
-    return field.is_made or not field.is_present
+    return field.is_implicit or not field.is_present
 
 
-def leaves(field: Field, path: Place = ()) -> Iterator[tuple[Place, Field]]:
+def leaves(field: Field, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Field]]:
     """Yield what an object without a wildcard is made of, itself when it is no such object."""
-    if field.origin is Origin.SCHEMA and field.inner and field.rest is None:
+    if field.origin is FieldOrigin.SCHEMA and field.inner and field.rest is None:
         for name, part in field.inner.items():
             yield from leaves(part, (*path, name))
     else:

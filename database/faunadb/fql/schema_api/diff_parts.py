@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from faunadb.fql.fsl.printer import name_text, paths_written, provider_roles
+from faunadb.fql.fsl.printer import name_text, print_index_paths, provider_roles
 from faunadb.fql.fsl.to_definition import Fields
-from faunadb.fql.runtime.authorization import listed
+from faunadb.fql.runtime.authorization import as_object_list
 from faunadb.fql.syntax.nodes import Lambda
 from faunadb.fql.syntax.parser import parse_lambda
 from faunadb.fql.syntax.unparse import quote, unparse
@@ -32,23 +32,23 @@ class Part(msgspec.Struct, frozen=True):
     is_implied: bool = False  # nobody wrote it: it has its usual value
 
     @property
-    def shown(self) -> str:
+    def description(self) -> str:
         """Return how it is called when it comes or goes."""
         return f"{self.label} set to {self.value}" if self.value else self.label
 
 
-def parts_of(coll: int, fields: Fields) -> dict[str, Part]:
+def definition_parts(coll: int, fields: Fields) -> dict[str, Part]:
     """Return the parts of a definition by label."""
     match coll:
         case SystemCollection.COLLECTION:
-            found = _collection(fields)
+            parts = _collection(fields)
         case SystemCollection.FUNCTION:
-            found = _function(fields)
+            parts = _function(fields)
         case SystemCollection.ROLE:
-            found = _role(fields)
+            parts = _role(fields)
         case _:
-            found = _access_provider(fields)
-    return {part.label: part for part in found}
+            parts = _access_provider(fields)
+    return {part.label: part for part in parts}
 
 
 def _collection(fields: Fields) -> Iterator[Part]:
@@ -58,9 +58,9 @@ def _collection(fields: Fields) -> Iterator[Part]:
         yield Part(f"computed field `{name}`", "Computed fields", body=_canonical(field["body"]))
     for name, index in (fields.get("indexes") or {}).items():
         inner = {
-            word: Part(word, value=paths_written(index[word]))
-            for word in ("terms", "values")
-            if index.get(word)
+            keyword: Part(keyword, value=print_index_paths(index[keyword]))
+            for keyword in ("terms", "values")
+            if index.get(keyword)
         }
         yield Part(f"index `{name}`", "Indexes", inner=inner)
     for item in fields.get("constraints") or []:
@@ -69,7 +69,7 @@ def _collection(fields: Fields) -> Iterator[Part]:
             label, body = f"check constraint `{check['name']}`", _canonical(check["body"])
             yield Part(label, "Constraints", body=body, aspect=" body")
         else:
-            yield Part(f"unique constraint on {paths_written(item['unique'])}", "Constraints")
+            yield Part(f"unique constraint on {print_index_paths(item['unique'])}", "Constraints")
     days = fields.get("history_days") or 0
     yield Part("history_days", "Configuration", value=str(days), is_implied=days == 0)
     for name in ("ttl_days", "document_ttls"):
@@ -91,14 +91,14 @@ def _function(fields: Fields) -> Iterator[Part]:
 
 
 def _role(fields: Fields) -> Iterator[Part]:
-    for item in listed(fields.get("privileges")):
+    for item in as_object_list(fields.get("privileges")):
         actions = {
             action: Part(action, predicate="" if allowed is True else _canonical(allowed))
             for action, allowed in (item.get("actions") or {}).items()
             if allowed
         }
         yield Part(f"privileges on `{item['resource']}`", inner=actions)
-    for item in listed(fields.get("membership")):
+    for item in as_object_list(fields.get("membership")):
         yield _with_predicate(f"membership on `{item['resource']}`", item)
 
 

@@ -15,25 +15,25 @@ from difflib import SequenceMatcher
 from itertools import accumulate, pairwise, zip_longest
 
 CONTEXT_LINES = 3
-APART_LINES = 7  # so many equal lines divide two changes
+HUNK_GAP_LINES = 7  # so many equal lines divide two changes
 _Row = tuple[str | None, str | None]  # a line before and after; the same one when nothing changed
 
 
-def textual(before: Mapping[str, str], after: Mapping[str, str]) -> str:
+def textual_diff(before: Mapping[str, str], after: Mapping[str, str]) -> str:
     """Return the changed lines of each file with three lines around them."""
-    said = []
+    sections = []
     for name in sorted({*before, *after}):
         old, new = before.get(name, ""), after.get(name, "")
         if old != new:
             lines = [name, *_hunks(list(_rows(old.splitlines(), new.splitlines())))]
-            said.append("".join(f"{line}\n" for line in lines))
-    return "\n".join(said)
+            sections.append("".join(f"{line}\n" for line in lines))
+    return "\n".join(sections)
 
 
 def _rows(old: list[str], new: list[str]) -> Iterator[_Row]:
     matcher = SequenceMatcher(None, old, new, autojunk=False)
-    for word, start, end, new_start, new_end in matcher.get_opcodes():
-        if word == "equal":
+    for opcode, start, end, new_start, new_end in matcher.get_opcodes():
+        if opcode == "equal":
             yield from ((line, line) for line in old[start:end])
         else:
             yield from zip_longest(old[start:end], new[new_start:new_end])
@@ -42,20 +42,24 @@ def _rows(old: list[str], new: list[str]) -> Iterator[_Row]:
 def _hunks(rows: list[_Row]) -> Iterator[str]:
     """A hunk is changes with fewer than `APART_LINES` equal lines between them."""
     changed = [number for number, (old, new) in enumerate(rows) if old != new]
-    apart = [at for at, (one, then) in enumerate(pairwise(changed), 1) if then - one > APART_LINES]
+    hunk_starts = [
+        at
+        for at, (previous, current) in enumerate(pairwise(changed), 1)
+        if current - previous > HUNK_GAP_LINES
+    ]
     counts = [0, *(int(new is not None) for _, new in rows)]
     lines = list(accumulate(counts))  # of the new text, before a row
-    for first, behind in pairwise([0, *apart, len(changed)] if changed else []):
+    for first, stop in pairwise([0, *hunk_starts, len(changed)] if changed else []):
         start = max(0, changed[first] - CONTEXT_LINES)
-        end = min(len(rows), changed[behind - 1] + CONTEXT_LINES + 1)
+        end = min(len(rows), changed[stop - 1] + CONTEXT_LINES + 1)
         # the original's end: where a text ends in lines that are gone, it counts some of them
-        last = min(lines[changed[behind - 1] + 1] + CONTEXT_LINES, len(rows))
+        last = min(lines[changed[stop - 1] + 1] + CONTEXT_LINES, len(rows))
         yield f"@ line {lines[start] + 1} to {last}"
         for old, new in rows[start:end]:
-            yield from _marked(old, new)
+            yield from _format_row(old, new)
 
 
-def _marked(old: str | None, new: str | None) -> Iterator[str]:
+def _format_row(old: str | None, new: str | None) -> Iterator[str]:
     if old == new:
         yield f"  {old}" if old else ""
         return

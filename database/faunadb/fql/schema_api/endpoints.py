@@ -10,15 +10,15 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import Forbidden, QueryError
-from faunadb.fql.auth.access_providers import provider_of
+from faunadb.fql.auth.access_providers import find_provider
 from faunadb.fql.fsl.files import (
-    BadFiles,
     Change,
+    DefinitionKey,
     Files,
-    Key,
-    changes_of,
-    checked_names,
+    InvalidSchemaFiles,
+    check_file_names,
     current_files,
+    diff_definitions,
     parse_files,
 )
 from faunadb.fql.migrations import planner, reverse
@@ -26,20 +26,27 @@ from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.state import Compiler, Context, Doc, Runtime
 from faunadb.fql.runtime.view import View
-from faunadb.fql.schema_api.apply import apply_files, keep_files
-from faunadb.fql.schema_api.diff import semantic
-from faunadb.fql.schema_api.diff_text import textual
-from faunadb.fql.schema_api.items import KINDS, item_of, rename_item, with_item, without_item
-from faunadb.fql.schema_api.staging import Staged, abandon, commit, stage, staged_schema, status_of
-from faunadb.fql.syntax.error_summary import told_message
+from faunadb.fql.schema_api.apply import apply_files, store_files
+from faunadb.fql.schema_api.diff import semantic_diff
+from faunadb.fql.schema_api.diff_text import textual_diff
+from faunadb.fql.schema_api.items import KINDS, get_item, rename_item, with_item, without_item
+from faunadb.fql.schema_api.staging import (
+    StagedSchema,
+    abandon,
+    commit,
+    stage,
+    staged_schema,
+    staging_status,
+)
+from faunadb.fql.syntax.error_summary import full_message
 from faunadb.fql.typecheck.environment import environment
 from faunadb.model.schema import SystemCollection
 
-READERS = BUILT_IN_ROLES - {"client"}
-STALE = "Stale schema version provided"
+READER_ROLES = BUILT_IN_ROLES - {"client"}
+STALE_VERSION_MESSAGE = "Stale schema version provided"
 
 
-class SchemaAsked(msgspec.Struct, frozen=True, array_like=True):
+class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     """What a client asks of the schema's files.
 
     `action` is files, file, status, diff (validate is the same), update, commit, abandon or
@@ -70,7 +77,7 @@ class SchemaAsked(msgspec.Struct, frozen=True, array_like=True):
         return self.action in ("update", "commit", "abandon", "put", "delete")
 
 
-class Told(msgspec.Struct, frozen=True):
+class SchemaResponse(msgspec.Struct, frozen=True):
     """An HTTP status and what is said beside the version; `changed` says that it is a new one."""
 
     status: int
@@ -78,137 +85,151 @@ class Told(msgspec.Struct, frozen=True):
     changed: bool = False
 
 
-def answer_schema(
-    asked: SchemaAsked, view: View, context: Context, compiler: Compiler, steps: int
-) -> Told:
+def handle_schema_request(
+    request: SchemaRequest, view: View, context: Context, compiler: Compiler, steps: int
+) -> SchemaResponse:
     """Do what is asked; the writes are in `view`.
 
     Raises `Forbidden`, `QueryError`, `OverBudget`.
     """
-    if context.role not in READERS or (asked.writes and context.role != "admin"):
+    if context.role not in READER_ROLES or (request.writes and context.role != "admin"):
         raise Forbidden("Access denied")
-    if asked.action == "environment":
+    if request.action == "environment":
         if context.role == "server-readonly":
             raise Forbidden("Access denied")
-        return Told(200, environment(view.schema))
-    if asked.action == "keys":
-        return _keys(view, asked)
-    if asked.version is not None and asked.version != view.schema.version:
-        return Told(409, {"message": STALE})
+        return SchemaResponse(200, environment(view.schema))
+    if request.action == "keys":
+        return _handle_jwks_lookup(view, request)
+    if request.version is not None and request.version != view.schema.version:
+        return SchemaResponse(409, {"message": STALE_VERSION_MESSAGE})
     # definitions are written with the rights of an admin: a check by a reader keeps nothing
-    rt = Runtime(view, msgspec.structs.replace(context, role="admin"), compiler, left=steps)
+    rt = Runtime(view, msgspec.structs.replace(context, role="admin"), compiler, steps_left=steps)
     staged = staged_schema(rt)
-    if asked.action in ("commit", "abandon"):
-        (commit if asked.action == "commit" else abandon)(rt, staged)
-        return Told(200, {}, changed=True)
-    if asked.action == "status":
-        return Told(200, _status(rt, staged, asked.diff))
-    files = current_files(rt) if staged is None or not asked.staged else staged.files
-    if asked.action == "files":
-        return Told(200, {"files": [{"filename": name} for name in sorted(files)]})
-    if asked.action == "file":
-        if asked.name not in files:
-            return Told(404, {"message": "Not found"})
-        return Told(200, {"content": files[asked.name]})
-    if asked.kind:
-        return _of_item(rt, asked, files, staged)
-    return _pushed(rt, asked, files, staged)
+    if request.action in ("commit", "abandon"):
+        (commit if request.action == "commit" else abandon)(rt, staged)
+        return SchemaResponse(200, {}, changed=True)
+    if request.action == "status":
+        return SchemaResponse(200, _status(rt, staged, request.diff))
+    files = current_files(rt) if staged is None or not request.staged else staged.files
+    if request.action == "files":
+        return SchemaResponse(200, {"files": [{"filename": name} for name in sorted(files)]})
+    if request.action == "file":
+        if request.name not in files:
+            return SchemaResponse(404, {"message": "Not found"})
+        return SchemaResponse(200, {"content": files[request.name]})
+    if request.kind:
+        return _handle_item(rt, request, files, staged)
+    return _handle_push(rt, request, files, staged)
 
 
-def _keys(view: View, asked: SchemaAsked) -> Told:
-    assert not view.above, "members ask as the root"
-    database = view.database(int(asked.kind))
-    provider = None if database is None else provider_of(database, asked.name)
+def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
+    assert not view.ancestors, "members ask as the root"
+    database = view.database(int(request.kind))
+    provider = None if database is None else find_provider(database, request.name)
     if provider is None:
-        return Told(404, {"message": "Not found"})
-    return Told(200, {"jwks_uri": provider.data["jwks_uri"]})
+        return SchemaResponse(404, {"message": "Not found"})
+    return SchemaResponse(200, {"jwks_uri": provider.data["jwks_uri"]})
 
 
-def _of_item(rt: Runtime, asked: SchemaAsked, before: Files, staged: Staged | None) -> Told:
-    kind, name = asked.kind, asked.name
-    if asked.action == "item":
-        found = item_of(rt, before, kind, name)
-        return Told(404, {"message": "Not found"}) if found is None else Told(200, found)
-    deletes, own = asked.action in ("delete", "check_delete"), ""
+def _handle_item(
+    rt: Runtime, request: SchemaRequest, before: Files, staged: StagedSchema | None
+) -> SchemaResponse:
+    kind, name = request.kind, request.name
+    if request.action == "item":
+        found = get_item(rt, before, kind, name)
+        return (
+            SchemaResponse(404, {"message": "Not found"})
+            if found is None
+            else SchemaResponse(200, found)
+        )
+    deletes, new_name = request.action in ("delete", "check_delete"), ""
     if deletes:
         after = without_item(before, kind, name)
     else:
-        put = with_item(before, kind, name, asked.files[0][1])
-        after, own = put or (None, "")
+        put = with_item(before, kind, name, request.files[0][1])
+        after, new_name = put or (None, "")
     if after is None:
-        return Told(404, {"message": "Not found"})
-    if asked.action.startswith("check"):
-        keys = (KINDS[kind][0], name), (KINDS[kind][0], own)
-        renamed = keys if name and not deletes and own != name else None
-        diff = _difference(rt, before, after, asked.diff, renamed)
+        return SchemaResponse(404, {"message": "Not found"})
+    if request.action.startswith("check"):
+        keys = (KINDS[kind][0], name), (KINDS[kind][0], new_name)
+        renamed = keys if name and not deletes and new_name != name else None
+        diff = _diff_files(rt, before, after, request.diff, renamed)
         apply_files(rt, after)
-        return Told(200, {"diff": diff})
+        return SchemaResponse(200, {"diff": diff})
     if deletes:
-        gone = item_of(rt, before, kind, name)
-        _make_active(rt, after, staged)
-        return Told(200, {**(gone or {}), "definition": None}, changed=True)
-    if name and own != name:
-        rename_item(rt, kind, name, own)
-    _make_active(rt, after, staged)
-    return Told(200, item_of(rt, after, kind, own) or {}, changed=rt.writes > 0)
+        deleted = get_item(rt, before, kind, name)
+        _activate(rt, after, staged)
+        return SchemaResponse(200, {**(deleted or {}), "definition": None}, changed=True)
+    if name and new_name != name:
+        rename_item(rt, kind, name, new_name)
+    _activate(rt, after, staged)
+    return SchemaResponse(200, get_item(rt, after, kind, new_name) or {}, changed=rt.writes > 0)
 
 
-def _make_active(rt: Runtime, files: Files, staged: Staged | None) -> None:
+def _activate(rt: Runtime, files: Files, staged: StagedSchema | None) -> None:
     """Push files; what was staged beside others is staged no more."""
     apply_files(rt, files)
-    keep_files(rt, files)
+    store_files(rt, files)
     if staged is not None:
         abandon(rt, staged)
 
 
-def _status(rt: Runtime, staged: Staged | None, style: str) -> dict[str, Any]:
+def _status(rt: Runtime, staged: StagedSchema | None, style: str) -> dict[str, Any]:
     if staged is None:
         return {"status": "none"} | ({"pending_summary": "", "diff": ""} if style else {})
-    status, waiting = status_of(rt, staged)
+    status, pending_summary = staging_status(rt, staged)
     if not style:
         return {"status": status}
-    diff = _difference(rt, current_files(rt), staged.files, style)
-    return {"status": status, "pending_summary": waiting, "diff": diff}
+    diff = _diff_files(rt, current_files(rt), staged.files, style)
+    return {"status": status, "pending_summary": pending_summary, "diff": diff}
 
 
-def _pushed(rt: Runtime, asked: SchemaAsked, before: Files, staged: Staged | None) -> Told:
-    files = dict(asked.files)
-    checked_names(files)
-    after = {} if asked.override else dict(before)
+def _handle_push(
+    rt: Runtime, request: SchemaRequest, before: Files, staged: StagedSchema | None
+) -> SchemaResponse:
+    files = dict(request.files)
+    check_file_names(files)
+    after = {} if request.override else dict(before)
     after = {name: text for name, text in {**after, **files}.items() if text.strip()}
-    checked_names(after)
-    rt.tick(sum(map(len, after.values())) // 4)
-    if asked.action in ("diff", "validate"):
-        diff = _difference(rt, before, after, asked.diff)
+    check_file_names(after)
+    rt.charge(sum(map(len, after.values())) // 4)
+    if request.action in ("diff", "validate"):
+        diff = _diff_files(rt, before, after, request.diff)
         apply_files(rt, after)
-        return Told(200, {"diff": diff})
-    if asked.staged:
+        return SchemaResponse(200, {"diff": diff})
+    if request.staged:
         stage(rt, after)
-        return Told(200, {}, changed=True)
-    _make_active(rt, after, staged)
-    return Told(200, {}, changed=rt.writes > 0)
+        return SchemaResponse(200, {}, changed=True)
+    _activate(rt, after, staged)
+    return SchemaResponse(200, {}, changed=rt.writes > 0)
 
 
-def _difference(
-    rt: Runtime, before: Files, after: Files, style: str, renamed: tuple[Key, Key] | None = None
+def _diff_files(
+    rt: Runtime,
+    before: Files,
+    after: Files,
+    style: str,
+    renamed: tuple[DefinitionKey, DefinitionKey] | None = None,
 ) -> str:
     """Return what changes between two sets of files; `renamed` is an item's old and new name."""
     old, new = parse_files(before), parse_files(after)
-    rt.tick(len(new.definitions) + len(old.definitions))
+    rt.charge(len(new.definitions) + len(old.definitions))
     if style == "textual":
-        return textual(before, after)
-    changes = list(changes_of(old.definitions, new.definitions))
+        return textual_diff(before, after)
+    changes = list(diff_definitions(old.definitions, new.definitions))
     if renamed is not None:
         changes = [change for change in changes if change.key not in renamed]
-        was, now = renamed
-        changes.append(Change(was, old.definitions[was], new.definitions[now]))
+        old_key, new_key = renamed
+        changes.append(Change(old_key, old.definitions[old_key], new.definitions[new_key]))
     migrated = {}
     if style != "summary":
-        migrated = {change.key: _migrated(rt, change) for change in changes}
-    return semantic(changes, old.places, new.places, migrated, titles_only=style == "summary")
+        migrated = {change.key: _migration_summary(rt, change) for change in changes}
+    return semantic_diff(
+        changes, old.locations, new.locations, migrated, titles_only=style == "summary"
+    )
 
 
-def _migrated(rt: Runtime, change: Change) -> Sequence[reverse.Told]:
+def _migration_summary(rt: Runtime, change: Change) -> Sequence[reverse.StepSummary]:
     """Return how the documents of a collection follow it; none have to when there are none."""
     coll, name = change.key
     if coll != SystemCollection.COLLECTION or change.before is None or change.after is None:
@@ -216,9 +237,9 @@ def _migrated(rt: Runtime, change: Change) -> Sequence[reverse.Told]:
     live = lookup(rt, Doc(coll, 0, name=name))
     if live is None or rt.view.is_empty(live.id):
         return ()
-    return planner.told(rt, change.after, change.before)
+    return planner.summarize_migration(rt, change.after, change.before)
 
 
-def describe(error: QueryError) -> str:
+def schema_error_message(error: QueryError) -> str:
     """Return what the schema endpoints say of a refused push."""
-    return error.message if isinstance(error, BadFiles) else told_message(error)
+    return error.message if isinstance(error, InvalidSchemaFiles) else full_message(error)

@@ -13,7 +13,7 @@ import msgspec
 
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.executor.materialize import materialize
-from faunadb.fql.fsl.files import MAIN, BadFiles, Files, parse_files
+from faunadb.fql.fsl.files import MAIN, Files, InvalidSchemaFiles, parse_files
 from faunadb.fql.runtime.state import Doc, Runtime
 from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.schema import SystemCollection
@@ -27,18 +27,18 @@ KINDS = {
 SNIPPET = "*fsl*"
 
 
-def item_of(rt: Runtime, files: Files, kind: str, name: str) -> dict[str, Any] | None:
+def get_item(rt: Runtime, files: Files, kind: str, name: str) -> dict[str, Any] | None:
     """Return where an item stands, its text and its definition; None when there is none."""
     coll, _ = KINDS[kind]
-    place = parse_files(files).places.get((coll, name))
-    if place is None:
+    location = parse_files(files).locations.get((coll, name))
+    if location is None:
         return None
-    start, end = place.span
+    start, end = location.span
     definition = materialize(rt, Doc(coll, 0, name=name))
     return {
-        "filename": place.file,
+        "filename": location.file,
         "span": {"start": start, "end": end},
-        "content": files[place.file][start:end],
+        "content": files[location.file][start:end],
         "definition": msgspec.Raw(encode_result(definition, Format.SIMPLE)),
     }
 
@@ -48,38 +48,38 @@ def with_item(files: Files, kind: str, name: str, snippet: str) -> tuple[Files, 
 
     An empty `name` adds an item. Raises `BadFiles` for what is not one item of that kind.
     """
-    coll, wanted = KINDS[kind]
+    coll, expected_kind = KINDS[kind]
     if not snippet.strip():
-        raise BadFiles("No FSL snippet provided")
+        raise InvalidSchemaFiles("No FSL snippet provided")
     found = list(parse_files({SNIPPET: snippet}).definitions)
     if len(found) != 1:
-        raise BadFiles(f"Expected a single schema item, got: {len(found)}")
-    ((given, own),) = found
-    if given != coll:
-        raise BadFiles(f"Wrong FSL snippet. Expected {wanted}")
+        raise InvalidSchemaFiles(f"Expected a single schema item, got: {len(found)}")
+    ((snippet_coll, item_name),) = found
+    if snippet_coll != coll:
+        raise InvalidSchemaFiles(f"Wrong FSL snippet. Expected {expected_kind}")
     if not name:
         before = files.get(MAIN, "").rstrip("\n")
         text = f"{before}\n\n{snippet}" if before else snippet
-        return {**files, MAIN: text.rstrip("\n") + "\n"}, own
-    changed = _replaced(files, coll, name, snippet.strip("\n"))
-    return None if changed is None else (changed, own)
+        return {**files, MAIN: text.rstrip("\n") + "\n"}, item_name
+    changed = _replace_item(files, coll, name, snippet.strip("\n"))
+    return None if changed is None else (changed, item_name)
 
 
 def rename_item(rt: Runtime, kind: str, name: str, new: str) -> None:
     """Give an item the name that its snippet has."""
-    system_collections.update(rt, Doc(KINDS[kind][0], 0, name=name), {"name": new}, whole=False)
+    system_collections.update(rt, Doc(KINDS[kind][0], 0, name=name), {"name": new}, replace=False)
 
 
 def without_item(files: Files, kind: str, name: str) -> Files | None:
     """Return the files without an item; None when it is not there."""
-    return _replaced(files, KINDS[kind][0], name, "")
+    return _replace_item(files, KINDS[kind][0], name, "")
 
 
-def _replaced(files: Files, coll: int, name: str, text: str) -> Files | None:
-    place = parse_files(files).places.get((coll, name))
-    if place is None:
+def _replace_item(files: Files, coll: int, name: str, text: str) -> Files | None:
+    location = parse_files(files).locations.get((coll, name))
+    if location is None:
         return None
-    start, end = place.span
-    file = files[place.file]
-    changed = {**files, place.file: file[:start] + text + file[end:]}
+    start, end = location.span
+    file = files[location.file]
+    changed = {**files, location.file: file[:start] + text + file[end:]}
     return {name: content for name, content in changed.items() if content.strip()}

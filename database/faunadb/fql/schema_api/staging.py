@@ -14,10 +14,10 @@ from typing import Any
 import msgspec
 
 from faunadb.errors import QueryError
-from faunadb.fql.fsl.files import STAGED, Files, live_definitions, source_numbers
-from faunadb.fql.fsl.printer import written
+from faunadb.fql.fsl.files import STAGED, Files, live_definitions, source_document_ids
+from faunadb.fql.fsl.printer import print_definition
 from faunadb.fql.runtime.state import Runtime
-from faunadb.fql.schema_api.apply import apply_files, keep_files
+from faunadb.fql.schema_api.apply import apply_files, store_files
 from faunadb.model.schema import (
     CollectionDefinition,
     IndexDefinition,
@@ -26,110 +26,112 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields
 
-_STALE = "The active schema was changed after this one was staged. Push this one again."
+_STALE_MESSAGE = "The active schema was changed after this one was staged. Push this one again."
 
 
-class Staged(msgspec.Struct, frozen=True):
+class StagedSchema(msgspec.Struct, frozen=True):
     """`live` is a digest of the definitions that the files were staged beside."""
 
     files: Files
     live: str
 
 
-def staged_schema(rt: Runtime) -> Staged | None:
+def staged_schema(rt: Runtime) -> StagedSchema | None:
     """Return what is staged."""
     for source in rt.view.scan(SystemCollection.SCHEMA_SOURCE):
         if source.data["name"] == STAGED:
-            return Staged(_texts(source.data["files"]), str(source.data["live"]))
+            return StagedSchema(_stored_to_files(source.data["files"]), str(source.data["live"]))
     return None
 
 
-def _texts(files: Any) -> Files:
+def _stored_to_files(files: Any) -> Files:
     return {str(name): str(text) for name, text in files.items()}
 
 
 def stage(rt: Runtime, files: Files) -> None:
     """Check the files as a push does, and put them aside."""
-    live = _digest(rt)
-    with rt.view.staging():
+    live = _active_schema_digest(rt)
+    with rt.view.catalog.staging():
         apply_files(rt, files)
-    number = source_numbers(rt).get(STAGED)
+    number = source_document_ids(rt).get(STAGED)
     if number is None:
-        number = rt.view.next_definition_id(SystemCollection.SCHEMA_SOURCE)
+        number = rt.view.catalog.next_definition_id(SystemCollection.SCHEMA_SOURCE)
     fields: Fields = {"name": STAGED, "files": {**files}, "live": live}
-    rt.view.put_definition(SystemCollection.SCHEMA_SOURCE, number, fields)
+    rt.view.catalog.put_definition(SystemCollection.SCHEMA_SOURCE, number, fields)
 
 
-def status_of(rt: Runtime, staged: Staged) -> tuple[str, str]:
+def staging_status(rt: Runtime, staged: StagedSchema) -> tuple[str, str]:
     """Return ready, pending or failed, and line by line what it waits for."""
     lines = []
     statuses = set()
     for coll in rt.schema.collections.values():
-        waiting = [index for index in _awaited(coll) if index.status is not IndexStatus.COMPLETE]
+        waiting = [
+            index for index in _required_indexes(coll) if index.status is not IndexStatus.COMPLETE
+        ]
         if waiting:
             lines.append(f"* Collection {coll.name}:")
         for index in waiting:
             statuses.add(index.status)
             mark = "!" if index.status is IndexStatus.FAILED else "~"
-            lines.append(f"  {mark} {_called(index)}: {index.status}")
-    is_stale = _digest(rt) != staged.live
+            lines.append(f"  {mark} {_index_label(index)}: {index.status}")
+    is_stale = _active_schema_digest(rt) != staged.live
     if is_stale:
-        lines.append(f"! {_STALE}")
+        lines.append(f"! {_STALE_MESSAGE}")
     text = "".join(f"{line}\n" for line in lines)
     if is_stale or IndexStatus.FAILED in statuses:
         return "failed", text
     return "pending" if statuses else "ready", text
 
 
-def _awaited(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]:
+def _required_indexes(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]:
     """Return the indexes that must be there: a failed one of the active schema is no news."""
     building = [index for index in coll.indexes if index.status is IndexStatus.BUILDING]
     return (*building, *(() if coll.staged is None else coll.staged.indexes))
 
 
-def _called(index: IndexDefinition) -> str:
+def _index_label(index: IndexDefinition) -> str:
     if index.name:
         return f"index {index.name}"
     paths = ", ".join("." + ".".join(map(str, path.parts)) for path in index.terms)
     return f"unique constraint on [{paths}]"
 
 
-def commit(rt: Runtime, staged: Staged | None) -> None:
+def commit(rt: Runtime, staged: StagedSchema | None) -> None:
     """Make the staged schema the active one; refuses unless it is ready."""
     if staged is None:
-        raise _refused("There is no staged schema to commit")
-    status, _ = status_of(rt, staged)
+        raise _invalid_schema("There is no staged schema to commit")
+    status, _ = staging_status(rt, staged)
     if status == "pending":
-        raise _refused(
+        raise _invalid_schema(
             "Cannot commit schema before it is in the `ready` state. Check schema status for "
             "details."
         )
     if status == "failed":
-        raise _refused(
+        raise _invalid_schema(
             "Cannot commit schema in the `failed` state. Check schema status for details."
         )
     apply_files(rt, staged.files)
-    keep_files(rt, staged.files)
+    store_files(rt, staged.files)
     abandon(rt, staged)
 
 
-def abandon(rt: Runtime, staged: Staged | None) -> None:
+def abandon(rt: Runtime, staged: StagedSchema | None) -> None:
     """Forget what is staged; its indexes are removed with time."""
     if staged is None:
-        raise _refused("There is no staged schema to abandon")
-    rt.view.forget_staged()
-    number = source_numbers(rt)[STAGED]
-    rt.view.delete_definition(SystemCollection.SCHEMA_SOURCE, number)
+        raise _invalid_schema("There is no staged schema to abandon")
+    rt.view.catalog.discard_staged()
+    number = source_document_ids(rt)[STAGED]
+    rt.view.catalog.delete_definition(SystemCollection.SCHEMA_SOURCE, number)
     rt.writes += 1
 
 
-def _refused(message: str) -> QueryError:
+def _invalid_schema(message: str) -> QueryError:
     return QueryError("invalid_schema", message)
 
 
-def _digest(rt: Runtime) -> str:
+def _active_schema_digest(rt: Runtime) -> str:
     """Return what is equal as long as the active definitions mean the same."""
     found = sha256()
     for (coll, _), fields in sorted(live_definitions(rt).items()):
-        found.update(written(coll, fields).encode() + b"\0")
+        found.update(print_definition(coll, fields).encode() + b"\0")
     return found.hexdigest()

@@ -24,7 +24,7 @@ KEYWORDS = frozenset(
     ("if", "else", "at", "match", "case", "let", "null", "true", "false", "isa", "join", "on", "of")
 )
 
-_HIDDEN = (  # control characters and those that mislead a reader; refused in strings and comments
+_FORBIDDEN = (  # control characters and those that mislead a reader; refused in strings and comments
     "\\x00-\\x08\\x0e-\\x1f\\x7f\\u2000-\\u200f\\u2028-\\u202f\\u2060-\\u206f"
     "\\ud800-\\udfff\\ufeff\\ufff0-\\uffff"
 )
@@ -34,8 +34,8 @@ _PATTERNS = {
         r"\.\.\.|\?\.|\?\?|=>|->|==|=~|!=|!~|>=|<=|\*\*|&&|\|\||[-()\[\],:;.=+*%>!?&|^~@]"
         r"|/(?![/*])|<(?!<[-+])"
     ),
-    "newline": rf"(?:[\n\r]|//[^\n{_HIDDEN}]*+)[ \t\n\r]*+",
-    "string": rf'"[^"\\#{_HIDDEN}]*+"' + rf"|'[^'\\{_HIDDEN}]*+'",
+    "newline": rf"(?:[\n\r]|//[^\n{_FORBIDDEN}]*+)[ \t\n\r]*+",
+    "string": rf'"[^"\\#{_FORBIDDEN}]*+"' + rf"|'[^'\\{_FORBIDDEN}]*+'",
     "number": (
         r"0[xX]_*+[0-9a-fA-F][0-9a-fA-F_]*+|0[oO]_*+[0-7][0-7_]*+|0[bB]_*+[01][01_]*+"
         r"|(?:0|[1-9][0-9_]*+)(?:\.[0-9][0-9_]*+)?(?:[eE][-+]?[0-9][0-9_]*+)?"
@@ -50,18 +50,18 @@ _TOKEN = re.compile("[ \\t]*+(?:" + "|".join(f"({one})" for one in _PATTERNS.val
 _WORD, _OPERATOR, _NEWLINE, _STRING, _NUMBER, _BRACE, _PLACEHOLDER, _END, _COMMENT, _QUOTE = range(
     1, len(_PATTERNS) + 1
 )
-_COMMENT_EDGE = re.compile(rf"/\*|\*/|[{_HIDDEN}]")
+_COMMENT_EDGE = re.compile(rf"/\*|\*/|[{_FORBIDDEN}]")
 _PIECES = {
-    "'": re.compile(rf"[^'\\{_HIDDEN}]++"),
-    '"': re.compile(rf'(?:[^"\\#{_HIDDEN}]++|#(?!\{{))+'),
+    "'": re.compile(rf"[^'\\{_FORBIDDEN}]++"),
+    '"': re.compile(rf'(?:[^"\\#{_FORBIDDEN}]++|#(?!\{{))+'),
 }
 _ESCAPE = re.compile(
     r"\\(?:([\\0'\"`nrvtbf#])|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\})"
 )
 _ESCAPED = dict(zip("\\0'\"`nrvtbf#", "\\\0'\"`\n\r\v\t\b\f#", strict=True))
 _HEREDOC = re.compile(r"<<[-+][ \t]*([A-Za-z_][A-Za-z0-9_']*)(?:[ \t]*+[\n\r]++)+")
-_HEREDOC_TEXT = re.compile(rf"(?:[^#\n\r{_HIDDEN}]++|#(?!\{{))*")
-_HEREDOC_LINE = re.compile(rf"[^\n\r{_HIDDEN}]+")
+_HEREDOC_TEXT = re.compile(rf"(?:[^#\n\r{_FORBIDDEN}]++|#(?!\{{))*")
+_HEREDOC_LINE = re.compile(rf"[^\n\r{_FORBIDDEN}]+")
 _LINE_ENDS = re.compile(r"[\n\r]+")
 _INDENT = re.compile(r"[ \t]*")
 _LONG_MIN, _LONG_MAX = -(2**63), 2**63 - 1
@@ -176,9 +176,9 @@ class _Scanner:
                 tokens.append("end", start, start)
                 return
             else:
-                position = self._rare(group, start, position)
+                position = self._scan_uncommon(group, start, position)
 
-    def _rare(self, group: int | None, start: int, end: int) -> int:
+    def _scan_uncommon(self, group: int | None, start: int, end: int) -> int:
         tokens, text = self.tokens, self.text
         if group == _NUMBER:
             tokens.append_value("number", start, end, number(text[start:end]))
@@ -333,8 +333,8 @@ class _Scanner:
         return end.end()
 
     def _unindent(self, template: _OpenTemplate) -> None:
-        every = [part for parts in template.segments.values() for part in parts]
-        indent = min((_indent(line) for begins, line in every if begins), default=0)
+        segments = [part for parts in template.segments.values() for part in parts]
+        indent = min((_indent(line) for begins, line in segments if begins), default=0)
         for position, parts in template.segments.items():
             self.tokens.values[position] = "".join(
                 line[indent:] if begins else line for begins, line in parts

@@ -1,6 +1,6 @@
 """What the parts of the parser share: a place in the tokens, and two ways to be unhappy.
 
-A text that cannot be read on ends the parse (`fail`, `refuse`); one that can is read to the
+A text that cannot be read on ends the parse (`fail`, `reject`); one that can is read to the
 end, and all such problems are reported together. As in the original, "Expected ..." is only
 said when nothing better is known.
 """
@@ -15,16 +15,16 @@ NESTING_MAX = 100  # expressions in one another; each costs at most seven of Pyt
 NAMES = KEYWORDS | {"identifier"}  # what may stand behind a dot or as a key
 
 
-class Reader:
+class TokenReader:
     """A position in the tokens of one text. `placeholders`: values that its template brought."""
 
     __slots__ = (
-        "at",
         "depth",
         "ends",
         "kinds",
         "newlines",
         "placeholders",
+        "pos",
         "problems",
         "starts",
         "text",
@@ -42,57 +42,57 @@ class Reader:
         self.placeholders = placeholders
         self.problems: list[Diagnostic] = []
         self.depth = 0
-        self.at = 0
+        self.pos = 0
 
-    def word(self, at: int) -> str:
-        """Return the text of the token at position `at`."""
-        return self.text[self.starts[at] : self.ends[at]]
+    def token_text(self, pos: int) -> str:
+        """Return the text of the token at position `pos`."""
+        return self.text[self.starts[pos] : self.ends[pos]]
 
-    def span(self, at: int) -> Span:
-        return (self.starts[at], self.ends[at])
+    def span(self, pos: int) -> Span:
+        return (self.starts[pos], self.ends[pos])
 
-    def follows(self, kind: str) -> bool:
+    def peek_same_line(self, kind: str) -> bool:
         """Return whether the current token is `kind` and on the same line as the one before."""
-        return self.kinds[self.at] == kind and self.at not in self.newlines
+        return self.kinds[self.pos] == kind and self.pos not in self.newlines
 
     def expect(self, kind: str, *alternatives: str) -> int:
         """Step over a token of `kind`; return where it starts."""
-        at = self.at
-        if self.kinds[at] != kind:
+        pos = self.pos
+        if self.kinds[pos] != kind:
             self.fail(f"`{kind}`", *alternatives)
-        self.at = at + 1
-        return self.starts[at]
+        self.pos = pos + 1
+        return self.starts[pos]
 
     def identifier(self) -> str:
         """Step over a name that is no keyword."""
-        at = self.at
-        if self.kinds[at] != "identifier":
-            self.not_a_name(at)
-        self.at = at + 1
-        return self.word(at)
+        pos = self.pos
+        if self.kinds[pos] != "identifier":
+            self.expected_identifier(pos)
+        self.pos = pos + 1
+        return self.token_text(pos)
 
-    def not_a_name(self, at: int) -> NoReturn:
-        if self.kinds[at] in KEYWORDS:
-            self.refuse_name(at)
-        self.at = at
+    def expected_identifier(self, pos: int) -> NoReturn:
+        if self.kinds[pos] in KEYWORDS:
+            self.reject_keyword(pos)
+        self.pos = pos
         self.fail("identifier")
 
-    def refuse_name(self, at: int) -> NoReturn:
-        self.refuse("Invalid identifier", self.span(at), f"`{self.word(at)}` is a keyword")
+    def reject_keyword(self, pos: int) -> NoReturn:
+        self.reject("Invalid identifier", self.span(pos), f"`{self.token_text(pos)}` is a keyword")
 
     def enter(self) -> None:
         """Go one level down. Every caller leaves by `depth -= 1`, unless the parse ends."""
         self.depth += 1
         if self.depth > NESTING_MAX:
-            self.refuse(f"Nested too deep, more than {NESTING_MAX} levels", self.here())
+            self.reject(f"Nested too deep, more than {NESTING_MAX} levels", self.current_span())
 
-    def bound(self, height: int) -> None:
+    def check_height(self, height: int) -> None:
         """Refuse a run that makes the tree this high, while it is still being read."""
         if height > DEPTH_MAX:
-            self.refuse(f"Nested too deep, more than {DEPTH_MAX} levels", self.here())
+            self.reject(f"Nested too deep, more than {DEPTH_MAX} levels", self.current_span())
 
     def end(self) -> None:
-        if self.kinds[self.at] != "end":
+        if self.kinds[self.pos] != "end":
             self.fail("end-of-input")
 
     def fail(self, *alternatives: str) -> NoReturn:
@@ -103,10 +103,10 @@ class Reader:
             message = f"{', '.join(names)}, or {last}"
         else:
             message = f"{names[0]} or {last}" if names else last
-        problem = Diagnostic(f"Expected {message}", self.here())
+        problem = Diagnostic(f"Expected {message}", self.current_span())
         raise InvalidQuery(*(self.problems or [problem]))
 
-    def refuse(
+    def reject(
         self, message: str, span: Span, annotation: str = "", hints: tuple[Hint, ...] = ()
     ) -> NoReturn:
         """Raise `InvalidQuery` for something that cannot be read on."""
@@ -123,6 +123,6 @@ class Reader:
         if self.problems:
             raise InvalidQuery(*self.problems)
 
-    def here(self) -> Span:
-        start = self.starts[self.at]
+    def current_span(self) -> Span:
+        start = self.starts[self.pos]
         return (start, start + 1)

@@ -21,28 +21,28 @@ class MatchParser(TypeParser):
 
     def match_(self) -> Expr:
         """match := "match" term "{" (case sep)* "}" """
-        start = self.starts[self.at]
-        self.at += 1
+        start = self.starts[self.pos]
+        self.pos += 1
         self.term()
         self.expect("{")
-        while self.kinds[self.at] != "}":
+        while self.kinds[self.pos] != "}":
             self._case()
-            separated = self.at in self.newlines
-            while self.kinds[self.at] == ";":
-                self.at += 1
+            separated = self.pos in self.newlines
+            while self.kinds[self.pos] == ";":
+                self.pos += 1
                 separated = True
-            if not separated and self.kinds[self.at] != "}":
+            if not separated and self.kinds[self.pos] != "}":
                 self.fail("`}`")
-        self.at += 1
-        span = (start, self.ends[self.at - 1])
+        self.pos += 1
+        span = (start, self.ends[self.pos - 1])
         self.report("match expr not supported", span)
         return Literal(None, span)
 
     def _case(self) -> None:
         """case := "case" pattern "=>" expr"""
-        if self.kinds[self.at] != "case":
+        if self.kinds[self.pos] != "case":
             self.fail("`}`", "case")
-        self.at += 1
+        self.pos += 1
         self._pattern()
         self.expect("=>")
         self.expression()
@@ -50,11 +50,11 @@ class MatchParser(TypeParser):
     def _pattern(self) -> None:
         """pattern := "_" [suffix] | literal | object | tuple | array | name [suffix]"""
         self.enter()
-        kind = self.kinds[self.at]
+        kind = self.kinds[self.pos]
         if kind in ("null", "true", "false", "number", "string"):
-            self.at += 1
-        elif kind in ("-", "+") and self.kinds[self.at + 1] == "number":
-            self.at += 2
+            self.pos += 1
+        elif kind in ("-", "+") and self.kinds[self.pos + 1] == "number":
+            self.pos += 2
         elif kind == "{":
             self._elements("}")
         elif kind == "(":
@@ -68,38 +68,38 @@ class MatchParser(TypeParser):
 
     def _suffix(self) -> None:
         """suffix := ":" type | "@" pattern"""
-        if self.kinds[self.at] == ":":
-            self.at += 1
+        if self.kinds[self.pos] == ":":
+            self.pos += 1
             self.annotation()
-        elif self.kinds[self.at] == "@":
-            self.at += 1
+        elif self.kinds[self.pos] == "@":
+            self.pos += 1
             self._pattern()
 
     def _elements(self, close: str) -> None:
         """[element ("," element)* [","]] close, where `...` may precede the last of an array"""
-        self.at += 1
-        while self.kinds[self.at] != close:
+        self.pos += 1
+        while self.kinds[self.pos] != close:
             if close == "}":
                 self._pattern_field()
             else:
-                rest = close == "]" and self.kinds[self.at] == "..."
-                self.at += rest
+                rest = close == "]" and self.kinds[self.pos] == "..."
+                self.pos += rest
                 self._pattern()
                 if rest:
                     break
-            if self.kinds[self.at] != ",":
+            if self.kinds[self.pos] != ",":
                 break
-            self.at += 1
+            self.pos += 1
         self.expect(close)
 
     def _pattern_field(self) -> None:
         """field := string ":" pattern | name [":" pattern]"""
-        if self.kinds[self.at] == "string":
-            self.at += 1
+        if self.kinds[self.pos] == "string":
+            self.pos += 1
             self.expect(":")
             self._pattern()
             return
         self.identifier()
-        if self.kinds[self.at] == ":":
-            self.at += 1
+        if self.kinds[self.pos] == ":":
+            self.pos += 1
             self._pattern()

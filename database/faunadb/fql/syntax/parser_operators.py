@@ -30,11 +30,15 @@ PRECEDENCE = {
     )
     for operator in operators
 }
-_LAZY = frozenset(("??", "||", "&&"))
-ACROSS_LINES = _LAZY | {"|", "^", "&"}  # may begin a line and go on with the one before
+_SHORT_CIRCUIT = frozenset(("??", "||", "&&"))
+LINE_CONTINUATIONS = _SHORT_CIRCUIT | {
+    "|",
+    "^",
+    "&",
+}  # may begin a line and go on with the one before
 
 
-class _Growing(list[Expr]):
+class _LogicalOperands(list[Expr]):
     """Operands of one lazy operator."""
 
     __slots__ = ("operator",)
@@ -47,57 +51,57 @@ class _Growing(list[Expr]):
 class OperatorRun:
     """Takes operand, operator, operand, ... in the order of the text, and makes a tree."""
 
-    __slots__ = ("_heights", "_operands", "_short", "_waiting")
+    __slots__ = ("_heights", "_operands", "_operators", "_short")
 
     def __init__(self, first: Expr) -> None:
-        self._operands: list[Expr | _Growing] = []
+        self._operands: list[Expr | _LogicalOperands] = []
         self._heights: list[int] = []  # of binary nodes above each operand
-        self._waiting: list[tuple[int, str, Span]] = []
+        self._operators: list[tuple[int, str, Span]] = []
         self._short = False
         self.operand(first)
 
     @property
     def height(self) -> int:
         """Return how deep the tree would be at least, in nodes."""
-        return max(self._heights[-1], len(self._waiting))
+        return max(self._heights[-1], len(self._operators))
 
     def operator(self, operator: str, span: Span) -> None:
         level = PRECEDENCE[operator]
         if operator != "**":
-            while self._waiting and self._waiting[-1][0] >= level:
+            while self._operators and self._operators[-1][0] >= level:
                 self._reduce()
-        self._waiting.append((level, operator, span))
+        self._operators.append((level, operator, span))
 
     def operand(self, operand: Expr) -> None:
-        bare = _bare(operand)
+        bare = _unwrap_short_lambda(operand)
         self._short = self._short or bare is not operand
         self._operands.append(bare)
         self._heights.append(0)
 
     def close(self) -> Expr:
         """Return the tree; the run must not be used again."""
-        while self._waiting:
+        while self._operators:
             self._reduce()
-        found = _closed(self._operands[0])
+        found = _to_expr(self._operands[0])
         return ShortLambda(found, found.span) if self._short else found
 
     def _reduce(self) -> None:
-        _, operator, span = self._waiting.pop()
-        right, height = _closed(self._operands.pop()), self._heights.pop()
+        _, operator, span = self._operators.pop()
+        right, height = _to_expr(self._operands.pop()), self._heights.pop()
         left = self._operands[-1]
         self._heights[-1] = max(self._heights[-1], height)
-        if operator not in _LAZY:
-            left = _closed(left)
+        if operator not in _SHORT_CIRCUIT:
+            left = _to_expr(left)
             self._heights[-1] += 1
             joined = (left.span[0], right.span[1])
             self._operands[-1] = Binary(operator, span, left, right, joined)
-        elif isinstance(left, _Growing) and left.operator == operator:
+        elif isinstance(left, _LogicalOperands) and left.operator == operator:
             left.append(right)
         else:
-            self._operands[-1] = _Growing(operator, _closed(left), right)
+            self._operands[-1] = _LogicalOperands(operator, _to_expr(left), right)
 
 
-def _bare(operand: Expr) -> Expr:
+def _unwrap_short_lambda(operand: Expr) -> Expr:
     """Take the wrapper off a short lambda, also in parentheses."""
     if isinstance(operand, ShortLambda):
         return operand.body
@@ -108,8 +112,8 @@ def _bare(operand: Expr) -> Expr:
     return operand
 
 
-def _closed(operand: Expr | _Growing) -> Expr:
-    if isinstance(operand, _Growing):
+def _to_expr(operand: Expr | _LogicalOperands) -> Expr:
+    if isinstance(operand, _LogicalOperands):
         span = (operand[0].span[0], operand[-1].span[1])
         return Logical(operand.operator, tuple(operand), span)
     return operand

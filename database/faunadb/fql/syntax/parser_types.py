@@ -31,7 +31,7 @@ from faunadb.fql.syntax.nodes import (
     TypeTuple,
     TypeUnion,
 )
-from faunadb.fql.syntax.parser_base import NAMES, Reader
+from faunadb.fql.syntax.parser_base import NAMES, TokenReader
 
 
 class _Parameters:
@@ -47,7 +47,7 @@ class _Parameters:
         self.span = span
 
 
-class TypeParser(Reader):
+class TypeParser(TokenReader):
     __slots__ = ()
 
     def expression(self, *, short: bool = False) -> Expr:
@@ -57,7 +57,7 @@ class TypeParser(Reader):
     def annotation(self) -> Type:
         """type, without defaults"""
         found = self.type_()
-        self._refuse_defaults(found, None)
+        self._forbid_defaults(found, None)
         return found
 
     def schema_type(self) -> Type:
@@ -69,13 +69,13 @@ class TypeParser(Reader):
     def type_(self) -> Type:
         """type := operand (("|" | "&" | "=>") operand)*"""
         self.enter()
-        start = self.starts[self.at]
+        start = self.starts[self.pos]
         operands: list[Type | _Parameters] = [self._type_operand()]
         operators: list[str] = []
-        while self.kinds[self.at] in ("|", "&", "=>") and self.at not in self.newlines:
-            operators.append(self.kinds[self.at])
-            self.at += 1
-            self.bound(len(operators))
+        while self.kinds[self.pos] in ("|", "&", "=>") and self.pos not in self.newlines:
+            operators.append(self.kinds[self.pos])
+            self.pos += 1
+            self.check_height(len(operators))
             operands.append(self._type_operand())
         self.depth -= 1
         found = self._type_fold(operands, operators)
@@ -104,16 +104,22 @@ class TypeParser(Reader):
         first = 0
         for i, operator in enumerate([*operators, "|"]):
             if operator == "|":
-                both = tuple(self._type_plain(one) for one in operands[first : i + 1])
-                members.append(both[0] if len(both) == 1 else TypeIntersection(both, _cover(both)))
+                conjuncts = tuple(self._type_plain(one) for one in operands[first : i + 1])
+                members.append(
+                    conjuncts[0]
+                    if len(conjuncts) == 1
+                    else TypeIntersection(conjuncts, _covering_span(conjuncts))
+                )
                 first = i + 1
-        return members[0] if len(members) == 1 else TypeUnion(tuple(members), _cover(members))
+        return (
+            members[0] if len(members) == 1 else TypeUnion(tuple(members), _covering_span(members))
+        )
 
     def _type_function(self, left: Type | _Parameters, result: Type) -> Type:
         span = (left.span[0], result.span[1])
         if isinstance(left, _Parameters):
-            every = [*left.named, *([left.variadic] if left.variadic else [])]
-            if len({parameter.name is None for parameter in every}) > 1:
+            all_parameters = [*left.named, *([left.variadic] if left.variadic else [])]
+            if len({parameter.name is None for parameter in all_parameters}) > 1:
                 self.report("All parameters must be named, or none", left.span)
             return TypeFunction(left.named, left.variadic, result, span)
         types = left.elements if isinstance(left, TypeTuple) else (left,)
@@ -135,99 +141,99 @@ class TypeParser(Reader):
     def _type_operand(self) -> Type | _Parameters:
         """operand := base "?"*"""
         found = self._type_base()
-        first = self.at
-        while (kind := self.kinds[self.at]) in ("?", "??") and self.at not in self.newlines:
-            end = self.starts[self.at]
+        first = self.pos
+        while (kind := self.kinds[self.pos]) in ("?", "??") and self.pos not in self.newlines:
+            end = self.starts[self.pos]
             for _ in kind:
                 end += 1
                 base = self._type_plain(found)
                 found = TypeNullable(base, (base.span[0], end))
-            self.at += 1
-            self.bound(2 * (self.at - first))
+            self.pos += 1
+            self.check_height(2 * (self.pos - first))
         return found
 
     def _type_base(self) -> Type | _Parameters:
         """base := name | literal | object | tuple | parameters"""
-        at = self.at
-        kind = self.kinds[at]
-        self.at = at + 1
+        pos = self.pos
+        kind = self.kinds[pos]
+        self.pos = pos + 1
         if kind in ("true", "false", "string"):
-            value = kind == "true" if kind != "string" else str(self.values[at])
-            return TypeLiteral(value, self.span(at))
+            value = kind == "true" if kind != "string" else str(self.values[pos])
+            return TypeLiteral(value, self.span(pos))
         if kind in NAMES:
-            return self._type_name(at)
+            return self._type_name(pos)
         if kind in ("number", "-", "+"):
-            return self._type_number(at)
+            return self._type_number(pos)
         if kind == "{":
-            return self._type_object(self.starts[at])
+            return self._type_object(self.starts[pos])
         if kind == "[":
             elements, end = self._type_list("]")
-            return TypeTuple(elements, (self.starts[at], end))
+            return TypeTuple(elements, (self.starts[pos], end))
         if kind != "(":
-            self.at = at
+            self.pos = pos
             self.fail("type")
-        return self._type_parameters(self.starts[at])
+        return self._type_parameters(self.starts[pos])
 
-    def _type_name(self, at: int) -> Type:
+    def _type_name(self, pos: int) -> Type:
         """name := word ("." word)* ["<" type,.. ">"]"""
-        while self.kinds[self.at] == "." and self.kinds[self.at + 1] in NAMES:
-            self.at += 2
-        name = self.text[self.starts[at] : self.ends[self.at - 1]]
-        if not self.follows("<"):
-            return TypeName(name, (self.starts[at], self.ends[self.at - 1]))
-        self.at += 1
-        if self.kinds[self.at] in (">", ">="):
+        while self.kinds[self.pos] == "." and self.kinds[self.pos + 1] in NAMES:
+            self.pos += 2
+        name = self.text[self.starts[pos] : self.ends[self.pos - 1]]
+        if not self.peek_same_line("<"):
+            return TypeName(name, (self.starts[pos], self.ends[self.pos - 1]))
+        self.pos += 1
+        if self.kinds[self.pos] in (">", ">="):
             self.fail("type")
         arguments, end = self._type_list(">")
-        return TypeApplication(name, arguments, (self.starts[at], end))
+        return TypeApplication(name, arguments, (self.starts[pos], end))
 
-    def _type_number(self, at: int) -> Type:
+    def _type_number(self, pos: int) -> Type:
         """literal := ["+" | "-"] integer"""
         sign = ""
-        if self.kinds[at] != "number":
-            sign = self.kinds[at]
-            self.at += 1
-        value = self.values.get(self.at - 1)
-        if not isinstance(value, int) or self.kinds[self.at - 1] != "number":
-            self.at = at
+        if self.kinds[pos] != "number":
+            sign = self.kinds[pos]
+            self.pos += 1
+        value = self.values.get(self.pos - 1)
+        if not isinstance(value, int) or self.kinds[self.pos - 1] != "number":
+            self.pos = pos
             self.fail("type")
         value = signed(value, sign)
-        return TypeLiteral(int(value), (self.starts[at], self.ends[self.at - 1]))
+        return TypeLiteral(int(value), (self.starts[pos], self.ends[self.pos - 1]))
 
     def _type_list(self, close: str) -> tuple[tuple[Type, ...], int]:
         """[type ("," type)* [","]] close; also return where the close ends"""
         found: list[Type] = []
-        while (kind := self.kinds[self.at]) != close and not (kind == ">=" and close == ">"):
+        while (kind := self.kinds[self.pos]) != close and not (kind == ">=" and close == ">"):
             found.append(self.type_())
-            if self.kinds[self.at] == ",":
-                self.at += 1
-            elif self.kinds[self.at] not in (close, ">=" if close == ">" else close):
+            if self.kinds[self.pos] == ",":
+                self.pos += 1
+            elif self.kinds[self.pos] not in (close, ">=" if close == ">" else close):
                 self.fail("`,`", f"`{close}`")
-        end = self.starts[self.at] + 1
+        end = self.starts[self.pos] + 1
         if kind == close:
-            self.at += 1
+            self.pos += 1
         else:  # `Array<Int>= 3`: what is left is the `=`
-            self.kinds[self.at] = "="
-            self.starts[self.at] = end
+            self.kinds[self.pos] = "="
+            self.starts[self.pos] = end
         return tuple(found), end
 
     def _type_parameters(self, start: int) -> Type | _Parameters:
         """parameters := "(" [[name ":"] ["..."] type ("," ..)* [","]] ")" """
         found: list[TypeParameter] = []
         variadic: TypeParameter | None = None
-        while self.kinds[self.at] != ")":
-            parameter, many = self._type_parameter()
+        while self.kinds[self.pos] != ")":
+            parameter, is_variadic = self._type_parameter()
             if variadic:
                 self.report("Invalid variadic argument", variadic.span)
-            variadic = parameter if many else None
-            if not many:
+            variadic = parameter if is_variadic else None
+            if not is_variadic:
                 found.append(parameter)
-            if self.kinds[self.at] == ",":
-                self.at += 1
-            elif self.kinds[self.at] != ")":
+            if self.kinds[self.pos] == ",":
+                self.pos += 1
+            elif self.kinds[self.pos] != ")":
                 self.fail("`)`", "`,`")
-        self.at += 1
-        span = (start, self.ends[self.at - 1])
+        self.pos += 1
+        span = (start, self.ends[self.pos - 1])
         if variadic or any(parameter.name is not None for parameter in found):
             return _Parameters(tuple(found), variadic, span)
         if len(found) == 1:
@@ -237,14 +243,14 @@ class TypeParser(Reader):
     def _type_parameter(self) -> tuple[TypeParameter, bool]:
         """parameter := [name ":"] ["..."] type"""
         name = None
-        start = self.starts[self.at]
-        if self.kinds[self.at] == "identifier" and self.kinds[self.at + 1] == ":":
+        start = self.starts[self.pos]
+        if self.kinds[self.pos] == "identifier" and self.kinds[self.pos + 1] == ":":
             name = self.identifier()
-            self.at += 1
-        many = self.kinds[self.at] == "..."
-        self.at += many
+            self.pos += 1
+        is_variadic = self.kinds[self.pos] == "..."
+        self.pos += is_variadic
         found = self.type_()
-        return TypeParameter(name, found, (start, found.span[1])), many
+        return TypeParameter(name, found, (start, found.span[1])), is_variadic
 
     def _type_object(self, start: int) -> Type:
         """object := "{" [field ((";" | "," | newline) field)* [","]] "}" """
@@ -253,70 +259,70 @@ class TypeParser(Reader):
         wildcard: Type | None = None
         is_open = False
         last: tuple[str, Span] | None = None  # of the wildcard or `...`, which end the object
-        while self.kinds[self.at] != "}":
-            field_start = self.starts[self.at]
+        while self.kinds[self.pos] != "}":
+            field_start = self.starts[self.pos]
             ends: tuple[str, Span] | None = None
-            if self.kinds[self.at] == "...":
-                self.at += 1
-                is_open, ends = True, ("Interface", self.span(self.at - 1))
-            elif self.kinds[self.at] == "*":
-                self.at += 1
+            if self.kinds[self.pos] == "...":
+                self.pos += 1
+                is_open, ends = True, ("Interface", self.span(self.pos - 1))
+            elif self.kinds[self.pos] == "*":
+                self.pos += 1
                 self.expect(":")
                 wildcard = self.type_()
                 ends = ("Wildcard", wildcard.span)
             else:
                 fields.append(self._type_field(seen))
             if last is not None:
-                word, place = last
-                message = f"{word} must be the last element in an object"
-                hint = Hint(f"{word} defined here", place)
-                self.report(message, (field_start, self.ends[self.at - 1]), hints=(hint,))
+                label, related_span = last
+                message = f"{label} must be the last element in an object"
+                hint = Hint(f"{label} defined here", related_span)
+                self.report(message, (field_start, self.ends[self.pos - 1]), hints=(hint,))
             last = ends or last
-            if self.kinds[self.at] in (",", ";"):
-                self.at += 1
-            elif self.kinds[self.at] != "}" and self.at not in self.newlines:
+            if self.kinds[self.pos] in (",", ";"):
+                self.pos += 1
+            elif self.kinds[self.pos] != "}" and self.pos not in self.newlines:
                 self.fail("`,`", "`}`")
-        self.at += 1
-        return TypeObject(tuple(fields), wildcard, is_open, (start, self.ends[self.at - 1]))
+        self.pos += 1
+        return TypeObject(tuple(fields), wildcard, is_open, (start, self.ends[self.pos - 1]))
 
     def _type_field(self, seen: dict[str, Span]) -> TypeField:
         """field := key ":" type ["=" expr]"""
-        at = self.at
-        if self.kinds[at] in NAMES:
-            key = self.word(at)
-        elif self.kinds[at] == "string":
-            key = str(self.values[at])
+        pos = self.pos
+        if self.kinds[pos] in NAMES:
+            key = self.token_text(pos)
+        elif self.kinds[pos] == "string":
+            key = str(self.values[pos])
         else:
             self.fail("identifier")
-        span = self.span(at)
-        self.at += 1
+        span = self.span(pos)
+        self.pos += 1
         self.expect(":")
         found = self.type_()
         default = None
-        if self.follows("="):
-            self.at += 1
+        if self.peek_same_line("="):
+            self.pos += 1
             default = self.expression()
         if key in seen:
-            self.refuse("Duplicate key", span, hints=(Hint("Key originally used here", seen[key]),))
+            self.reject("Duplicate key", span, hints=(Hint("Key originally used here", seen[key]),))
         seen[key] = span
         return TypeField(key, found, default, span)
 
     def _check_defaults(self, found: Type) -> None:
         """Report defaults that a schema may not give: only plain objects have them."""
         if not isinstance(found, TypeObject) or found.open:
-            self._refuse_defaults(found, _reason(found))
+            self._forbid_defaults(found, _no_default_hint(found))
             return
         for field in found.fields:
             if field.default is None:
                 self._check_defaults(field.type)
             else:
-                place = field.default.span
-                hint = Hint("Parent has a conflicting default value", place)
-                self._refuse_defaults(field.type, hint)
+                related_span = field.default.span
+                hint = Hint("Parent has a conflicting default value", related_span)
+                self._forbid_defaults(field.type, hint)
         if found.wildcard:
-            self._refuse_defaults(found.wildcard, None)
+            self._forbid_defaults(found.wildcard, None)
 
-    def _refuse_defaults(self, found: Type, reason: Hint | None) -> None:
+    def _forbid_defaults(self, found: Type, reason: Hint | None) -> None:
         pending: list[Type] = [found]
         while pending:
             one = pending.pop()
@@ -340,13 +346,13 @@ def inner_types(found: Type) -> Sequence[Type]:
         case TypeObject(fields=fields, wildcard=wildcard):
             return [*(field.type for field in fields), *([wildcard] if wildcard else [])]
         case TypeFunction(parameters=parameters, variadic=variadic, result=result):
-            every = [*parameters, *([variadic] if variadic else [])]
-            return [*(parameter.type for parameter in every), result]
+            all_parameters = [*parameters, *([variadic] if variadic else [])]
+            return [*(parameter.type for parameter in all_parameters), result]
         case _:
             return ()
 
 
-def _reason(found: Type) -> Hint:
+def _no_default_hint(found: Type) -> Hint:
     match found:
         case TypeNullable(span=(_, end)):
             return Hint("Parent is nullable", (end - 1, end))
@@ -356,5 +362,5 @@ def _reason(found: Type) -> Hint:
             return Hint("Parent is not an object", found.span)
 
 
-def _cover(types: Sequence[Type]) -> Span:
+def _covering_span(types: Sequence[Type]) -> Span:
     return (types[0].span[0], types[-1].span[1])

@@ -10,31 +10,19 @@ Trap: a `let` is in scope only behind its statement, so `let f = (n) => f(n - 1)
 itself.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.nodes import Block, Expr, Lambda, Let, Node, Variable
 
 Scope = frozenset[str]
 
 
-def check_names(tree: Expr, is_global: Callable[[str], bool]) -> None:
-    """Raise `InvalidQuery` with every name that is neither bound in `tree` nor global."""
-    unbound = [
-        Diagnostic(f"Unbound variable `{name.name}`", name.span)
-        for name in _free(tree)
-        if not is_global(name.name)
-    ]
-    if unbound:
-        raise InvalidQuery(*unbound)
-
-
 def free_variables(tree: Expr) -> frozenset[str]:
     """Return the names that `tree` uses and does not bind itself; globals are among them."""
-    return frozenset(name.name for name in _free(tree))
+    return frozenset(name.name for name in free_references(tree))
 
 
-def _free(tree: Expr) -> Iterator[Variable]:
+def free_references(tree: Expr) -> Iterator[Variable]:
     pending: list[tuple[Node, Scope]] = [(tree, frozenset())]
     while pending:
         node, bound = pending.pop()

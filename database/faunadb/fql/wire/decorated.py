@@ -34,14 +34,14 @@ from faunadb.model.doubles import java_double
 from faunadb.model.times import format_date, format_time
 from faunadb.model.values import Date, Long, Time, TransactionTime, Uuid
 
-DOUBLE_WORDS = {
+NON_FINITE_DOUBLES = {
     "NaN": math.nan,
     "Infinity": math.inf,
     "-Infinity": -math.inf,
 }
 _DOUBLES = {"NaN": "Math.NaN", "Infinity": "Math.Infinity", "-Infinity": "-Math.Infinity"}
 _INDENT = "  "
-_MARKS = ("END", *(f"END{number}" for number in range(10)))
+_HEREDOC_DELIMITERS = ("END", *(f"END{number}" for number in range(10)))
 _ESCAPES = str.maketrans(
     {
         "\\": "\\\\",
@@ -65,7 +65,7 @@ def quote(text: str) -> str:
     return f'"{text.translate(_ESCAPES)}"'
 
 
-def written_key(name: str) -> str:
+def format_key(name: str) -> str:
     """Write the key of an object, in quotes unless it is a letter, then letters, digits and _."""
     return name if name[:1].isalpha() and name.replace("_", "a").isalnum() else quote(name)
 
@@ -107,15 +107,19 @@ def _block(begin: str, parts: list[tuple[str, Any]], end: str, indent: str) -> I
 
 
 def _heredoc(text: str, indent: str) -> str:
-    mark = next((mark for mark in _MARKS if mark not in text), None)
-    if mark is None:
+    delimiter = next(
+        (delimiter for delimiter in _HEREDOC_DELIMITERS if delimiter not in text), None
+    )
+    if delimiter is None:
         return quote(text)
     lines = text.replace("\r\n", "\n").replace("\r", "\n").removesuffix("\n").split("\n")
-    return "\n".join([f"<<-{mark}", *(f"{indent}{_INDENT}{line}" for line in lines), indent + mark])
+    return "\n".join(
+        [f"<<-{delimiter}", *(f"{indent}{_INDENT}{line}" for line in lines), indent + delimiter]
+    )
 
 
 def _key(name: str) -> str:
-    return f"{written_key(name)}: "
+    return f"{format_key(name)}: "
 
 
 def _document(doc: DocumentResult) -> list[tuple[str, Any]]:
@@ -136,11 +140,6 @@ def _scalar(value: Any) -> str:
     return write(value)
 
 
-def _uuid(value: Uuid) -> str:
-    text = value.raw.hex()
-    return f'UUID("{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}")'
-
-
 def _reference(ref: ReferenceResult) -> str:
     if ref.id is None:
         text = f"{ref.coll}.byName({quote(ref.name or '')})"
@@ -159,7 +158,7 @@ _SCALARS: dict[type, Callable[[Any], str]] = {
     bytes: lambda value: f'Bytes("{base64.b64encode(value).decode()}")',
     Time: lambda value: f'Time("{format_time(value)}")',
     Date: lambda value: f'Date("{format_date(value)}")',
-    Uuid: _uuid,
+    Uuid: lambda value: f'UUID("{value.text}")',
     IdResult: lambda value: f'"{value.id}"',
     ModuleResult: lambda value: value.name,
     ReferenceResult: _reference,

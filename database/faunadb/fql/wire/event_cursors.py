@@ -8,9 +8,9 @@ import binascii
 
 from faunadb.errors import Malformed
 
-_WORD = 0x1B  # CBOR: an unsigned integer in the next eight bytes
+_UINT64 = 0x1B  # CBOR: an unsigned integer in the next eight bytes
 _SMALL_MAX = 23
-_WIDTHS = {0x18: 1, 0x19: 2, 0x1A: 4, _WORD: 8}
+_WIDTHS = {0x18: 1, 0x19: 2, 0x1A: 4, _UINT64: 8}
 _CHARS_MAX = 64
 
 
@@ -39,7 +39,7 @@ def decode_position(text: str) -> tuple[int, int]:
 def _integer(value: int) -> bytes:
     if value <= _SMALL_MAX:
         return bytes((value,))
-    return bytes((_WORD,)) + value.to_bytes(8, "big")
+    return bytes((_UINT64,)) + value.to_bytes(8, "big")
 
 
 def _read(raw: bytes) -> tuple[int, bytes]:

@@ -33,15 +33,15 @@ from faunadb.fql.syntax.unparse import quote
 from faunadb.fql.wire.tagged import (
     NESTING_LEVELS_MAX,
     Format,
+    InvalidValue,
     RequestValue,
-    ValueRefused,
     decode_simple,
     decode_tagged,
 )
 
 PLAIN_TEXTS_CACHED_MAX = 256  # a text has 64 KiB at most where it matters: the event loop
 _RECURSION_LIMIT = 1000  # Python's own; a deep stack is for programs, and costs 20 ms to climb
-_BEGINNING_BYTES = 8 * 1024
+_NESTING_CHECK_BYTES = 8 * 1024
 _TOO_DEEP = "JSON exceeds nesting limit"
 _KINDS = ("fql", "value", "array", "object")
 _LABELS: dict[type, str] = {
@@ -54,7 +54,7 @@ _LABELS: dict[type, str] = {
 }
 
 
-class Program(msgspec.Struct, frozen=True):
+class DecodedQuery(msgspec.Struct, frozen=True):
     """A request, decoded: placeholder n of `text` stands for `values[n]`."""
 
     text: str
@@ -62,7 +62,7 @@ class Program(msgspec.Struct, frozen=True):
     arguments: dict[str, RequestValue]
 
 
-class ValueInQueryRefused(InvalidQuery):
+class InvalidTemplateValue(InvalidQuery):
     """A value of the template cannot be decoded; `text` is what the spans count in."""
 
     def __init__(self, text: str, *diagnostics: Diagnostic) -> None:
@@ -70,12 +70,12 @@ class ValueInQueryRefused(InvalidQuery):
         self.text = text
 
 
-def decode_request(body: bytes | memoryview, form: Format) -> Program:
+def decode_request(body: bytes | memoryview, form: Format) -> DecodedQuery:
     """Decode the body of `/query/1`.
 
     Raises `InvalidRequest` when it is no request, `ValueInQueryRefused` when a value is wrong.
     """
-    plain = _plain(body)
+    plain = _decode_fast_path(body)
     if plain is not None:
         return plain
     document = _parse(body)
@@ -105,7 +105,7 @@ class _PlainRequest(msgspec.Struct, gc=False):
 _plain_decoder = msgspec.json.Decoder(_PlainRequest)
 
 
-def _plain(body: bytes | memoryview) -> Program | None:
+def _decode_fast_path(body: bytes | memoryview) -> DecodedQuery | None:
     """Decode fragments and values; None for every other shape and whatever is wrong."""
     try:
         request = _plain_decoder.decode(body)
@@ -120,9 +120,9 @@ def _plain(body: bytes | memoryview) -> Program | None:
                 values.append(decode_tagged(part.value))
                 pieces.append(None)
         text = _plain_text(tuple(pieces))
-    except (msgspec.MsgspecError, ValueRefused, ValueError, RecursionError):
+    except (msgspec.MsgspecError, InvalidValue, ValueError, RecursionError):
         return None
-    return None if text is None else Program(text, tuple(values), {})
+    return None if text is None else DecodedQuery(text, tuple(values), {})
 
 
 @lru_cache(PLAIN_TEXTS_CACHED_MAX)
@@ -147,13 +147,13 @@ class _Object(dict[str, Any]):
     duplicate: str | None = None
 
 
-def refuse_deep(body: bytes) -> None:
+def check_nesting(body: bytes) -> None:
     """Refuse a large body that nests too deep where it begins, before it is sent to anybody.
 
     Raises `InvalidRequest`. What is wrong behind that is found when all of it is decoded.
     """
     try:
-        msgspec.json.decode(memoryview(body)[:_BEGINNING_BYTES])
+        msgspec.json.decode(memoryview(body)[:_NESTING_CHECK_BYTES])
     except RecursionError:
         raise bad_body(_TOO_DEEP) from None
     except (msgspec.MsgspecError, ValueError):
@@ -163,8 +163,8 @@ def refuse_deep(body: bytes) -> None:
 def _parse(body: bytes | memoryview) -> Any:
     if not body:
         raise InvalidRequest("No request body provided")
-    deep = sys.getrecursionlimit()
-    sys.setrecursionlimit(min(deep, _RECURSION_LIMIT))
+    saved_limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(min(saved_limit, _RECURSION_LIMIT))
     try:
         document = msgspec.json.decode(body)
         if b'"object"' in bytes(body):
@@ -174,7 +174,7 @@ def _parse(body: bytes | memoryview) -> Any:
     except (msgspec.MsgspecError, ValueError):
         raise InvalidRequest("Invalid request body") from None
     finally:
-        sys.setrecursionlimit(deep)
+        sys.setrecursionlimit(saved_limit)
     return document
 
 
@@ -197,7 +197,7 @@ class _Constant(msgspec.Struct, frozen=True):
     """A value, or why it is none: that is told with its place, once the text is known."""
 
     value: RequestValue
-    refused: str = ""
+    error: str = ""
 
 
 _Folded = _Constant | list["str | _Constant"]
@@ -226,14 +226,14 @@ def _fold(query: Any, depth: int) -> _Folded:
     if not isinstance(content, list):
         _unexpected(content, "Array Start")
     parts = [_fold(part, depth + 1) for part in content]
-    return _join(parts) if kind == "fql" else _collapse(parts)
+    return _join(parts) if kind == "fql" else _fold_array(parts)
 
 
 def _constant(content: Any) -> _Constant:
     try:
         return _Constant(decode_tagged(content))
-    except ValueRefused as refused:
-        return _Constant(None, str(refused))
+    except InvalidValue as error:
+        return _Constant(None, str(error))
 
 
 def _join(parts: list[_Folded]) -> _Folded:
@@ -246,10 +246,10 @@ def _join(parts: list[_Folded]) -> _Folded:
     return pieces
 
 
-def _collapse(parts: list[_Folded]) -> _Folded:
+def _fold_array(parts: list[_Folded]) -> _Folded:
     constants = [part for part in parts if isinstance(part, _Constant)]
     if len(constants) == len(parts):
-        return _together([part.value for part in constants], constants)
+        return _combine_constants([part.value for part in constants], constants)
     pieces: list[str | _Constant] = ["["]
     for nth, part in enumerate(parts):
         pieces.append(", " if nth else "")
@@ -266,7 +266,7 @@ def _fold_object(content: Any, depth: int) -> _Folded:
     constants = [part for part in parts.values() if isinstance(part, _Constant)]
     if len(constants) == len(parts):
         values = zip(parts, constants, strict=True)
-        return _together({key: part.value for key, part in values}, constants)
+        return _combine_constants({key: part.value for key, part in values}, constants)
     pieces: list[str | _Constant] = ["{ "]
     for nth, (key, part) in enumerate(parts.items()):
         pieces.append(f"{', ' if nth else ''}{quote(key)}: ")
@@ -274,8 +274,8 @@ def _fold_object(content: Any, depth: int) -> _Folded:
     return [*pieces, " }"]
 
 
-def _together(value: RequestValue, parts: list[_Constant]) -> _Constant:
-    return _Constant(value, next((part.refused for part in parts if part.refused), ""))
+def _combine_constants(value: RequestValue, parts: list[_Constant]) -> _Constant:
+    return _Constant(value, next((part.error for part in parts if part.error), ""))
 
 
 def _parenthesised(part: _Folded) -> list[str | _Constant]:
@@ -297,17 +297,17 @@ class _Template:
                 self._append(piece)
                 continue
             text = placeholder_text(len(self._values))
-            if piece.refused:
+            if piece.error:
                 span = (self._length, self._length + len(text))
-                self._problems.append(Diagnostic(piece.refused, span))
+                self._problems.append(Diagnostic(piece.error, span))
             self._append(text)
             self._values.append(piece.value)
 
-    def finish(self, arguments: dict[str, RequestValue]) -> Program:
+    def finish(self, arguments: dict[str, RequestValue]) -> DecodedQuery:
         text = "".join(self._pieces)
         if self._problems:
-            raise ValueInQueryRefused(text, *self._problems)
-        return Program(text, tuple(self._values), arguments)
+            raise InvalidTemplateValue(text, *self._problems)
+        return DecodedQuery(text, tuple(self._values), arguments)
 
     def _append(self, text: str) -> None:
         self._pieces.append(text)
@@ -327,6 +327,6 @@ def _decode_arguments(arguments: Any, form: Format) -> dict[str, RequestValue]:
     for name, value in arguments.items():
         try:
             decoded[name] = decode(value)
-        except ValueRefused as refused:
-            raise InvalidRequest(f"Invalid argument '{name}': {refused}") from None
+        except InvalidValue as error:
+            raise InvalidRequest(f"Invalid argument '{name}': {error}") from None
     return decoded

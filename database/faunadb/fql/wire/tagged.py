@@ -24,7 +24,7 @@ import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.syntax.lexer import as_float
-from faunadb.fql.wire.decorated import DOUBLE_WORDS, decorate
+from faunadb.fql.wire.decorated import NON_FINITE_DOUBLES, decorate
 from faunadb.fql.wire.result import (
     DocumentResult,
     EventSourceResult,
@@ -49,7 +49,7 @@ from faunadb.model.values import (
     Time,
     TransactionTime,
     Uuid,
-    whole,
+    replace_surrogates,
 )
 
 NESTING_LEVELS_MAX = 250  # of JSON; below Python's own stack, and Fauna's drivers send < 20
@@ -75,7 +75,7 @@ class ModuleArgument(msgspec.Struct, frozen=True):
 class DocumentArgument(msgspec.Struct, frozen=True):
     """A document by collection and id, or a definition by collection and name.
 
-    `text` is what stood behind the colon of the old form "Coll:id"; then both are None. `beside`:
+    `text` is what stood behind the colon of the old form "Coll:id"; then both are None. `extra_values`:
     what else came with it and is thrown away, but only once its modules are known.
     """
 
@@ -84,10 +84,10 @@ class DocumentArgument(msgspec.Struct, frozen=True):
     name: str | None
     tag: str = "@ref"  # for refusals: "{tag} field 'coll' requires a module value"
     text: str | None = None
-    beside: tuple["RequestValue", ...] = ()
+    extra_values: tuple["RequestValue", ...] = ()
 
 
-class ValueRefused(Exception):
+class InvalidValue(Exception):
     """A value of a request cannot be decoded; the text is the value_error of Fauna v10."""
 
 
@@ -116,11 +116,11 @@ def _decode_tagged(json: object, depth: int) -> RequestValue:
         for key in json:
             if key[:1] == "@":
                 if len(json) > 1:
-                    raise ValueRefused("too many keys in tagged value")
+                    raise InvalidValue("too many keys in tagged value")
                 return _decode_tag(key, json[key], depth)
         return _decode_fields(json, depth)
     if not isinstance(json, list):
-        raise ValueRefused("numbers must be tagged")
+        raise InvalidValue("numbers must be tagged")
     _check_depth(depth)
     return [_decode_tagged(element, depth + 1) for element in json]
 
@@ -142,35 +142,35 @@ def _decode_simple(json: object, depth: int) -> RequestValue:
 
 def _check_depth(depth: int) -> None:
     if depth > NESTING_LEVELS_MAX:
-        raise ValueRefused("JSON exceeds nesting limit")
+        raise InvalidValue("JSON exceeds nesting limit")
 
 
 def _decode_tag(tag: str, content: object, depth: int) -> RequestValue:
     scalar = _SCALARS.get(tag)
     if scalar is not None:
         if not isinstance(content, str):
-            raise ValueRefused(f"{tag} requires a string value")
+            raise InvalidValue(f"{tag} requires a string value")
         return scalar(content)
     if tag == "@object":
         if not isinstance(content, dict):
-            raise ValueRefused("@object requires an object value")
+            raise InvalidValue("@object requires an object value")
         return _decode_fields(content, depth + 1)
     if tag in {"@doc", "@ref"}:
         return _decode_document(tag, _decode_tagged(content, depth + 1))
-    raise ValueRefused(f"invalid tag '{tag}'")
+    raise InvalidValue(f"invalid tag '{tag}'")
 
 
 def _decode_int(text: str) -> int:
     value = _decode_integer(text)
     if value is None or not INT_MIN <= value <= INT_MAX:
-        raise ValueRefused("invalid integer")
+        raise InvalidValue("invalid integer")
     return value
 
 
 def _decode_long(text: str) -> int:
     value = _decode_integer(text)
     if value is None or not LONG_MIN <= value <= LONG_MAX:
-        raise ValueRefused("invalid long")
+        raise InvalidValue("invalid long")
     return Long(value) if INT_MIN <= value <= INT_MAX else value
 
 
@@ -182,21 +182,21 @@ def _decode_integer(text: str) -> int | None:
 def _decode_double(text: str) -> float:
     value = parse_double(text)
     if value is None:
-        raise ValueRefused("invalid double")
+        raise InvalidValue("invalid double")
     return value
 
 
 def _decode_time(text: str) -> Time:
     value = parse_time(text)
     if value is None:
-        raise ValueRefused("invalid time")
+        raise InvalidValue("invalid time")
     return value
 
 
 def _decode_date(text: str) -> Date:
     value = parse_date(text)
     if value is None:
-        raise ValueRefused("invalid date")
+        raise InvalidValue("invalid date")
     return value
 
 
@@ -205,7 +205,7 @@ def _decode_bytes(text: str) -> bytes:
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
     except (binascii.Error, ValueError):
-        raise ValueRefused("invalid bytes") from None
+        raise InvalidValue("invalid bytes") from None
 
 
 _SCALARS: dict[str, Callable[[str], RequestValue]] = {
@@ -219,7 +219,9 @@ _SCALARS: dict[str, Callable[[str], RequestValue]] = {
 }
 
 
-_JUDGED = frozenset({ModuleArgument, DocumentArgument, list, dict})  # may hold what is unknown
+_NEEDS_RESOLUTION = frozenset(
+    {ModuleArgument, DocumentArgument, list, dict}
+)  # may hold what is unknown
 
 
 def _decode_document(tag: str, content: RequestValue) -> DocumentArgument:
@@ -227,30 +229,32 @@ def _decode_document(tag: str, content: RequestValue) -> DocumentArgument:
     if isinstance(content, str):
         coll, *texts = content.split(":")
         if len(texts) != 1:
-            raise ValueRefused("doc id must be in the format <coll>:<id>")
+            raise InvalidValue("doc id must be in the format <coll>:<id>")
         return DocumentArgument(coll, None, None, tag, texts[0])
     if not isinstance(content, dict):
-        raise ValueRefused(f"{tag} requires an object value")
+        raise InvalidValue(f"{tag} requires an object value")
     if "coll" not in content:
-        raise ValueRefused(f"{tag} field 'coll' is required")
+        raise InvalidValue(f"{tag} field 'coll' is required")
     module = content["coll"]
     if not isinstance(module, ModuleArgument):
-        raise ValueRefused(f"{tag} field 'coll' requires a module value")
+        raise InvalidValue(f"{tag} field 'coll' requires a module value")
     coll = module.name
-    beside = tuple(value for value in content.values() if type(value) in _JUDGED)
-    beside = beside if len(beside) > 1 else ()  # the collection is judged in any case
+    extra_values = tuple(value for value in content.values() if type(value) in _NEEDS_RESOLUTION)
+    extra_values = (
+        extra_values if len(extra_values) > 1 else ()
+    )  # the collection is judged in any case
     for field in ("id", "name"):
         if field in content:
             text = content[field]
             if not isinstance(text, str):
-                raise ValueRefused(f"{tag} field '{field}' requires a string value")
+                raise InvalidValue(f"{tag} field '{field}' requires a string value")
             if field == "name":
-                return DocumentArgument(coll, None, text, tag, beside=beside)
+                return DocumentArgument(coll, None, text, tag, extra_values=extra_values)
             doc_id = _decode_integer(text)
             if doc_id is None or not LONG_MIN <= doc_id <= LONG_MAX:
-                raise ValueRefused(f"{tag} field 'id' must be an integer")
-            return DocumentArgument(coll, doc_id, None, tag, beside=beside)
-    return DocumentArgument(coll, None, None, tag, beside=beside)
+                raise InvalidValue(f"{tag} field 'id' must be an integer")
+            return DocumentArgument(coll, doc_id, None, tag, extra_values=extra_values)
+    return DocumentArgument(coll, None, None, tag, extra_values=extra_values)
 
 
 # ---------------------------------------------------------------- encoding
@@ -292,28 +296,31 @@ def _json(tree: Any) -> bytes:
     try:
         return _encoder.encode(tree)
     except UnicodeEncodeError:
-        return _encoder.encode(_whole(tree))
+        return _encoder.encode(_replace_surrogates_in_tree(tree))
 
 
-def _whole(tree: Any) -> Any:
+def _replace_surrogates_in_tree(tree: Any) -> Any:
     match tree:
         case str():
-            return whole(tree)
+            return replace_surrogates(tree)
         case dict():
-            return {whole(key): _whole(item) for key, item in tree.items()}
+            return {
+                replace_surrogates(key): _replace_surrogates_in_tree(item)
+                for key, item in tree.items()
+            }
         case list() | tuple():
-            return [_whole(item) for item in tree]
+            return [_replace_surrogates_in_tree(item) for item in tree]
     return tree
 
 
-def fill_transaction_time(answer: bytes, ts: int) -> bytes:
+def fill_transaction_time(response: bytes, ts: int) -> bytes:
     """Replace each `TIME_SENTINEL` by the text of `ts` (microseconds)."""
-    if TIME_SENTINEL not in answer:
-        return answer
-    return answer.replace(TIME_SENTINEL, format_time(Time.from_micros(ts)).encode())
+    if TIME_SENTINEL not in response:
+        return response
+    return response.replace(TIME_SENTINEL, format_time(Time.from_micros(ts)).encode())
 
 
-def _own(name: str) -> str:
+def _unqualified(name: str) -> str:
     """Return what a module is called inside of its parent, `Deleted` for `Collection.Deleted`."""
     return name.rpartition(".")[2]
 
@@ -347,24 +354,24 @@ def _ts(ts: int | None) -> Any:
 
 
 def _tagged_document(doc: DocumentResult) -> dict[str, Any]:
-    shown: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
-    shown["coll"] = {"@mod": _own(doc.coll)}
-    shown["ts"] = {"@time": _ts(doc.ts)}
+    encoded: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
+    encoded["coll"] = {"@mod": _unqualified(doc.coll)}
+    encoded["ts"] = {"@time": _ts(doc.ts)}
     if doc.ttl is not None:
-        shown["ttl"] = {"@time": format_time(doc.ttl)}
+        encoded["ttl"] = {"@time": format_time(doc.ttl)}
     for key, value in doc.fields.items():
-        shown[key] = _tagged(value)
+        encoded[key] = _tagged(value)
     if any(key[:1] == "@" for key in doc.fields):
-        return {"@doc": {"@object": shown}}
-    return {"@doc": shown}
+        return {"@doc": {"@object": encoded}}
+    return {"@doc": encoded}
 
 
 def _tagged_reference(ref: ReferenceResult) -> dict[str, Any]:
-    shown: dict[str, Any] = {"name": ref.name} if ref.id is None else {"id": str(ref.id)}
-    shown["coll"] = {"@mod": _own(ref.coll)}
+    encoded: dict[str, Any] = {"name": ref.name} if ref.id is None else {"id": str(ref.id)}
+    encoded["coll"] = {"@mod": _unqualified(ref.coll)}
     if ref.cause:
-        shown |= {"exists": False, "cause": ref.cause}
-    return {"@ref": shown}
+        encoded |= {"exists": False, "cause": ref.cause}
+    return {"@ref": encoded}
 
 
 def _token(token: TokenResult) -> Any:
@@ -374,15 +381,10 @@ def _token(token: TokenResult) -> Any:
 
 
 def _page(page: PageResult, encode: Callable[[Any], Any]) -> dict[str, Any]:
-    shown: dict[str, Any] = {"data": [encode(value) for value in page.data]}
+    encoded: dict[str, Any] = {"data": [encode(value) for value in page.data]}
     if page.after is not None:
-        shown["after"] = _token(page.after)
-    return shown
-
-
-def _uuid(value: Uuid) -> str:
-    text = value.raw.hex()
-    return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
+        encoded["after"] = _token(page.after)
+    return encoded
 
 
 def _base64(value: bytes) -> str:
@@ -396,10 +398,10 @@ _TAGGED: dict[type, Callable[[Any], Any]] = {
     Time: lambda value: {"@time": format_time(value)},
     TransactionTime: lambda _: {"@time": _RAW_TIME},
     Date: lambda value: {"@date": format_date(value)},
-    Uuid: lambda value: {"@uuid": _uuid(value)},
+    Uuid: lambda value: {"@uuid": value.text},
     DocumentResult: _tagged_document,
     ReferenceResult: _tagged_reference,
-    ModuleResult: lambda value: {"@mod": _own(value.name)},
+    ModuleResult: lambda value: {"@mod": _unqualified(value.name)},
     IdResult: lambda value: str(value.id),
     TokenResult: _token,
     PageResult: lambda value: {"@set": _page(value, _tagged)},
@@ -423,27 +425,27 @@ def _simple(value: Any) -> Any:
 
 
 def _simple_document(doc: DocumentResult) -> dict[str, Any]:
-    shown: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
-    shown |= {"coll": _own(doc.coll), "ts": _ts(doc.ts)}
+    encoded: dict[str, Any] = {"name": doc.name} if doc.id is None else {"id": str(doc.id)}
+    encoded |= {"coll": _unqualified(doc.coll), "ts": _ts(doc.ts)}
     if doc.ttl is not None:
-        shown["ttl"] = format_time(doc.ttl)
+        encoded["ttl"] = format_time(doc.ttl)
     for key, value in doc.fields.items():
-        shown[key] = _simple(value)
-    return shown
+        encoded[key] = _simple(value)
+    return encoded
 
 
 def _simple_reference(ref: ReferenceResult) -> dict[str, Any] | None:
     if ref.cause:
         return None
     return ({"name": ref.name} if ref.id is None else {"id": str(ref.id)}) | {
-        "coll": _own(ref.coll)
+        "coll": _unqualified(ref.coll)
     }
 
 
 def _simple_double(value: float) -> Any:
     """JSON has no NaN and no infinity: these stay words."""
     text = java_double(value)
-    return text if text in DOUBLE_WORDS else value
+    return text if text in NON_FINITE_DOUBLES else value
 
 
 _SIMPLE: dict[type, Callable[[Any], Any]] = {
@@ -453,10 +455,10 @@ _SIMPLE: dict[type, Callable[[Any], Any]] = {
     Time: format_time,
     TransactionTime: lambda _: _RAW_TIME,
     Date: format_date,
-    Uuid: _uuid,
+    Uuid: lambda value: value.text,
     DocumentResult: _simple_document,
     ReferenceResult: _simple_reference,
-    ModuleResult: lambda value: _own(value.name),
+    ModuleResult: lambda value: _unqualified(value.name),
     IdResult: lambda value: str(value.id),
     PageResult: lambda value: _page(value, _simple),
     TokenResult: _token,

@@ -1,10 +1,24 @@
 """Names: what is free, what is bound, what is refused."""
 
+from collections.abc import Callable
+
 import pytest
 
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
+from faunadb.fql.syntax.nodes import Expr
 from faunadb.fql.syntax.parser import parse_query
-from faunadb.fql.syntax.resolve import check_names, free_variables
+from faunadb.fql.syntax.resolve import free_references, free_variables
+
+
+def check_names(tree: Expr, is_global: Callable[[str], bool]) -> None:
+    """Raise `InvalidQuery` with every name that is neither bound in `tree` nor global."""
+    unbound = [
+        Diagnostic(f"Unbound variable `{name.name}`", name.span)
+        for name in free_references(tree)
+        if not is_global(name.name)
+    ]
+    if unbound:
+        raise InvalidQuery(*unbound)
 
 
 @pytest.mark.parametrize(
