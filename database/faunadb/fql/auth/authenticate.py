@@ -48,7 +48,7 @@ def authenticate(
         return _scope_context(rt, scope or "admin")
     if secret.coll == SystemCollection.TOKEN:
         owner = secret.data.get("document")
-        assert isinstance(owner, Ref), "a token names its document"
+        assert isinstance(owner, Ref), "a token always refers to an identity document"
         return _identity_context(rt, owner, secret.id)
     if secret.coll == SystemCollection.ACCESS_PROVIDER:
         return _jwt_context(rt, secret)

@@ -228,7 +228,7 @@ def pending_document(rt: Runtime, doc: Doc, stored: Fields) -> Doc:
 
 def random_bytes(rt: Runtime, count: int) -> bytes:
     if rt.context.random_bytes is None:
-        raise not_supported("Drawing secrets in this context")
+        raise not_supported("Generating secrets in this context")
     return rt.context.random_bytes(count)
 
 

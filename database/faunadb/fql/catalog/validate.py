@@ -51,7 +51,10 @@ def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
                 verb = "grant a function admin permissions using the server role"
             failures.append(((("role",),), f"Cannot {verb}."))
         elif rt.context.role != "admin" and _can_grant_privileges(rt, role):
-            text = f"Cannot give a function the role `{role}`, which may write keys or roles."
+            text = (
+                f"Cannot give a function the role `{role}`, because that role can write keys, "
+                "roles, databases or access providers. Use an admin secret."
+            )
             failures.append(((("role",),), text))
     return failures
 
@@ -181,7 +184,8 @@ def _provider_role_failures(roles: Any) -> Iterator[ConstraintFailure]:
 def check_database(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
     failures = non_null(identifier(data["name"], ("name",)))
     if old is None and len(rt.view.ancestors) >= DATABASE_DEPTH_MAX:
-        return [*failures, ((), f"Databases nest {DATABASE_DEPTH_MAX} deep at most.")]
+        text = f"Cannot create a database more than {DATABASE_DEPTH_MAX} levels below the root."
+        return [*failures, ((), text)]
     return [*failures]
 
 

@@ -167,7 +167,11 @@ def _check_no_indexed_regex(data: Fields) -> Iterator[ConstraintFailure]:
     ]
     for text, error_path in covered:
         if _parse_path(text, error_path)[0] in regex_fields:
-            yield ((error_path,), "A computed field that matches regular expressions has no index.")
+            message = (
+                "A computed field that uses a regular expression cannot be indexed. "
+                "Store the value in the document and index that field instead."
+            )
+            yield ((error_path,), message)
 
 
 def _term_path(term: Any) -> str:

@@ -36,7 +36,7 @@ class _NoReadView:
         self.schema = schema
 
     def _reject(self, *_: Any, **__: Any) -> NoReturn:
-        raise QueryError("invalid_effect", "Computed fields in indexes cannot read.")
+        raise QueryError("invalid_effect", "An indexed computed field cannot read the database.")
 
     @property
     def snapshot_ts(self) -> int:
@@ -76,7 +76,7 @@ def index_field_evaluator(
         except OverBudget:
             raise QueryError(
                 "invalid_request",
-                f"An index of {coll.name} cannot hold the document with id {document.id}: its "
+                f"Collection {coll.name} cannot index the document with id {document.id}: its "
                 f"computed field {name} takes more than {steps_max} steps. Make the document "
                 "smaller or the field simpler, or store the value in the document.",
             ) from None

@@ -73,7 +73,7 @@ def _base_collection(base: SetValue) -> int:
             return base.coll
         case SingleSet(value=Doc() as doc):
             return doc.coll
-    raise AssertionError(f"{base.tag} cannot be followed")
+    raise AssertionError(f"{base.tag} cannot be an event source")
 
 
 def compute_event(

@@ -30,8 +30,8 @@ from faunadb.model.schema import SystemCollection
 MAIN = "main.fsl"
 STAGED = "*staged"  # names what is no file: theirs do not begin with a star
 FILES_MAX = 1024
-GENERATED_HEADER = """// The items of this file were written by queries, or changed by them.
-// They may be edited here and pushed: comments stay.
+GENERATED_HEADER = """// The items in this file were created or changed by FQL queries.
+// You can edit this file and push it. Comments are preserved.
 """  # two lines, as in the original: errors tell lines of such a file
 KINDS = {
     SystemCollection.COLLECTION: "collection",

@@ -91,7 +91,7 @@ def _write(rt: Runtime, change: Change) -> None:
         return
     doc = Doc(coll, 0, name=name)
     old = lookup(rt, doc)
-    assert old is not None, "it was just read"
+    assert old is not None, "the definition was read or created earlier in this push"
     data = {"data": old.data["data"]} if old.data.get("data") is not None else {}
     try:
         system_collections.update(rt, doc, {**change.after, **data}, replace=True)

@@ -123,7 +123,7 @@ def handle_schema_request(
 
 
 def _handle_jwks_lookup(view: View, request: SchemaRequest) -> SchemaResponse:
-    assert not view.ancestors, "members ask as the root"
+    assert not view.ancestors, "a JWKS lookup runs in the root database"
     database = view.database(int(request.kind))
     provider = None if database is None else find_provider(database, request.name)
     if provider is None:

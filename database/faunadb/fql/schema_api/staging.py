@@ -26,7 +26,7 @@ from faunadb.model.schema import (
 )
 from faunadb.model.values import Fields
 
-_STALE_MESSAGE = "The active schema was changed after this one was staged. Push this one again."
+_STALE_MESSAGE = "The active schema changed after the files were staged. Stage the files again."
 
 
 class StagedSchema(msgspec.Struct, frozen=True):

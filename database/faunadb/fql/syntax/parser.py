@@ -152,7 +152,7 @@ class Parser(MatchParser):
             current, depth = pending.pop()
             if depth > DEPTH_MAX:
                 span: Span = getattr(current, "span", (0, 1))
-                self.reject(f"Nested too deep, more than {DEPTH_MAX} levels", span)
+                self.reject(f"Nesting exceeds the limit of {DEPTH_MAX} levels", span)
             for name in current.__struct_fields__:
                 part = getattr(current, name)
                 if isinstance(part, Node):

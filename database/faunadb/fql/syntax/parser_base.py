@@ -84,12 +84,12 @@ class TokenReader:
         """Go one level down. Every caller leaves by `depth -= 1`, unless the parse ends."""
         self.depth += 1
         if self.depth > NESTING_MAX:
-            self.reject(f"Nested too deep, more than {NESTING_MAX} levels", self.current_span())
+            self.reject(f"Nesting exceeds the limit of {NESTING_MAX} levels", self.current_span())
 
     def check_height(self, height: int) -> None:
         """Refuse a run that makes the tree this high, while it is still being read."""
         if height > DEPTH_MAX:
-            self.reject(f"Nested too deep, more than {DEPTH_MAX} levels", self.current_span())
+            self.reject(f"Nesting exceeds the limit of {DEPTH_MAX} levels", self.current_span())
 
     def end(self) -> None:
         if self.kinds[self.pos] != "end":

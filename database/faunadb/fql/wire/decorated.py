@@ -136,7 +136,7 @@ def _document(doc: DocumentResult) -> list[tuple[str, Any]]:
 
 def _scalar(value: Any) -> str:
     write = _SCALARS.get(type(value))
-    assert write is not None, f"{type(value).__name__} is no result"
+    assert write is not None, f"{type(value).__name__} is not a result type"
     return write(value)
 
 

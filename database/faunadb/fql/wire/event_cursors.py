@@ -22,17 +22,17 @@ def encode_position(ts: int, ordinal: int) -> str:
 def decode_position(text: str) -> tuple[int, int]:
     """Return (ts, ordinal); raises `Malformed`."""
     if len(text) > _CHARS_MAX:
-        raise Malformed("a cursor of events is short")
+        raise Malformed(f"the event cursor is longer than {_CHARS_MAX} characters")
     try:
         raw = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError) as error:
-        raise Malformed("a cursor of events is base64") from error
+        raise Malformed("the event cursor is not valid Base64") from error
     if raw[:1] != b"\x82":
-        raise Malformed("a cursor of events is a pair")
+        raise Malformed("the event cursor is not a CBOR array of two elements")
     ts, rest = _read(raw[1:])
     ordinal, rest = _read(rest)
     if rest or max(ts, ordinal) >= 2**63:
-        raise Malformed("a cursor of events holds two numbers")
+        raise Malformed("the event cursor has trailing bytes or an integer out of range")
     return ts, ordinal
 
 
@@ -44,10 +44,10 @@ def _integer(value: int) -> bytes:
 
 def _read(raw: bytes) -> tuple[int, bytes]:
     if not raw:
-        raise Malformed("a cursor of events ends early")
+        raise Malformed("the event cursor is truncated")
     if raw[0] <= _SMALL_MAX:
         return raw[0], raw[1:]
     width = _WIDTHS.get(raw[0], 0)
     if not width or len(raw) <= width:
-        raise Malformed("a cursor of events holds numbers")
+        raise Malformed("the event cursor does not contain a complete unsigned integer")
     return int.from_bytes(raw[1 : 1 + width], "big"), raw[1 + width :]

@@ -276,7 +276,8 @@ def encode_result(result: Result, form: Format) -> bytes:
             case Format.DECORATED:
                 return _encode_decorated(result)
     except RecursionError:
-        raise QueryError("value_too_large", "Value too large: the result nests too deep.") from None
+        message = "Value too large: the result is nested too deeply."
+        raise QueryError("value_too_large", message) from None
 
 
 def encode_error(error: QueryError, form: Format) -> bytes:
@@ -338,7 +339,7 @@ def _tagged(value: Any) -> Any:
     if kind is list:
         return [_tagged(element) for element in value]
     encode = _TAGGED.get(kind)
-    assert encode is not None, f"{kind.__name__} is no result"
+    assert encode is not None, f"{kind.__name__} is not a result type"
     return encode(value)
 
 
@@ -420,7 +421,7 @@ def _simple(value: Any) -> Any:
     if kind is list:
         return [_simple(element) for element in value]
     encode = _SIMPLE.get(kind)
-    assert encode is not None, f"{kind.__name__} is no result"
+    assert encode is not None, f"{kind.__name__} is not a result type"
     return encode(value)
 
 
