@@ -1,11 +1,11 @@
-"""JWTs of access providers: for which database one is, and what opens it there (schema.md §7).
+"""Authentication of JWTs that an access provider issued.
 
-The member that takes a request has checked the signature, with a key from where the provider
-publishes them (`api/auth/jwt.py`). Everything else is judged here, in the snapshot of the query:
-that the database and the provider are there, that the keys are still published at that place, and
-that the times in the token are those of now.
+The member that receives the request verifies the signature with a key from the provider's JWKS URI
+(`api/auth/jwt.py`). This module checks everything else against the query's snapshot: the database
+and the provider exist, the provider still has the same JWKS URI, and the token is valid at the
+snapshot time.
 
-Trap: letters of a database alone are easily guessed, and no secret.
+Note: a database's global ID is easy to guess. It identifies the audience and is not a secret.
 """
 
 from typing import Any, TypeVar
@@ -20,13 +20,13 @@ from faunadb.model.values import LONG_MAX, LONG_MIN, Long
 
 AUDIENCE = "https://db.fauna.com/db/"
 _ALPHABET = "ybndrfg8ejkmcpqxot1uwisza345h769"  # z-base-32
-_GLOBAL_ID_LENGTH = 13  # of 64 bits: the number of the database, then what was drawn for it
+_GLOBAL_ID_LENGTH = 13  # Characters that encode 64 bits: the database number, then 32 random bits.
 _DEPTH_MAX = 64
 V = TypeVar("V", bound=View)
 
 
 class JwtClaims(msgspec.Struct, frozen=True):
-    """What every JWT says; times are seconds since 1970."""
+    """The JWT claims that authentication uses. Times are seconds since the Unix epoch."""
 
     iss: str
     aud: str | list[str]
@@ -35,7 +35,7 @@ class JwtClaims(msgspec.Struct, frozen=True):
 
 
 def global_id(number: int, random_bits: int) -> str:
-    """Return letters for a database that no other one has had, in no cluster."""
+    """Return the global ID of a database. The random bits distinguish it across clusters."""
     value = (number << 32 | random_bits & 0xFFFF_FFFF) << 1
     return "".join(
         _ALPHABET[value >> 5 * digit & 31] for digit in reversed(range(_GLOBAL_ID_LENGTH))
@@ -43,13 +43,13 @@ def global_id(number: int, random_bits: int) -> str:
 
 
 def audience(view: View) -> str:
-    """Return what a JWT calls the database of `view`."""
+    """Return the `aud` claim that a JWT must have for the database of `view`."""
     above = view.ancestors
     return AUDIENCE + (str(above[-1].data.get("global_id")) if above else global_id(0, 0))
 
 
 def parse_jwt_claims(payload: bytes) -> JwtClaims | None:
-    """Read what a token says of itself; None when something is missing."""
+    """Parse a JWT payload. Return None if it is malformed or lacks a required claim."""
     try:
         return msgspec.json.decode(payload, type=JwtClaims)
     except (msgspec.MsgspecError, RecursionError):
@@ -57,7 +57,7 @@ def parse_jwt_claims(payload: bytes) -> JwtClaims | None:
 
 
 def audience_database(claims: JwtClaims) -> int | None:
-    """Return the number of the only database that a token is for."""
+    """Return the number of the database that `aud` names, or None unless it names exactly one."""
     encoded_id = (_database_audience(claims) or "").removeprefix(AUDIENCE)
     if len(encoded_id) != _GLOBAL_ID_LENGTH or not set(encoded_id) <= set(_ALPHABET):
         return None
@@ -74,12 +74,12 @@ def _database_audience(claims: JwtClaims) -> str | None:
 
 
 def jwt_secret_claim(payload: bytes, jwks_uri: str, database: int) -> SecretClaim:
-    """Return what a token claims whose signature fits a key that is published at `jwks_uri`."""
+    """Return the claim for a JWT whose signature was verified with a key from `jwks_uri`."""
     return SecretClaim("jwt", 0, secret_hash(jwks_uri.encode()), database, payload)
 
 
 def find_provider(view: View, issuer: str) -> Document | None:
-    """Return the access provider of a database that answers for an issuer."""
+    """Return the database's access provider for `issuer`, or None."""
     for provider in view.scan(SystemCollection.ACCESS_PROVIDER):
         if provider.data.get("issuer") == issuer:
             return provider
@@ -87,7 +87,7 @@ def find_provider(view: View, issuer: str) -> Document | None:
 
 
 def authenticate_jwt(view: V, claim: SecretClaim) -> tuple[V, Document] | None:
-    """Return the database that a JWT opens and the provider that vouches for it, if one does."""
+    """Return the view of the JWT's database and its access provider, or None if it is invalid."""
     claims, database_view = parse_jwt_claims(claim.payload), view.database(claim.database)
     if claims is None or database_view is None:
         return None
@@ -103,7 +103,7 @@ def authenticate_jwt(view: V, claim: SecretClaim) -> tuple[V, Document] | None:
 
 
 def jwt_payload(claim: SecretClaim | None) -> dict[str, Any] | None:
-    """Return a JWT's payload as a value of the language; None when there is none."""
+    """Return a JWT's payload as an FQL object, or None if there is no JWT or no usable payload."""
     if claim is None or claim.kind != "jwt":
         return None
     try:

@@ -1,18 +1,20 @@
-"""Who asks, and with which rights: from what a secret claims to a `Context` (schema.md §6, §7).
+"""Resolution of a verified secret and its scope to the identity and roles of a `Context`.
 
-`databases` has proven the secret and found the database. Roles and memberships are read, like the
-secret, from the snapshot that the query itself is evaluated at: a key authenticates on every
-member as soon as its creation is answered, and no longer once its deletion is. What is read here
-is in the query's read set (SAFETY 3).
+`database_scope` has already verified the secret and selected the database. Roles and memberships
+are read from the query's own snapshot, as the secret is. A key therefore works on every member as
+soon as its creation is acknowledged, and stops working as soon as its deletion is. These reads
+belong to the query's read set (safety rule 3 in `docs/internals/safety.md`).
 
-    root, admin key    any scope: a built-in role, @role/Name, @doc/Coll/ID
-    server key         only @doc/Coll/ID
-    other keys         none
-    token              its document, with all roles whose membership fits; a scope is ignored
-    JWT                no document; the roles of its provider whose predicate fits the payload
+    root secret, admin key   Accepts any scope: a built-in role, @role/Name or @doc/Coll/ID.
+    server key               Accepts only the scope @doc/Coll/ID.
+    other keys               Accept no scope.
+    token                    Acts as its document, with every role whose membership matches.
+                             A scope is ignored.
+    JWT                      Has no document. Gets the provider's roles whose predicates accept
+                             the payload.
 
-Trap: a membership needs its document to exist; an identity without roles is authenticated and
-has the baseline only.
+Note: membership requires that the identity document exists. An identity without roles is still
+authenticated, but has only the baseline privileges.
 """
 
 import msgspec
@@ -35,11 +37,11 @@ DOCUMENT_SCOPES = ("@doc/", "collections/")
 def authenticate(
     view: View, base: Context, compiler: Compiler, secret: Document | None, scope: str, steps: int
 ) -> Context:
-    """Return `base` with the rights of a key or token (None: the root secret) under a scope.
+    """Return `base` with the identity and roles that `secret` grants under `scope`.
 
-    An access provider stands for the JWT whose payload is in `base`.
-
-    `scope` is "" for none. Raises `Unauthorized`; `OverBudget` beyond `steps`.
+    `secret` is a key, a token, None for the root secret, or the access provider of the JWT whose
+    payload is in `base`. An empty `scope` means none. Raises `Unauthorized`, or `OverBudget` if the
+    work exceeds `steps`.
     """
     context = msgspec.structs.replace(base, role="server", roles=())
     rt = Runtime(view, context, compiler, steps_left=steps)
@@ -80,7 +82,7 @@ def _role_context(rt: Runtime, role: str) -> Context:
 
 
 def _scope_document(rt: Runtime, path: str) -> Ref:
-    """Return the document of `Coll/ID`, which must exist."""
+    """Resolve `Coll/ID` to a reference. Raises `Unauthorized` unless the document exists."""
     name, _, text = path.partition("/")
     definition = rt.schema.names.get(name)
     if not isinstance(definition, CollectionDefinition) or not text.isdecimal() or len(text) > 19:
@@ -97,7 +99,7 @@ def _identity_context(rt: Runtime, owner: Ref, token: int | None) -> Context:
 
 
 def _jwt_context(rt: Runtime, provider: Document) -> Context:
-    """Whoever has none of the provider's roles is refused, unlike the owner of a token."""
+    """Return the context for a JWT. Unlike a token, a JWT that gets no role is rejected."""
     entries = provider.data.get("roles")
     roles = []
     for item in entries if isinstance(entries, list) else [entries]:
@@ -111,7 +113,7 @@ def _jwt_context(rt: Runtime, provider: Document) -> Context:
 
 
 def _provider_grants_role(rt: Runtime, entry: object) -> bool:
-    """Return whether a provider gives a role to who has this payload."""
+    """Return whether an entry of the provider's `roles` applies to the JWT's payload."""
     predicate = entry.get("predicate") if isinstance(entry, dict) else None
     if predicate is None:
         return True
@@ -120,7 +122,7 @@ def _provider_grants_role(rt: Runtime, entry: object) -> bool:
 
 
 def _member_roles(rt: Runtime, owner: Ref) -> tuple[str, ...]:
-    """Return the names of all roles that a document is a member of."""
+    """Return the names of all roles that the document is a member of."""
     definition = rt.schema.collections.get(owner.coll)
     document = None if definition is None else rt.view.get(owner.coll, owner.id)
     if definition is None or document is None:

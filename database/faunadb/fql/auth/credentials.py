@@ -1,12 +1,16 @@
-"""Secrets of keys and tokens, and the hashes that are kept instead (schema.md §7).
+"""The format of key and token secrets, and the hashes that are stored in their place.
 
-    key     url-safe base64 of 126 112, key id (8 bytes), 20 random bytes
-            of a child database: 126 112, key id (8), database number (8), 20 random bytes
-    token   126 113, token id (8), database number (8), 20 random bytes
+A secret is the URL-safe Base64 encoding of these bytes:
 
-The random part has 160 bits, so one SHA-256 hides it; passwords of people go through scrypt.
+    key of the root database   126 112, key ID (8 bytes), 20 random bytes
+    key of a child database    126 112, key ID (8), database number (8), 20 random bytes
+    token                      126 113, token ID (8), database number (8), 20 random bytes
 
-Trap: names of the standard library's `secrets` are not ours; nothing here draws anything.
+The random part has 160 bits, so a single SHA-256 is enough to protect it. Passwords are hashed with
+scrypt.
+
+Note: this module generates no randomness and is unrelated to Python's `secrets` module. Callers
+supply the random bytes and salts.
 """
 
 import base64
@@ -27,30 +31,32 @@ _SCRYPT_N, _SCRYPT_R, _SCRYPT_P = 4096, 8, 1  # about 10 ms and 4 MiB
 
 
 class SecretClaim(msgspec.Struct, frozen=True, array_like=True):
-    """What a presented secret says of itself; nothing of it is proven (`identity`).
+    """The contents of a secret that a client presented, before `database_scope` verifies them.
 
-    It travels between members instead of the secret.
+    Members forward the claim to each other instead of the secret.
     """
 
     kind: Literal["key", "token", "jwt"]
     id: int
-    digest: bytes  # what is stored for the random part; of a JWT: where its key is published
-    database: int = ROOT  # where it was made
-    payload: bytes = b""  # of a JWT, whose signature is good (`bearers`)
+    digest: bytes  # The hash of the secret's random part. For a JWT, the hash of the JWKS URI.
+    database: int = ROOT  # The database in which the key or token was created.
+    payload: bytes = b""  # The payload of a JWT whose signature has been verified.
 
 
 def decode_base64url(text: str) -> bytes:
-    """Read letters without padding, as secrets and JWTs have them. Raises `ValueError`."""
+    """Decode unpadded URL-safe Base64, as used in secrets and JWTs. Raises `ValueError`."""
     return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
 
 
 def key_secret(key_id: int, random: bytes, database: int = ROOT) -> str:
+    """Return the secret of a key that is created in `database`."""
     assert len(random) == RANDOM_BYTES
     database_bytes = b"" if database == ROOT else database.to_bytes(8, "big")
     return _encode_base64url(_KEY_PREFIX + key_id.to_bytes(8, "big") + database_bytes + random)
 
 
 def token_secret(token_id: int, database: int, random: bytes) -> str:
+    """Return the secret of a token that is created in `database`."""
     assert len(random) == RANDOM_BYTES
     return _encode_base64url(
         _TOKEN_PREFIX + token_id.to_bytes(8, "big") + database.to_bytes(8, "big") + random
@@ -62,7 +68,7 @@ def _encode_base64url(raw: bytes) -> str:
 
 
 def decode_secret(text: str) -> SecretClaim | None:
-    """Take a secret apart, None when it is none of ours."""
+    """Parse a key or token secret. Return None if `text` has neither format."""
     if len(text) > 128 or not text.isascii():
         return None
     try:
@@ -79,18 +85,19 @@ def decode_secret(text: str) -> SecretClaim | None:
 
 
 def secret_hash(random: bytes) -> bytes:
-    """Return what is stored for the random part of a secret."""
+    """Return the hash that is stored for the random part of a secret."""
     return hashlib.sha256(random).digest()
 
 
 def password_hash(password: str, salt: bytes) -> bytes:
-    """Return salt and hash of a password, about 10 ms of work."""
+    """Return the salt followed by the scrypt hash of the password. Takes about 10 ms."""
     assert len(salt) == SALT_BYTES
     raw = replace_surrogates(password).encode()
     return salt + hashlib.scrypt(raw, salt=salt, n=_SCRYPT_N, r=_SCRYPT_R, p=_SCRYPT_P, dklen=32)
 
 
 def password_matches(password: str, stored: object) -> bool:
+    """Return whether `password` matches a stored `password_hash`, comparing in constant time."""
     if not isinstance(stored, bytes) or len(stored) <= SALT_BYTES:
         return False
     return hmac.compare_digest(password_hash(password, stored[:SALT_BYTES]), stored)

@@ -1,16 +1,20 @@
-"""In which database does a request act? Decided here only, from its secret and a path.
+"""Verification of a request's secret and selection of the database that the request acts in.
 
-    root secret   the root, then down the path
-    key           the database it was made in, or the child it was made for; an admin key then
-                  down the path
-    token         the database it was made in; a path opens nothing
-    JWT           the database that it is for; a path opens nothing
+This is the only module that makes that choice. It depends on the secret and on an optional path of
+child database names:
 
-All that is read for this is in the query's snapshot and read set (SAFETY 3): a database that is
-renamed, deleted or made anew is so for the very next request, on every member.
+    root secret   Starts at the root database and follows the path.
+    key           The database in which it was created, or the child that it was created for.
+                  Only an admin key may follow a path from there.
+    token         The database in which it was created. A path is rejected.
+    JWT           The database that its audience names. A path is rejected.
 
-Trap: a secret is proven before anything else is looked at, so that nobody who has none learns
-from an answer, or from how long it took, which databases there are.
+All reads use the query's snapshot and belong to its read set (safety rule 3 in
+`docs/internals/safety.md`). Renaming, deleting or recreating a database therefore affects the very
+next request on every member.
+
+Note: the secret is verified before any database is looked up. Otherwise the response or its timing
+would reveal to an unauthenticated client which databases exist.
 """
 
 import hmac
@@ -26,16 +30,17 @@ from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.view import View
 from faunadb.model.schema import Document, SystemCollection
 
-DATABASE_DEPTH_MAX = 10  # each level costs every request below it two look-ups
+DATABASE_DEPTH_MAX = 10  # Each level adds two lookups to every request below it.
 V = TypeVar("V", bound=View)
 
 
 def select_database(
     view: V, claim: SecretClaim | None, path: Sequence[str]
 ) -> tuple[V, Document | None]:
-    """Return the database to act in, seen as `view` sees the root, and the proven key or token.
+    """Return the view of the request's database, and the verified key or token.
 
-    For a JWT it is the access provider. No claim is the root secret. Raises `Unauthorized`.
+    `view` shows the root database. For a JWT the second value is the access provider. A `claim` of
+    None stands for the root secret, and the second value is then None. Raises `Unauthorized`.
     """
     if claim is None:
         return _descend(view, path), None
@@ -57,9 +62,10 @@ def select_database(
 
 
 def with_inherited_settings(context: Context, ancestors: Sequence[Document]) -> Context:
-    """Return `context` with the settings of the databases on the way (schema.md §8).
+    """Return `context` with the `typechecked` and `protected` settings that the database inherits.
 
-    The nearest that says anything counts.
+    `ancestors` holds the database definitions from the root down. The last one that has a setting
+    determines its value.
     """
     settings = {
         setting: definition.data[setting]
@@ -71,6 +77,7 @@ def with_inherited_settings(context: Context, ancestors: Sequence[Document]) -> 
 
 
 def unauthorized() -> Unauthorized:
+    """Return the error for every failed authentication. It does not reveal the cause."""
     return Unauthorized("Access token required")
 
 

@@ -1,9 +1,11 @@
-"""Where in the files is it that a schema does not hold together?
+"""Reporting of schema validation errors at their location in the FSL files.
 
-`wholeschema` finds what is wrong between definitions; a file has a place for each of them, also
-for what a query wrote: the place that it would have in the files that are pulled afterwards.
+`validate_schema` finds inconsistencies between definitions. This module finds the matching span in
+the schema files and renders the error there. A definition that a query wrote is shown at the
+location that it would have in the files if they were pulled afterwards.
 
-Trap: a definition of the database that no file has (`override=false`) has no place either.
+Note: a definition that exists in the database but in none of the given files (`override=false`) has
+no location. Its error is reported without a source excerpt.
 """
 
 import re
@@ -22,7 +24,7 @@ _QUOTED = re.compile("`([^`]+)`")
 
 
 def check_schema(rt: Runtime) -> None:
-    """Raise `invalid_schema` when this query left the schema in pieces."""
+    """Raise `invalid_schema` if the current query left the schema inconsistent."""
     errors = find_schema_errors(rt)
     if errors:
         files = current_files(rt)
@@ -34,7 +36,7 @@ def check_schema(rt: Runtime) -> None:
 
 
 def check_files(rt: Runtime, parsed: ParsedSchema, files: Mapping[str, str]) -> None:
-    """Raise `BadFiles` that shows every place that names what does not exist."""
+    """Raise `InvalidSchemaFiles` with every error if the pushed schema is inconsistent."""
     errors = find_schema_errors(rt)
     if errors:
         raise InvalidSchemaFiles(_render_errors(errors, parsed, files))
@@ -60,7 +62,7 @@ def _render_errors(
 
 
 def _field_span(item: Item, error: SchemaError) -> Span | None:
-    """Return where the type or the default stands that the fault is about."""
+    """Return the span of the field type or default value that the error concerns, if any."""
     for member in item.members if isinstance(item, Collection) else ():
         if isinstance(member, DefinedField) and member.name.text == error.field:
             return member.default.span if error.default and member.default else member.type.span
@@ -68,7 +70,7 @@ def _field_span(item: Item, error: SchemaError) -> Span | None:
 
 
 def _mention_span(text: str, item: Span, error: SchemaError) -> Span:
-    """Return where the item mentions what the fault is about, behind its own name."""
+    """Return where the item's body mentions the name that the error quotes, or else the item."""
     mentioned = _QUOTED.search(error.text)
     body = text.find("{", *item)
     if mentioned is not None and body >= 0:

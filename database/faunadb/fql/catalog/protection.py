@@ -1,7 +1,8 @@
-"""What may not happen to the schema of a protected database (schema.md §8)?
+"""Protected mode: the schema changes that a protected database forbids.
 
-Whatever could lose data by one careless push: a collection, an index, history, documents that
-would begin to expire. `Database` definitions carry the setting; children inherit it.
+It forbids changes through which one careless push could lose data: deleting a collection or an
+index, shortening the history, and adding or lowering `ttl_days`. The setting is part of the
+`Database` definition, and child databases inherit it.
 """
 
 from collections.abc import Iterator
@@ -18,7 +19,7 @@ def collection_deletion_failure() -> ConstraintFailure:
 
 
 def destructive_changes(before: Fields, after: Fields) -> Iterator[ConstraintFailure]:
-    """Yield what of a change to a collection's definition is forbidden."""
+    """Yield a failure for each forbidden change to a collection's definition."""
     if any(layout not in _index_layouts(after) for layout in _index_layouts(before)):
         yield _forbidden("Cannot cause deletion of backing index", ())
     if _history_days(after) < _history_days(before):
@@ -26,7 +27,8 @@ def destructive_changes(before: Fields, after: Fields) -> Iterator[ConstraintFai
         yield _forbidden(f"Cannot {verb} `history_days` field", ("history_days",))
     old, new = before.get("ttl_days"), after.get("ttl_days")
     if new is not None and (old is None or new < old):
-        verb = "remove" if old is None else "decrease"  # the original's words for adding it
+        # Fauna's message also uses "remove" when `ttl_days` is added.
+        verb = "remove" if old is None else "decrease"
         yield _forbidden(f"Cannot {verb} `ttl_days` field", ("ttl_days",))
 
 
@@ -41,7 +43,7 @@ def _history_days(fields: Fields) -> float:
 
 
 def _index_layouts(fields: Fields) -> list[Any]:
-    """Return what decides the entries of each index, whatever its name."""
+    """Return the terms and values of each index and unique constraint, ignoring their names."""
     layouts = [
         (index.get("terms", []), index.get("values", []))
         for index in fields.get("indexes", {}).values()

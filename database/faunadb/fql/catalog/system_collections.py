@@ -1,10 +1,11 @@
-"""Definitions and secrets as documents: what each may contain, and what writing one means.
+"""Creation, update and deletion of documents in system collections: definitions and secrets.
 
-Each kind has the type of its fields as text of the language, which the checker of documents
-checks too; what a type cannot say (names, bodies, paths, references) is in `_CHECKS`.
+`DEFINITION_TYPES` gives the fields of each system collection as an FQL type, which is checked in
+the same way as the fields of a user document. The functions in `_CHECKS` cover what a type cannot
+express: names, function bodies, paths and references.
 
-Trap: a definition and the documents of its collection cannot change in one query; nothing that
-is created here can be used by name before the next one.
+Note: one query cannot change both a collection's definition and its documents. A new definition
+cannot be used by name until the next query.
 """
 
 from collections.abc import Callable, Sequence
@@ -60,7 +61,7 @@ from faunadb.model.values import Ref, Time
 
 Fields = dict[str, Any]
 COLLECTION_IDS = range(1024, 32_768)
-PASSWORD_STEPS = 50_000  # scrypt: ten milliseconds, so never on the event loop
+PASSWORD_STEPS = 50_000  # scrypt takes 10 ms, so it must exceed the event loop's budget.
 _ONE_OR_MANY = "{0} | Array<{0}> | Null"
 _ACTION = "Boolean | String | Query | Null"
 _PRIVILEGE = (
@@ -128,16 +129,17 @@ _READ_ONLY = ("audience", "global_id", "secret")
 
 
 def create(rt: Runtime, coll: int, data: Fields) -> Doc:
-    """`Collection.create(data)` and its kin."""
+    """Create a document in a system collection, as `Collection.create(data)` does."""
     for action in ("create_with_id", "create") if "id" in data else ("create",):
         check_write_allowed(rt, "create", action, coll)
     subject = SYSTEM_NAMES[SystemCollection(coll)]
     doc_id = explicit_id(rt, data, subject)
     stored = to_stored(rt, {key: value for key, value in data.items() if key != "id"})
     if coll == SystemCollection.COLLECTION and data.get("history_days", 0) is None:
-        stored["history_days"] = None  # null is not "absent": for ever
+        stored["history_days"] = None  # Unlike an absent field, null means "keep forever".
     stored = validate_definition(rt, coll, stored, None, "create", subject)
-    if coll in NAMED_COLLECTIONS:  # their numbers are ours: nobody sees them, none comes back
+    # Named definitions get internal IDs, which clients never see and which are never reused.
+    if coll in NAMED_COLLECTIONS:
         doc = Doc(coll, rt.view.catalog.next_definition_id(coll), name=stored["name"])
         if coll == SystemCollection.DATABASE:
             stored["global_id"] = global_id(doc.id, crc32(rt.view.new_id().to_bytes(8, "big")))
@@ -160,7 +162,7 @@ def create(rt: Runtime, coll: int, data: Fields) -> Doc:
 
 
 def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
-    """Raise when a definition or secret cannot have the id that it was given."""
+    """Raise if the ID that the caller supplied is out of range or already in use."""
     name = str(SYSTEM_NAMES[SystemCollection(doc.coll)])
     if doc.coll == SystemCollection.COLLECTION and explicit not in COLLECTION_IDS:
         text = f"Create in collection {name} failed due to invalid document id {explicit}"
@@ -170,7 +172,7 @@ def check_explicit_id(rt: Runtime, doc: Doc, explicit: int) -> None:
 
 
 def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step]:
-    """Return how a collection's documents become those of its new definition."""
+    """Return the steps that migrate a collection's documents to its new definition."""
     if old.coll != SystemCollection.COLLECTION:
         return ()
     return plan_migration(rt, stored, old.data, has_documents=not rt.view.is_empty(old.id))
@@ -179,7 +181,7 @@ def migration_steps(rt: Runtime, stored: Fields, old: Document) -> Sequence[Step
 def validate_definition(
     rt: Runtime, coll: int, stored: Fields, old: Document | None, action: str, subject: str
 ) -> Fields:
-    """Return the fields as they will be stored; raises `constraint_failure`."""
+    """Return the fields as they will be stored. Raises `constraint_failure` if they are invalid."""
     reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
     failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
     before: Fields = {} if old is None else old.data
@@ -198,7 +200,7 @@ def validate_definition(
 
 
 def without_status(coll: int, stored: Fields) -> Fields:
-    """Drop what is only shown: the status of indexes and constraints."""
+    """Remove the `status` of indexes and constraints, which is reported but never stored."""
     if coll != SystemCollection.COLLECTION:
         return stored
     for index in stored.get("indexes", {}).values():
@@ -209,6 +211,7 @@ def without_status(coll: int, stored: Fields) -> Fields:
 
 
 def write(rt: Runtime, doc: Doc, stored: Fields, steps: Sequence[Step] = ()) -> None:
+    """Store a validated definition or secret, together with its migration steps."""
     if doc.coll == SystemCollection.COLLECTION:
         if ("documents", doc.id) in rt.changed:
             raise query_error(
@@ -221,7 +224,7 @@ def write(rt: Runtime, doc: Doc, stored: Fields, steps: Sequence[Step] = ()) -> 
 
 
 def pending_document(rt: Runtime, doc: Doc, stored: Fields) -> Doc:
-    """Return what a predicate is shown of a definition that is about to be written."""
+    """Return the document that a role predicate sees for a definition about to be written."""
     ttl = stored.get("ttl")
     return predicate_document(rt, doc, Document(doc.coll, doc.id, None, stored, ttl))
 
@@ -233,7 +236,7 @@ def random_bytes(rt: Runtime, count: int) -> bytes:
 
 
 def add_secret(rt: Runtime, doc: Doc, stored: Fields) -> Fields:
-    """Give a new key or token its secret, a credential its hash."""
+    """Generate the secret of a new key or token, or hash the password of a new credential."""
     if doc.coll == SystemCollection.CREDENTIAL:
         return hash_password(rt, stored)
     random = random_bytes(rt, RANDOM_BYTES)
@@ -246,7 +249,7 @@ def add_secret(rt: Runtime, doc: Doc, stored: Fields) -> Fields:
 
 
 def hash_password(rt: Runtime, stored: Fields) -> Fields:
-    """Replace a password by its hash."""
+    """Replace the `password` field, if there is one, with `password_hash`."""
     password = stored.pop("password", None)
     if password is None:
         return stored
@@ -255,13 +258,13 @@ def hash_password(rt: Runtime, stored: Fields) -> Fields:
 
 
 def describe_definition(rt: Runtime, doc: Doc) -> str:
-    """Name a definition in a failure: Coll `name`, Key with id 1."""
+    """Name a definition for an error message: "Collection `name`" or "Key with id 1"."""
     coll = SYSTEM_NAMES[SystemCollection(doc.coll)]
     return f"{coll} with id {doc.id}" if doc.name is None else f"{coll} `{doc.name}`"
 
 
 def update(rt: Runtime, doc: Doc, data: Fields, *, replace: bool) -> Doc:
-    """Change a definition: merge, or with `replace` replace."""
+    """Merge `data` into a definition or secret, or overwrite it if `replace` is true."""
     check_write_allowed(rt, "replace" if replace else "update", "write", doc.coll)
     document = read(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
@@ -308,7 +311,7 @@ _REFERENCING_FIELDS: dict[int, tuple[tuple[int, str], ...]] = {
 
 
 def rename_references(rt: Runtime, coll: int, old: str, new: str) -> None:
-    """Follow a rename where other definitions name this one (schema.md §5)."""
+    """Update the definitions and keys that refer to a renamed definition by name."""
     if coll == SystemCollection.DATABASE:
         for key in child_database_keys(rt, old):
             rt.view.catalog.put_definition(key.coll, key.id, {**key.data, "database": new})
@@ -339,7 +342,7 @@ def _renamed(value: Any, old: str, new: str) -> Any:
 
 
 def delete(rt: Runtime, doc: Doc) -> Doc:
-    """Delete a definition or secret; refused while somebody refers to it by name."""
+    """Delete a definition or secret. Raises `constraint_failure` for any `deletion_failures`."""
     check_write_allowed(rt, "delete", "delete", doc.coll)
     document = lookup(rt, Doc(doc.coll, doc.id, name=doc.name, cause=doc.cause))
     if document is None:
@@ -364,7 +367,7 @@ def delete(rt: Runtime, doc: Doc) -> Doc:
 
 
 def deletion_failures(rt: Runtime, doc: Doc, name: str) -> list[ConstraintFailure]:
-    """Say what stands against a deletion: who still names a role, or a protected database."""
+    """Return what prevents a deletion: protected mode, or functions and keys that use a role."""
     if doc.coll == SystemCollection.COLLECTION and rt.context.protected:
         return [collection_deletion_failure()]
     if doc.coll != SystemCollection.ROLE:
@@ -384,7 +387,7 @@ def deletion_failures(rt: Runtime, doc: Doc, name: str) -> list[ConstraintFailur
 
 
 def child_database_keys(rt: Runtime, database: str) -> list[Document]:
-    """Return the keys that were made here for a child."""
+    """Return the keys that were created in this database for the child named `database`."""
     (index,) = KEYS.indexes
     entries = list(rt.view.scan_index(index, KEYS.id, [database]))
     rt.charge(READ_STEPS * len(entries))
@@ -393,12 +396,12 @@ def child_database_keys(rt: Runtime, database: str) -> list[Document]:
 
 
 def _is_child_database_key(document: Document) -> bool:
-    """Return whether it is a key whose role is one of a child's."""
+    """Return whether `document` is a key for a child database, whose role is defined there."""
     return document.coll == SystemCollection.KEY and document.data.get("database") is not None
 
 
 def create_token(rt: Runtime, owner: Ref, ttl: Time | None) -> Doc:
-    """Make the token of a login."""
+    """Create the token that a successful login returns."""
     check_write_allowed(rt, "login", "create", SystemCollection.TOKEN)
     doc = Doc(SystemCollection.TOKEN, rt.view.free_id(SystemCollection.TOKEN))
     fields: Fields = {"document": owner}

@@ -1,7 +1,9 @@
-"""What the type of a definition cannot say: its names, bodies and references.
+"""Validation of functions, roles, access providers, databases, keys, tokens and credentials.
 
-Each check returns the failures that a client sees under `constraint_failures`; those of
-collections are in `collectionchecks`.
+These checks cover what the type of a definition cannot express: names, function bodies and
+references. Each `check_*` function takes the new fields and the previous document (None on
+creation) and returns the `constraint_failures` for the client, worded as in Fauna wherever Fauna
+has the same rule. Collections are checked in `validate_collection`.
 """
 
 from collections.abc import Iterator
@@ -34,7 +36,7 @@ _ARITIES = {"read": (1,), "create": (1,), "delete": (1,), "history_read": (1,),
 ACTIONS = (*_ARITIES, "call")
 _ACCESS_CONTROL_COLLECTIONS = frozenset(("Key", "Role", "Database", "AccessProvider"))
 _WRITE_ACTIONS = ("create", "write", "create_with_id", "delete")
-ROLES_MAX = 64  # for the documents of one collection
+ROLES_MAX = 64  # Roles whose membership names the same collection.
 
 
 def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
@@ -60,7 +62,9 @@ def check_function(rt: Runtime, data: Fields, old: Document | None) -> list[Cons
 
 
 def _can_grant_privileges(rt: Runtime, role: str) -> bool:
-    """Return whether a role of one's own may do what only an admin may: give rights to others."""
+    """Return whether a user-defined role can grant access, which is normally reserved for
+    admins.
+    """
     return any(
         privilege["resource"] in _ACCESS_CONTROL_COLLECTIONS
         and any(map(privilege["actions"].get, _WRITE_ACTIONS))
@@ -82,8 +86,7 @@ def _unknown_role_failure(rt: Runtime, role: str) -> ConstraintFailure | None:
 
 
 def check_unique_name(rt: Runtime, coll: int, data: Fields, old: Document | None) -> None:
-    """Raise as a unique constraint does: roles, databases and providers have one on their name,
-    providers also on their issuer."""
+    """Raise a unique constraint failure if the name, or an access provider's issuer, is in use."""
     other = find_definition(rt, coll, data["name"])
     if other is not None and (old is None or other.id != old.id):
         raise unique_failure([("name",)])
@@ -110,7 +113,7 @@ def check_role(rt: Runtime, data: Fields, old: Document | None) -> list[Constrai
 def _items_with_paths(
     value: Any, path: tuple[str | int, ...]
 ) -> Iterator[tuple[tuple[str | int, ...], Any]]:
-    """Yield what may be one object or an array of them, with its place."""
+    """Yield (path, item) for a field that holds either one item or an array of items."""
     if isinstance(value, list):
         yield from (((*path, position), item) for position, item in enumerate(value))
     elif value is not None:
@@ -120,7 +123,7 @@ def _items_with_paths(
 def _role_limit_failures(
     rt: Runtime, data: Fields, old: Document | None
 ) -> Iterator[ConstraintFailure]:
-    """A request of an identity asks all roles of its collection: their number has a limit."""
+    """Enforce `ROLES_MAX`, because every request by an identity evaluates all of these roles."""
     collections = membership_collections(data)
     if not collections:
         return
@@ -136,7 +139,7 @@ def _role_limit_failures(
 
 
 def membership_collections(data: Fields) -> set[str]:
-    """Return the names of the collections whose documents may be members of a role."""
+    """Return the names of the collections whose documents can be members of a role."""
     names = (item.get("resource") for item in as_object_list(data.get("membership")))
     return {name for name in names if isinstance(name, str)}
 
@@ -165,8 +168,10 @@ def check_access_provider(
 
 
 def _provider_role_failures(roles: Any) -> Iterator[ConstraintFailure]:
-    """A list names each role once, and none that is built in; one alone is judged with the whole
-    schema (`wholeschema`)."""
+    """Check the roles of an access provider. An array may not repeat a role or hold a built-in one.
+
+    A single built-in role outside an array is rejected later, by `validate_schema`.
+    """
     seen = set()
     for path, item in _items_with_paths(roles, ("roles",)):
         role = item if isinstance(item, str) else item["role"]

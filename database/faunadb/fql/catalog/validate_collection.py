@@ -1,8 +1,10 @@
-"""What the type of a collection's definition cannot say: names, bodies, paths, what repeats.
+"""Validation of a collection definition beyond its type: names, bodies, paths and duplicates.
 
-Each check yields the failures that a client sees under `constraint_failures`.
+Each check yields the `constraint_failures` for the client, worded as in Fauna wherever Fauna has
+the same rule.
 
-Trap: a status is told, never written, but a definition may be sent back as it was shown.
+Note: the `status` of an index or constraint is read-only. It is accepted if it is unchanged, so
+that a client can write back a definition that it has read.
 """
 
 import re
@@ -36,6 +38,7 @@ _REGEX_METHODS = frozenset(
 
 
 def check_collection(rt: Runtime, data: Fields, old: Document | None) -> list[ConstraintFailure]:
+    """Return all failures of a collection definition. `old` is None for a new collection."""
     failures = [*names_failures(rt, "Collection", data, old)]
     failures += _check_status_unchanged(data, {} if old is None else definition_fields(rt, old))
     failures += _check_defined_fields(rt, data, {} if old is None else old.data.get("fields", {}))
@@ -84,7 +87,7 @@ def _check_computed_fields(data: Fields) -> Iterator[ConstraintFailure]:
 
 
 def _check_default(rt: Runtime, name: str, text: str) -> list[ConstraintFailure]:
-    """Try a default: one that fails would fail every document."""
+    """Evaluate a default once, because a failing default would fail every write that uses it."""
     path = ("fields", name, "default")
     syntax_failure = parse_failure(parse_expression, text, path, "*default*")
     if syntax_failure is not None:
@@ -97,7 +100,7 @@ def _check_default(rt: Runtime, name: str, text: str) -> list[ConstraintFailure]
 
 
 def _check_migrations(migrations: list[Fields]) -> Iterator[ConstraintFailure]:
-    """Check what the texts of migrations say by themselves; `migrations` checks their sense."""
+    """Check the syntax of each migration. The `migrations` package checks their meaning."""
     for number, migration in enumerate(migrations):
         for kind, parts in migration.items():
             if kind == "split" and len(parts["to"]) < 2:
@@ -117,7 +120,7 @@ def _check_migrations(migrations: list[Fields]) -> Iterator[ConstraintFailure]:
 
 
 def _check_status_unchanged(data: Fields, previous: Fields) -> Iterator[ConstraintFailure]:
-    """A status is told, never written; `previous` is what the definition showed before."""
+    """Reject a `status` that differs from `previous`, the definition as a client would read it."""
     entries = [(("indexes", name), index) for name, index in data.get("indexes", {}).items()]
     entries += [(("constraints", n), item) for n, item in enumerate(data.get("constraints", []))]
     for (part, key), item in entries:
@@ -146,7 +149,10 @@ def _check_indexes(indexes: Fields) -> Iterator[ConstraintFailure]:
 
 
 def _check_no_indexed_regex(data: Fields) -> Iterator[ConstraintFailure]:
-    """Refuse indexes of what no write can wait for: a regular expression may never end."""
+    """Reject indexes on computed fields that use regular expressions.
+
+    A match may run indefinitely and cannot be interrupted, so it would block writes.
+    """
     regex_fields = {
         name
         for name, field in data.get("computed_fields", {}).items()

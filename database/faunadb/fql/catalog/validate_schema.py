@@ -1,10 +1,12 @@
-"""Does the schema still hold together when a query that changed it ends?
+"""Validation of the references between definitions, at the end of a query that changed them.
 
-Types may name only collections, roles only what exists. Asked once, at the end, so that one query
-may make definitions that name each other, in any order (schema.md §2, step 14).
+For example, a field type may name only existing collections, and a role only existing resources.
+The check runs once at the end, so that one query can create definitions that refer to each other,
+in any order.
 
-Trap: only what this query wrote, or names that it took away, are blamed: an old mistake of a
-schema must not forbid every change.
+Note: only two kinds of error are reported: those in a definition that this query wrote, and
+references to a name that it removed. An error that the schema already had must not block unrelated
+changes.
 """
 
 from collections.abc import Container, Iterator
@@ -46,13 +48,14 @@ _SCHEMA_COLLECTIONS = frozenset(
     }
 )
 _SECRET_TYPES = frozenset({"Key", "Token", "Credential"})
-_CHECK_STEPS = 200  # the types of a definition's fields are walked
+_CHECK_STEPS = 200  # The cost of walking the field types of one definition.
 
 
 class SchemaError(NamedTuple):
-    """A definition, by collection and name, and what is wrong with it.
+    """An error in one definition, which is identified by (system collection, name).
 
-    `field` is the one whose type it is, or whose `default`.
+    `field` names the field concerned, or is "" if there is none. `default` is true if the error is
+    in that field's default value rather than in its type.
     """
 
     definition: tuple[int, str]
@@ -62,13 +65,13 @@ class SchemaError(NamedTuple):
 
 
 Problem = tuple[str, str] | tuple[str, str, str] | tuple[str, str, str, bool]
-"""A name that is not there, or "", and what a `Fault` has behind its definition."""
+"""The unresolved name ("" if none), then the `text`, `field` and `default` of a `SchemaError`."""
 
 
 def find_schema_errors(rt: Runtime) -> list[SchemaError]:
-    """Return what this query left in pieces."""
+    """Return the inconsistencies that the current query introduced."""
     if not any(coll in _SCHEMA_COLLECTIONS for coll, _ in rt.redefined):
-        return []  # a login costs no look at the schema
+        return []  # A query that wrote only secrets, such as a login, skips the scan.
     collections = _definitions(rt, SystemCollection.COLLECTION)
     types = _names(collections) | _SECRET_TYPES
     functions = _names(_definitions(rt, SystemCollection.FUNCTION))
@@ -102,7 +105,7 @@ def _names(definitions: list[Document]) -> frozenset[str]:
 def _new_errors(
     rt: Runtime, definitions: list[Document], removed: frozenset[str], known: Any, find: Any
 ) -> Iterator[SchemaError]:
-    """Yield what is wrong with definitions that were written, or that name what is gone."""
+    """Yield the errors that `find` reports for written definitions and for removed names."""
     for document in definitions:
         written = (document.coll, document.id) in rt.redefined
         if written or removed:
@@ -113,7 +116,7 @@ def _new_errors(
 
 
 def _type_name_conflicts(rt: Runtime, collections: list[Document]) -> Iterator[SchemaError]:
-    """A collection `C` makes the types `C`, `NullC` and `CCollection`, its alias too."""
+    """Yield conflicts among the types `C`, `NullC` and `CCollection` of each name or alias `C`."""
     names = [
         (document, key, name)
         for document in collections
@@ -171,7 +174,9 @@ def _type_problems(data: dict[str, Any], known: frozenset[str]) -> Iterator[Prob
 def _default_problems(
     data: dict[str, Any], known: tuple[Runtime, frozenset[str]]
 ) -> Iterator[Problem]:
-    """A default that is written out has the type of its field; others tell when they are made."""
+    """Check that literal defaults have their field's type. Others are checked when they are
+    used.
+    """
     rt, types = known
     if next(_type_problems(data, types), None) is not None:
         return
@@ -179,7 +184,7 @@ def _default_problems(
         match parse_expression(field.get("default", "{}")):
             case Literal(value=value) as literal:
                 field_type = parsed_type(field["signature"])
-                widened = float(value) if type(value) is int else value  # 1 is a Double, too
+                widened = float(value) if type(value) is int else value  # 1 is also a valid Double.
                 if find_mismatches(rt, field_type, value, ()) and find_mismatches(
                     rt, field_type, widened, ()
                 ):
@@ -198,7 +203,7 @@ def _default_problems(
 def _index_problems(
     data: dict[str, Any], known: tuple[Runtime, frozenset[str], frozenset[str]]
 ) -> Iterator[Problem]:
-    """With type checking on, what an index computes stands on its document alone."""
+    """Check that indexed computed fields depend only on their document, if type checking is on."""
     rt, types, functions = known
     computed = data.get("computed_fields", {})
     if not (rt.context.typechecked and computed):
@@ -212,7 +217,7 @@ def _index_problems(
 
 
 def _indexed_fields(data: dict[str, Any]) -> frozenset[str]:
-    """Return the top-level fields that indexes and unique constraints name."""
+    """Return the top-level fields that indexes and unique constraints use."""
     parts: list[Any] = []
     for index in data.get("indexes", {}).values():
         parts += [*(index.get("terms") or ()), *(index.get("values") or ())]
@@ -225,7 +230,7 @@ def _indexed_fields(data: dict[str, Any]) -> frozenset[str]:
 def _forbidden_operations(
     body: Any, computed: Container[str], types: frozenset[str], functions: frozenset[str]
 ) -> Iterator[str]:
-    """Yield what a computed field may not do where it is indexed."""
+    """Yield a phrase for each operation in `body` that an indexed computed field may not use."""
     parameters = {each.name for each in body.parameters} if isinstance(body, Lambda) else set()
     for node in walk_nodes(body):
         match node:

@@ -1,6 +1,7 @@
-"""Does a text that is kept in a definition parse, and is it what is wanted there?
+"""Validation of FQL source that is stored in a definition: bodies, predicates and signatures.
 
-Every check returns the failure that a client sees under `constraint_failures`, or None.
+Each check returns an entry for `constraint_failures`, or None if the source is valid. `path`
+locates the source in the definition, and `source` names it in the error's excerpt.
 """
 
 from collections.abc import Callable, Iterator
@@ -17,7 +18,7 @@ def parse_failure(
     parse: Callable[[str], Any], text: str, path: tuple[str | int, ...], source: str,
     prefix: str = "Unable to parse FQL source code.",
 ) -> ConstraintFailure | None:  # fmt: skip
-    """Return the failure of a text that does not parse."""
+    """Return a failure if `parse` rejects `text`."""
     try:
         parse(text)
     except QueryError as error:
@@ -28,7 +29,7 @@ def parse_failure(
 def arity_failure(
     text: str, arities: tuple[int, ...], path: tuple[str | int, ...]
 ) -> ConstraintFailure | None:
-    """Return the failure of a lambda with another number of parameters."""
+    """Return a failure if a lambda is not variadic and its parameter count is not in `arities`."""
     node = parse_lambda(text)
     count = len(node.parameters) if isinstance(node, Lambda) else 1
     if count in arities or (isinstance(node, Lambda) and node.variadic is not None):
@@ -41,6 +42,7 @@ def arity_failure(
 def lambda_failure(
     text: str, arities: tuple[int, ...], path: tuple[str | int, ...], source: str
 ) -> ConstraintFailure | None:
+    """Return a failure unless `text` is a lambda with an allowed number of parameters."""
     return parse_failure(parse_lambda, text, path, source) or arity_failure(text, arities, path)
 
 
@@ -51,4 +53,5 @@ def non_null(*failures: ConstraintFailure | None) -> Iterator[ConstraintFailure]
 def signature_failure(
     parse: Callable[[str], Any], text: str, path: tuple[str | int, ...], source: str = "*signature*"
 ) -> ConstraintFailure | None:
+    """Return a failure if `parse` rejects the type signature `text`."""
     return parse_failure(parse, text, path, source, "Failed parsing user-provided signature.")

@@ -1,8 +1,8 @@
-"""Do a document's fields have the types of their collection, and what are they by default?
+"""Enforcement of a collection's field types, and evaluation of default values.
 
-`misfits` finds the places that do not fit; here they become failures (schema.md §2, types).
+`type_errors` finds the mismatches. This module turns them into `constraint_failures`.
 
-Trap: a missing field is null to its type; nulls in stored objects do not exist.
+Note: a missing field is checked as null. Stored objects never contain null fields.
 """
 
 from functools import lru_cache
@@ -29,14 +29,16 @@ TYPES_CACHED_MAX = 4096
 
 @lru_cache(TYPES_CACHED_MAX)
 def parsed_type(text: str) -> Type:
-    """Parse the type of a field; it was checked when the definition was written."""
+    """Parse a field's type, with caching. It was validated when the definition was written."""
     return parse_schema_type(text)
 
 
 def check_fields(
     rt: Runtime, definition: CollectionDefinition, stored: Fields
 ) -> list[ConstraintFailure]:
-    """Return what is wrong with the fields; nothing for a collection without a schema."""
+    """Return the type errors of a document. A collection without defined fields accepts
+    anything.
+    """
     if not definition.fields:
         return []
     field_types = {field.name: parsed_type(field.signature) for field in definition.fields}
@@ -52,11 +54,13 @@ def check_fields(
     ]
 
 
-_METADATA_FIELDS = ("id", "ts", "ttl")  # of the user, by `createData`: told as `data.id`
+# User fields with these names, which only `createData` and similar methods can write, are reported
+# as `data.id` and so on.
+_METADATA_FIELDS = ("id", "ts", "ttl")
 
 
 def check_value(rt: Runtime, expected: Type, value: Any, path: Path) -> list[ConstraintFailure]:
-    """Return the places at and below `path` that do not fit."""
+    """Return the type errors of `value`, which is located at `path`."""
     mismatches = find_mismatches(rt, expected, value, path)
     rt.charge(TYPE_ERROR_STEPS * len(mismatches))
     return [((mismatch.path,), mismatch.message) for mismatch in mismatches]
@@ -66,7 +70,11 @@ def check_value(rt: Runtime, expected: Type, value: Any, path: Path) -> list[Con
 
 
 def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Fields) -> Fields:
-    """Fill in absent fields; a null that was given stays one, an absent object comes to be."""
+    """Return the fields with defaults filled in for absent ones.
+
+    An explicit null is kept. An absent field of an object type is created, with its nested
+    defaults.
+    """
     filled = dict(provided)
     for field in definition.fields:
         field_path = (field.name,)
@@ -98,7 +106,10 @@ def _nested_defaults(rt: Runtime, object_type: TypeObject, value: Any, path: Pat
 
 
 def default_value(rt: Runtime, text: str, source: str, path: Path) -> Any:
-    """Evaluate a default: it may observe (`Time.now()`), not read, and has nobody's rights."""
+    """Evaluate a default value without any privileges. It may call `Time.now()` but may not read.
+
+    Raises `constraint_failure` if the evaluation fails or the result cannot be stored.
+    """
     limit, place, context = rt.effect_limit, rt.effect_scope, rt.context
     rt.context = msgspec.structs.replace(context, role="", roles=(), identity=None, token=None)
     rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "default values"

@@ -1,6 +1,8 @@
-"""What does the type of a field mean to stored values? From its text to a `FieldType`.
+"""Conversion of a parsed field type to a `FieldType`, the form that migrations store.
 
-Trap: a name that nothing has yet means a collection without documents: nothing refers to it.
+A `FieldType` refers to collections by ID, so it stays valid when a collection is renamed.
+
+Note: an unknown collection name resolves to ID 0, which no reference matches.
 """
 
 from collections.abc import Callable
@@ -35,11 +37,11 @@ from faunadb.model.field_types import (
 from faunadb.model.schema import CollectionDefinition, SystemCollection
 
 CollectionResolver = Callable[[str], int]
-"""Gives the number of the collection that a type names, 0 for none."""
+"""Maps a type name to the ID of its collection, or to 0 if there is none."""
 
 
 def collection_resolver(rt: Runtime) -> CollectionResolver:
-    """Return how names of collections are looked up, those of this query included."""
+    """Return a resolver that also finds the collections that the current query created."""
 
     def resolve(name: str) -> int:
         for candidate in (name, name.removeprefix("Null")):
@@ -55,7 +57,7 @@ def collection_resolver(rt: Runtime) -> CollectionResolver:
 
 
 def to_field_type(resolve_collection: CollectionResolver, node: Type) -> FieldType:
-    """Return what a type admits; what cannot be stored admits nothing."""
+    """Convert a type's syntax tree. A type whose values cannot be stored becomes `Never`."""
 
     def convert_all(parts: tuple[Type, ...]) -> tuple[FieldType, ...]:
         return tuple([to_field_type(resolve_collection, part) for part in parts])

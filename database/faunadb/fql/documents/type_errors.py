@@ -293,7 +293,7 @@ def _key_text(key: str) -> str:
     return key if key.isascii() and key.isidentifier() else quote(key)
 
 
-def _literal_text(value: str | bool) -> str:  # noqa: FBT001 - a value, not a flag
+def _literal_text(value: str | bool) -> str:
     return quote(value) if isinstance(value, str) else str(value).lower()
 
 

@@ -1,10 +1,19 @@
-"""Writing documents of users, in the order of schema.md §2 ("Writing a document: order").
+"""Creation, update, replacement and deletion of user documents.
 
-    effect → computed fields → id → stored form, ttl → rights → id is free → reserved names
-    → defaults → types → unique (the view) → checks
+The order of the checks determines which error a client sees, and matches Fauna's behaviour:
 
-House rules: nothing is written before everything but unique constraints was checked.
-Trap: check constraints come after unique ones and see the new document; all are evaluated.
+1. The query may write.
+2. No computed field is assigned.
+3. An explicit ID is valid.
+4. The values can be stored, and `ttl` is separated from them.
+5. The caller has the privilege.
+6. An explicit ID is unused.
+7. No reserved field is assigned.
+8. Defaults are applied, and field types are checked.
+9. Unique constraints hold. The view checks them as it writes the document.
+10. Check constraints hold. They see the new document, and all of them are evaluated.
+
+Invariants: nothing is written to the view until checks 1 to 8 have passed.
 """
 
 from functools import reduce
@@ -38,7 +47,10 @@ _RESERVED_EXCEPT_ID = RESERVED_FIELDS - {"id"}
 
 
 def check_write_allowed(rt: Runtime, name: str, action: str, coll: int) -> None:
-    """Raise unless this query may write here and now, and its caller perhaps this."""
+    """Raise unless the query may write and the caller might have the privilege `action`.
+
+    `name` is the method to name in the error. Role predicates are evaluated later.
+    """
     rt.require_effect(WRITE, f"`{name}`")
     if rt.at is not None:
         raise query_error("invalid_write", "Cannot write at a snapshot time in the past.")
@@ -46,6 +58,10 @@ def check_write_allowed(rt: Runtime, name: str, action: str, coll: int) -> None:
 
 
 def writable_collection(rt: Runtime, coll: int) -> CollectionDefinition:
+    """Return a collection's definition, and record that the query writes its documents.
+
+    Raises `invalid_write` if the collection is deleted or this query changed its definition.
+    """
     found = rt.schema.collections.get(coll)
     if found is None:
         raise query_error("invalid_write", "Cannot modify a document of a deleted collection.")
@@ -58,14 +74,14 @@ def writable_collection(rt: Runtime, coll: int) -> CollectionDefinition:
 
 
 def record_write(rt: Runtime) -> None:
-    """Forget what documents were read: they may look different now."""
+    """Count a write and invalidate the cached document versions, which it may have changed."""
     rt.epoch += 1
     rt.writes += 1
     rt.charge(WRITE_STEPS)
 
 
 def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
-    """`Coll.create(data)`; with `raw` (`createData`) every key is the user's."""
+    """Implement `Coll.create(data)`. With `raw` (`createData`), every key is a user field."""
     actions = ("create_with_id", "create") if not raw and "id" in data else ("create",)
     for action in actions:
         check_write_allowed(rt, "createData" if raw else "create", action, coll)
@@ -96,15 +112,15 @@ def create(rt: Runtime, coll: int, data: Fields, *, raw: bool = False) -> Doc:
 
 
 def pending_document(rt: Runtime, doc: Doc, stored: Fields, ttl: Any) -> Doc:
-    """Return what a predicate is shown of a document that is about to be written."""
+    """Return the document that a role predicate sees for a version about to be written."""
     expiry = ttl if type(ttl) is Time else None
     return predicate_document(rt, doc, Document(doc.coll, doc.id, None, stored, expiry))
 
 
 def authorize_explicit_id(rt: Runtime, new: Doc) -> None:
-    """Raise unless the caller may give a new document its id.
+    """Raise unless the caller may choose the ID of a new document.
 
-    That is a right of its own; who may write the past has it, too.
+    That requires the `create_with_id` or the `history_write` privilege.
     """
     document = new.version
     assert document is not None
@@ -131,7 +147,9 @@ ID_TYPE = "ID | String | Long"
 
 
 def explicit_id(rt: Runtime, data: Fields, subject: str) -> int | None:
-    """Return the id that `create` was given."""
+    """Return the `id` in `data`, or None if absent. Raises `constraint_failure` if it is
+    invalid.
+    """
     if "id" not in data:
         return None
     value = data["id"]
@@ -150,9 +168,9 @@ def explicit_id(rt: Runtime, data: Fields, subject: str) -> int | None:
 def split_ttl(
     rt: Runtime, definition: CollectionDefinition, data: Fields, *, raw: bool
 ) -> tuple[Fields, Any]:
-    """Return the fields of the user, nulls included, and the expiry, of whatever type it was given.
+    """Return the user fields, including nulls, and the `ttl`, whose type is not yet checked.
 
-    `ttl_days` counts from every write that gives none.
+    If the collection has `ttl_days`, every write without an explicit `ttl` renews the expiry.
     """
     ttl = None
     if definition.ttl_days is not None:
@@ -169,7 +187,7 @@ def split_ttl(
 def apply_defaults(
     rt: Runtime, definition: CollectionDefinition, provided: Fields, action: str, subject: str
 ) -> Fields:
-    """Return the fields with their defaults; a default that fails is the write's failure."""
+    """Return the fields with their defaults. A failing default is reported as a failed write."""
     try:
         return with_defaults(rt, definition, provided)
     except QueryError as error:
@@ -201,7 +219,7 @@ def reject_computed_fields(
 
 
 def update(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
-    """`doc.update(data)`: deep merge, null removes."""
+    """Implement `doc.update(data)`: a deep merge in which null removes a field."""
     check_write_allowed(rt, "updateData" if raw else "update", "write", doc.coll)
     definition, document, subject = load_for_update(rt, doc)
     if not raw:
@@ -218,7 +236,7 @@ def update(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
 
 
 def replace(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
-    """`doc.replace(data)`: everything new, defaults apply again."""
+    """Implement `doc.replace(data)`: all fields are replaced, and defaults apply again."""
     check_write_allowed(rt, "replaceData" if raw else "replace", "write", doc.coll)
     definition, document, subject = load_for_update(rt, doc)
     if not raw:
@@ -239,12 +257,15 @@ def replace(rt: Runtime, doc: Doc, data: Fields, *, raw: bool = False) -> Doc:
 
 
 def _write_result(doc: Doc, updated: Doc) -> Doc:
-    """Return what was written; a document of the past stays one (as the original)."""
+    """Return the result of a write. As in Fauna, a document read under `at()` keeps that time."""
     return updated if doc.at is None else doc
 
 
 def load_for_update(rt: Runtime, doc: Doc) -> tuple[CollectionDefinition, Document, str]:
-    """Return what changing a document needs; to a caller who may not read it, it is not there."""
+    """Return the collection, the current version and a description for error messages.
+
+    A document that the caller may not read is reported as not found.
+    """
     document = read(rt, _at_current_time(doc))
     if document is None:
         raise not_found_error(rt, doc)
@@ -253,7 +274,7 @@ def load_for_update(rt: Runtime, doc: Doc) -> tuple[CollectionDefinition, Docume
 
 
 def _at_current_time(doc: Doc) -> Doc:
-    """Return a document as it is now, also one that was found in the past."""
+    """Return a handle on the current version, even if `doc` was read at an earlier time."""
     return doc if doc.at is None else Doc(doc.coll, doc.id, cause=doc.cause)
 
 
@@ -262,7 +283,10 @@ def describe_document(definition: CollectionDefinition, doc: Doc) -> str:
 
 
 def authorize_update(rt: Runtime, old: Document, stored: Fields, ttl: Any) -> Doc:
-    """Return the document for its new version; raises `permission_denied`."""
+    """Check the `write` privilege and return the new version's handle.
+
+    Raises `permission_denied`.
+    """
     updated = Doc(old.coll, old.id)
     authorize(
         rt,
@@ -281,7 +305,7 @@ def put(
     ttl: Any,
     action: str,
 ) -> None:
-    """Write a version: types, unique constraints in the view, then all check constraints."""
+    """Write a version after checking field types. Then enforce unique and check constraints."""
     subject = (
         f"document in collection `{definition.name}`"
         if action == "create"
@@ -301,11 +325,11 @@ def put(
     if definition.checks:
         check_constraints(rt, definition, doc, action, subject)
     if ttl is not None and ttl.micros <= rt.view.snapshot_ts:
-        doc.epoch = -1  # it is gone already: let who looks find nothing
+        doc.epoch = -1  # Already expired: force the next read to look it up and find nothing.
 
 
 def _extra_mva_entries(definition: CollectionDefinition, stored: Any) -> int:
-    """Return how many entries there are because indexes take arrays apart."""
+    """Return how many additional index entries multi-value attributes (arrays) produce."""
     found = 0
     for index in definition.indexes:
         count = 1
@@ -323,6 +347,7 @@ def _child_value(value: Any, part: str | int) -> Any:
 def check_constraints(
     rt: Runtime, definition: CollectionDefinition, doc: Doc, action: str, subject: str
 ) -> None:
+    """Evaluate all check constraints and raise one `constraint_failure` for those that fail."""
     failures: list[ConstraintFailure] = []
     limit, place = rt.effect_limit, rt.effect_scope
     rt.effect_limit, rt.effect_scope = READ, "check constraints"
@@ -346,7 +371,7 @@ def check_constraints(
 
 
 def delete(rt: Runtime, doc: Doc) -> Doc:
-    """`doc.delete()`: the very value that it returns knows that it was deleted."""
+    """Implement `doc.delete()`. The result is a null document with the cause "deleted"."""
     check_write_allowed(rt, "delete", "delete", doc.coll)
     document = read(rt, _at_current_time(doc))
     if document is None:

@@ -1,13 +1,14 @@
-"""The value of a computed field for an index: pure, from one document alone.
+"""Evaluation of computed fields for indexes, as a pure function of one document.
 
-No reads, no functions of the schema, no other computed field, no `ts`, no time of day; whatever
-fails is null (schema.md §3). The store calls this for every version that it indexes, on the event
-loop: what takes too long, as a regular expression may that nobody can interrupt, refuses the write.
+The field may not read, call user-defined functions, or use other computed fields, `ts` or the
+current time. An evaluation that fails is indexed as null.
 
-Neither that nor a stack that is too small is a value: one document would have one entry where it
-was written and another where it is deleted.
+The store calls this on the event loop for every version that it indexes. An evaluation that is too
+expensive, such as a regular expression, which cannot be interrupted, rejects the write. Neither
+that nor a stack overflow may be indexed as null: the entry computed when the document is written
+could then differ from the one computed when it is deleted.
 
-Trap: the document is not in the view, so the view that the code sees refuses everything.
+Note: the document is not read from a view. The code runs with a view that rejects every access.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,12 +23,14 @@ from faunadb.fql.runtime.storable import to_stored
 from faunadb.model.schema import CollectionDefinition, Document, Schema
 from faunadb.model.values import Time, Value, resolved
 
-STEPS_MAX = STEPS_OFF_LOOP * 3 // 4  # for one field of one document
-STORED_STEPS_MAX = STEPS_OFF_LOOP  # the next version may count a little more for what is there
+STEPS_MAX = STEPS_OFF_LOOP * 3 // 4  # For one field of one document that is being written.
+# A stored document gets a higher limit, because a later release may count slightly more steps for
+# it.
+STORED_STEPS_MAX = STEPS_OFF_LOOP
 
 
 class _NoReadView:
-    """A view of nothing."""
+    """A view that provides the schema and rejects every read and write."""
 
     bytes_read = 0
     ancestors = ()
@@ -59,7 +62,7 @@ class _NoReadView:
 def index_field_evaluator(
     schema: Schema, compiler: Compiler
 ) -> Callable[[CollectionDefinition, str, Document, int], Value]:
-    """Return the function that the store calls for indexed computed fields."""
+    """Return the function that the store calls to evaluate an indexed computed field."""
 
     def compute(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
         field = next(field for field in coll.computed_fields if field.name == name)

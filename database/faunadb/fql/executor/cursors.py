@@ -1,14 +1,17 @@
-"""How a set and a place in it travel through a client: stateless, sealed, on any member.
+"""Encoding of pagination cursors and event source tokens.
 
-A token is base64 of a MessagePack body under AES-SIV (RFC 5297), which hides it and proves whose it
-is. The body holds the set as it is built (`sets.py`), its functions as text with the values that
-they captured, which the client may not be allowed to know, the position, the snapshot and the
-incarnation. What does not verify is `invalid_cursor`.
+Tokens are stateless, so any member can resume one. A token is the Base64 encoding of a MessagePack
+body that AES-SIV (RFC 5297) encrypts and authenticates:
 
     [version, kind, scope, incarnation, snapshot or null, page size, position, set]
 
-House rules: nothing is decoded before its seal is right.
-Trap: captured IDs come back as strings (as the original does).
+The set is stored as its tree (see `sets.py`). Its functions are stored as source text with their
+captured values, which the client may not be allowed to see. A token that fails verification raises
+`invalid_cursor`.
+
+Invariants: the body is never decoded before it has been authenticated.
+
+Note: captured ID values are decoded as strings, as in Fauna.
 """
 
 import base64
@@ -65,11 +68,12 @@ _NESTED_MODULES = {module.name: module for module in (DELETED_COLLECTION, SCHEMA
 
 
 def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cursor:
-    """Return the cursor behind `position` (None: at the start).
+    """Return a cursor that resumes after `position`, or at the start if that is None.
 
-    A query that wrote sees its own writes; they have no time yet, so its cursors have no
-    snapshot and the next page fixes one. What was sorted is in them as it was. The client gets
-    the time behind a dot (`tagged`), because the position may be that of an own write.
+    A query that has written sees its own writes, which have no timestamp yet. Its cursors therefore
+    have no snapshot, and the next page chooses one. Sorted sets are stored in their current order.
+    `wire/tagged.py` appends a dot and the transaction time to such a cursor, because the position
+    may refer to one of those writes.
     """
     snapshot = (
         rt.base_at if rt.base_at is not None else (None if rt.writes else rt.view.snapshot_ts)
@@ -81,7 +85,7 @@ def encode_cursor(rt: Runtime, source: SetValue, position: Any, size: int) -> Cu
 
 
 def encode_event_source(rt: Runtime, source: EventSource) -> str:
-    """Return the token of an event source; that of a query that wrote has no start in it."""
+    """Return the token of an event source. If the query has written, it contains no start time."""
     snapshot = None if rt.writes else rt.view.snapshot_ts
     return _encrypt_token(
         rt, "events", snapshot, 0, [list(path) for path in source.fields], source.source
@@ -89,7 +93,7 @@ def encode_event_source(rt: Runtime, source: EventSource) -> str:
 
 
 def decode_event_source(rt: Runtime, token: str) -> tuple[EventSource, int | None]:
-    """Return a source and its start in microseconds, None for "from now on".
+    """Return an event source and its start time in microseconds, or None to start now.
 
     Raises `invalid_cursor`.
     """
@@ -117,10 +121,12 @@ def _cipher(key: bytes) -> AESSIV:
 def decode_cursor(
     rt: Runtime, text: str, kind: str = "page"
 ) -> tuple[SetValue, Any, int, int | None]:
-    """Return (set, position, page size, snapshot); raises `invalid_cursor`.
+    """Return (set, position, page size, snapshot). Raises `invalid_cursor`.
 
-    The time behind a dot is that of the transaction that wrote: what a page ended with may hold
-    it. Nobody sealed it, so it is no snapshot: it would give rights to the past.
+    A time after the dot is the commit time of the transaction that issued the cursor. It replaces
+    the `TransactionTime` placeholders in the position and the set, and is the start time of an
+    event source. It is not authenticated, so it is never used as the snapshot of a page: that would
+    let a client read the past without the privilege.
     """
     if len(text) > TOKEN_CHARS_MAX:
         raise invalid_cursor()
@@ -201,7 +207,7 @@ def _encode(rt: Runtime, value: Any) -> Any:
 
 
 def _index_id(rt: Runtime, source: SetValue) -> int | None:
-    """Return what tells an index from a later one of its name, where a place means nothing."""
+    """Return the ID of a set's index, to detect a different index that has taken over its name."""
     index = source.definition(rt) if isinstance(source, IndexSet) else None
     return None if index is None else index.id
 

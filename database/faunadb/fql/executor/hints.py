@@ -1,13 +1,13 @@
-"""What makes this query read more than it needs? For `x-performance-hints: true`.
+"""Performance hints, which a client requests with `x-performance-hints: true`.
 
-    full_set_read                the whole of a set in the database is read
-    collection_scan              a collection is searched without an index
-    non_covered_document_read    a field or a document is read that the index does not have
+    full_set_read               A method reads an entire set from the database.
+    collection_scan             A collection is searched without an index.
+    non_covered_document_read   A document, or a field that the index does not cover, is read.
 
-Each is told once for each place, behind what the query logged (errors.yaml, performance_hints).
-`Runtime.hints` is None for who does not ask, and in predicates: then all of this costs nothing.
+Each hint is reported once per source location, after the query's log lines. `Runtime.hints` is None
+if the client did not request hints, and within predicates, so they then cost nothing.
 
-Trap: a document may come out of several indexes, and is covered when one of them has the field.
+Note: several indexes may return the same document. A field is covered if any of them contains it.
 """
 
 from dataclasses import replace
@@ -29,37 +29,37 @@ HINTED_METHODS = FULL_READ_METHODS | SCAN_METHODS
 COLLECTIONS = frozenset(
     ("AccessProvider", "Collection", "Credential", "Database", "Function", "Key", "Role", "Token")
 )
-SMALL_TAKE_MAX = 99  # elements: a set that is cut to so few is not worth a hint
-REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # and never needed: a reference has them
+SMALL_TAKE_MAX = 99  # A set that `take` limits to this many elements gets no hint.
+REFERENCE_FIELDS = frozenset(("id", "coll", "name"))  # Available without reading the document.
 DOCS_URL = "https://docs.fauna.com/performance_hint/"
 
 
 class IndexCallSite(msgspec.Struct, frozen=True):
-    """Which call made an index set: the name of the collection as it was called, and where."""
+    """The call that created an index set: the collection name as written, and its location."""
 
     collection: str
     site: Site
 
 
 class Hints:
-    """The hints of one query, in the order in which they were met."""
+    """The hints of one query, in the order in which they occurred."""
 
     __slots__ = ("_hints", "_returned", "_sources")
 
     def __init__(self) -> None:
         self._hints: dict[tuple[str, Site], None] = {}
         self._sources: dict[tuple[int, int | str], list[IndexSet]] = {}
-        self._returned: dict[int, tuple[Doc, IndexSet]] = {}  # by identity: the very value
+        self._returned: dict[int, tuple[Doc, IndexSet]] = {}  # Keyed by `id(doc)`.
 
     def lines(self) -> tuple[LogLine, ...]:
-        """Return the hints as the summary has them."""
+        """Return the hints as lines for the response's `summary`."""
         return tuple(
             LogLine(text, span, long=True, source=source, severity="performance_hint")
             for text, (source, span) in self._hints
         )
 
     def on_call(self, this: Any, name: str, site: Site) -> None:
-        """A method of `CALLS` is called on `this`."""
+        """Record a call of one of the `HINTED_METHODS` on `this`."""
         if isinstance(this, SetValue):
             if name in FULL_READ_METHODS and _reads_database(this):
                 self._add("full_set_read", f"Using {name}() causes the full set to be read.", site)
@@ -70,14 +70,14 @@ class Hints:
             self._add("collection_scan", text, site)
 
     def with_call_site(self, this: Any, value: Any, site: Site) -> Any:
-        """Return what a method gave; an index set remembers the call that made it."""
+        """Return a method's result. If it is an index set, attach the call that created it."""
         if type(value) is IndexSet and type(this) is Collection:
             return replace(value, origin=IndexCallSite(this.name, site))
         return value
 
     def on_index_result(self, source: IndexSet, doc: Doc) -> None:
-        """An index gave a document."""
-        if source.origin is None:  # out of a cursor: its place is not in this text
+        """Record that an index returned `doc`."""
+        if source.origin is None:  # Decoded from a cursor, so it has no location in this query.
             return
         self._returned[id(doc)] = doc, source
         sources = self._sources.setdefault(doc.key, [])
@@ -85,7 +85,7 @@ class Hints:
             sources.append(source)
 
     def on_field_read(self, rt: Runtime, doc: Doc, name: str, site: Site) -> None:
-        """A field of a document is read."""
+        """Record a read of one field of a document."""
         sources = self._sources.get(doc.key)
         if not sources or name in REFERENCE_FIELDS or name in computed_field_names(rt, doc.coll):
             return
@@ -99,7 +99,7 @@ class Hints:
         self._add("non_covered_document_read", text, site)
 
     def on_document_read(self, doc: Doc) -> None:
-        """All fields of a document are read."""
+        """Record a read of all fields of a document."""
         found = self._returned.get(id(doc))
         if found is not None:
             origin = found[1].origin

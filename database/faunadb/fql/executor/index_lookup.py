@@ -1,7 +1,9 @@
-"""What `Coll.byName(terms.., {from, to})` asks for: terms and a range in the index's order.
+"""Construction of the sets for `Coll.byName(terms..., {from, to})` and `Coll.all({from, to})`.
 
-Trap: with exactly one value an array as bound is one value that is an array; with several it is
-a prefix of the values (schema.md §3).
+The arguments are validated and converted to stored terms and range bounds. Nothing is read yet.
+
+Note: if an index has exactly one value, an array bound is a single value that is an array. If it
+has several values, an array bound is a prefix of them.
 """
 
 from collections.abc import Sequence
@@ -22,7 +24,7 @@ from faunadb.model.values import LONG_MAX, LONG_MIN
 def index_call(
     rt: Runtime, coll: CollectionDefinition, index: IndexDefinition, args: Sequence[Any]
 ) -> IndexSet:
-    """Return the set of documents with these terms; nothing is read yet."""
+    """Return the lazy set for an index call. `args` holds the terms and an optional range."""
     term_count = len(index.terms)
     if len(args) not in (term_count, term_count + 1):
         raise wrong_arity((term_count, term_count + 1), len(args))
@@ -61,7 +63,7 @@ def index_call(
 
 
 class IndexMethod:
-    """`Coll.byName` read without a call."""
+    """An index as a callable value: `Coll.byName` without the call."""
 
     __slots__ = ("coll", "index")
 
@@ -86,7 +88,7 @@ class IndexMethod:
 
 
 def index_method(rt: Runtime, coll_id: int, name: str) -> IndexMethod | None:
-    """Return the index of that name as a function."""
+    """Return a collection's index as a callable, or None if it has no index of that name."""
     coll = rt.schema.collections.get(coll_id)
     index = None if coll is None else coll.index(name)
     return None if coll is None or index is None else IndexMethod(coll, index)
@@ -96,13 +98,13 @@ _OPEN = object()
 
 
 def authorize_list(rt: Runtime, coll: int) -> None:
-    """Raise `permission_denied` unless the caller may read something of a collection."""
+    """Raise `permission_denied` unless the caller may read some documents of the collection."""
     if not may_list(rt, coll):
         raise permission_denied(collection_name(rt, coll))
 
 
 def parse_range(value: Any) -> tuple[Any, Any]:
-    """Take `{from, to}` apart; a missing end is `_OPEN`."""
+    """Return the two ends of `{from, to}`. A missing end is `_OPEN`."""
     if type(value) is not dict or not value.keys() & {"from", "to"}:
         raise invalid_argument(
             "range",
@@ -112,13 +114,14 @@ def parse_range(value: Any) -> tuple[Any, Any]:
 
 
 def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bound | None:
-    """Return one end of an index range; raises `invalid_argument`."""
+    """Convert the "from" or "to" end of an index range. Raises `invalid_argument`."""
     if not index.values:
         doc_id = document_bound(rt, end, value)
         return None if doc_id is None else Bound((), doc_id)
     items = value if type(value) is list else [value]
     if type(value) is list and len(index.values) == 1:
-        items = [[*value, None] if end == "to" else value]  # null is last: all that begin so
+        # Null sorts last, so appending it includes every array that starts with this prefix.
+        items = [[*value, None] if end == "to" else value]
     if len(items) > len(index.values):
         raise invalid_argument(
             "range", f"The field `{end}` can have at most {len(index.values)} values"
@@ -141,7 +144,7 @@ def index_bound(rt: Runtime, index: IndexDefinition, end: str, value: Any) -> Bo
 
 
 def _covered_id(value: Any) -> int:
-    """Return the bound of a covered `.id`; null is below all of them, what is no id above."""
+    """Convert a bound on `.id`. Null sorts before all IDs, and any other non-ID after them."""
     if value is None:
         return LONG_MIN
     found = value.id if type(value) is Doc else coerce_id(value)
@@ -149,10 +152,10 @@ def _covered_id(value: Any) -> int:
 
 
 def document_bound(rt: Runtime, end: str, value: Any) -> int | None:
-    """Return the id that bounds a range over documents."""
+    """Convert a document or an ID to a bound on document IDs. Raises `invalid_argument`."""
     if type(value) is Doc:
         if value.name is not None and not value.id:
-            lookup(rt, value)  # a definition has its number from its name
+            lookup(rt, value)  # Resolves the definition's name to its ID.
         return value.id
     doc_id = coerce_id(value)
     if doc_id is MISMATCH:
@@ -162,7 +165,7 @@ def document_bound(rt: Runtime, end: str, value: Any) -> int | None:
 
 
 def all_documents(rt: Runtime, coll: int, bounds: Any = _OPEN) -> AllSet:
-    """Return `Coll.all()` or `Coll.all({from, to})`."""
+    """Return the set for `Coll.all()` or `Coll.all({from, to})`."""
     lower = upper = None
     if bounds is not _OPEN:
         start, end = parse_range(bounds)

@@ -1,10 +1,11 @@
-"""From a runtime value to the tree that an encoder writes (`result.py`).
+"""Conversion of a runtime value to the result tree that is encoded (`wire/result.py`).
 
-Documents are expanded once: inside of a document they stay references. Sets become their first
-page; inside documents, or more than `SETS_DEEP_MAX` deep, a token (FQL.md §2).
+Documents are expanded one level deep: a document inside a document stays a reference. A set becomes
+its first page. Inside a document, or nested in `SET_DEPTH_MAX` other sets, it becomes a cursor
+instead.
 
-Trap: this reads (pages, computed fields, documents), so it belongs to the evaluation and its
-budget, and its errors are the query's.
+Note: materializing reads pages, documents and computed fields. It is therefore part of the
+evaluation: it uses the query's budget, and its errors are the query's errors.
 """
 
 from typing import Any
@@ -46,7 +47,7 @@ _PLAIN = frozenset(
 def materialize(
     rt: Runtime, value: Any, set_depth: int = 0, *, in_document: bool = False
 ) -> Result:
-    """Return the result tree; `in_document` is true within a document."""
+    """Return the result tree for `value`. `set_depth` counts the sets that enclose it."""
     kind = type(value)
     if kind is str and len(value) > 64:
         rt.charge(len(value) >> 6)

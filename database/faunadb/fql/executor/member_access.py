@@ -1,10 +1,10 @@
-"""What `value.name`, `value.name(..)`, `value[key]` and `f(..)` mean for each kind of value.
+"""Resolution of globals, `value.name`, `value.name(...)` and `value[key]` for each value type.
 
-Order for a name: built-in methods and fields of the type, then what the value itself holds
-(fields of objects and documents, indexes of collections). A missing field is null, a missing
-method is an error (functions.yaml, missing members).
+A name resolves first to the built-in methods and fields of the type, and then to the value's own
+members: the fields of an object or document, or the indexes of a collection. A missing field is
+null. A missing method is an error.
 
-Trap: objects have no methods at all, so that any key can be used.
+Note: objects have no methods, so that every key is available for data.
 """
 
 from collections.abc import Sequence
@@ -55,7 +55,7 @@ SCHEMA_MODULE = Module("FQL.Schema")
 
 
 def global_value(rt: Runtime, name: str) -> Any:
-    """Look a name up that no binding has: built-ins, collections, functions; or `UNBOUND`."""
+    """Resolve a global name to a built-in, a collection or a function, or return `UNBOUND`."""
     module = MODULES.get("Credential" if name == "Credentials" else name)
     if module is not None:
         return module
@@ -78,7 +78,7 @@ def unbound_variable(name: str) -> QueryError:
 
 
 def find_method(this: Any, name: str) -> Method | None:
-    """Return the built-in method of a value, None when it has none of that name."""
+    """Return the built-in method `name` of a value, or None."""
     kind = type(this)
     if kind is Module:
         table = STATICS.get(this.name)
@@ -98,7 +98,7 @@ def find_method(this: Any, name: str) -> Method | None:
 
 
 def get_member(rt: Runtime, this: Any, name: str) -> Any:
-    """Return `this.name`; null when there is nothing."""
+    """Return `this.name`, or null if there is no such member."""
     kind = type(this)
     if kind is dict:
         return this.get(name)
@@ -127,17 +127,17 @@ def get_member(rt: Runtime, this: Any, name: str) -> Any:
 
 
 def is_missing_method(rt: Runtime, this: Any, name: str) -> bool:
-    """Return whether `.name?.(…)` finds null where the function should be."""
+    """Return whether `this.name?.(...)` short-circuits because `this.name` is null."""
     if this is None or find_method(this, name) is not None:
         return False
     try:
         return get_member(rt, this, name) is None
     except QueryError:
-        return False  # the call itself says it, at the right place
+        return False  # The call raises the error again, with the right location.
 
 
 def fql_member(name: str) -> Any:
-    """Return a static global by its full name, `FQL.Math`."""
+    """Return the global that `FQL.<name>` refers to, such as `FQL.Math`, or `UNBOUND`."""
     if name == "Schema":
         return SCHEMA_MODULE
     if name == "FQL":
@@ -147,7 +147,7 @@ def fql_member(name: str) -> Any:
 
 
 def resolve_callee(rt: Runtime, this: Any, name: str) -> Any:
-    """Return what `this.name(…)` calls; it must be there before an argument is looked at."""
+    """Return the function that `this.name(...)` calls. Runs before the arguments are evaluated."""
     method = find_method(this, name)
     kind = type(this)
     if method is not None:
@@ -174,7 +174,7 @@ def resolve_callee(rt: Runtime, this: Any, name: str) -> Any:
 
 
 def _bind_document_method(rt: Runtime, this: Doc, method: Method) -> BoundMethod:
-    """Bind a method; a document that is not there for the caller has only `exists`."""
+    """Bind a method to a document. A missing or unreadable document supports only `exists`."""
     if method.name != "exists":
         rt.require_effect(READ, "Reading a field")
         read_existing(rt, this, method.name)
@@ -185,7 +185,7 @@ SUBSCRIPTABLE = frozenset({type(None), list, str, dict, Doc})
 
 
 def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
-    """Return `this[key]`. Errors count the arguments, as those of variadic functions do."""
+    """Return `this[key]`. As for variadic functions, errors number the argument (`key0`)."""
     if this is None:
         raise null_access("[]")
     kind = type(this)
@@ -213,12 +213,12 @@ def get_index(rt: Runtime, this: Any, args: Sequence[Any]) -> Any:
 
 
 def is_null(rt: Runtime, value: Any) -> bool:
-    """Return whether `??` and `?.` look past a value."""
+    """Return whether `??` and `?.` treat a value as null, as they do a missing document."""
     return value is None or (type(value) is Doc and read(rt, value) is None)
 
 
 def null_has_member(value: Doc | None, name: str, *, called: bool) -> bool:
-    """Return whether null, or a document that need not be there, has a member: `?.` goes on."""
+    """Return whether `name` exists even on null or a missing document, so that `?.` proceeds."""
     if value is None:
         return name == "toString"
     return name == "exists" or (
@@ -227,7 +227,7 @@ def null_has_member(value: Doc | None, name: str, *, called: bool) -> bool:
 
 
 def null_has_key(value: Doc | None, args: Sequence[Any]) -> bool:
-    """Return whether `value?.[key]` gives what a document has that need not be there."""
+    """Return whether `value?.[key]` names a member that exists even on a missing document."""
     if value is None or len(args) != 1 or type(args[0]) is not str:
         return False
     return null_has_member(value, args[0], called=False)

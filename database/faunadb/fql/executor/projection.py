@@ -1,7 +1,10 @@
-"""What `value { a, b: .c }` gives for each kind of value.
+"""Projection, `value { a, b: .c }`, for each value type.
 
-Traps: null and scalars pass through unchanged, but not as elements. Those of arrays and sets are
-mapped, sets lazily: a null or a missing document among them is an error.
+Arrays are projected element by element. Sets and event sources are projected lazily.
+
+Note: as in Fauna, a scalar passes through unchanged, and null or a missing document yields null.
+This does not apply to the elements of an array or set, where null or a missing document is an
+error.
 """
 
 from typing import Any
@@ -20,7 +23,7 @@ from faunadb.fql.runtime.state import (
 
 
 def project(rt: Runtime, value: Any, function: Lambda) -> Any:
-    """Apply a projection."""
+    """Apply a projection. `function` builds the projected object from one value."""
     kind = type(value)
     if kind is dict or kind is Module or kind is Collection:
         return rt.call(function, (value,))

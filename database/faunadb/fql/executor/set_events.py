@@ -1,17 +1,21 @@
-"""What did a transaction do to a set that is followed? One event a document, or none.
+"""Computation of the event that a write produces for an event source.
 
-The document is looked at before and after the transaction, each with a `Runtime` at that time:
-is it in the set, may the caller read it, does it pass every `where`?
+A transaction produces at most one event per document. The document is evaluated before and after
+the transaction, each time with a `Runtime` at that timestamp. It is a member of the set if it is in
+the base set, the caller may read it, and it passes every `where`.
 
-    before  after
-    no      yes     add       with what it is now
-    yes     yes     update    with what it is now
-    yes     no      remove    with what it was just before
+    member before   member after   event    data
+    no              yes            add      the new version
+    yes             yes            update   the new version
+    yes             no             remove   the previous version
 
-A source is a base (all, an index, a document) under layers of `where` and `map`. Fields that are
-watched (`eventsOn`) are asked of the base: one is there (add), all were (remove), one differs.
+An event source is a base set (`all()`, an index or one document) wrapped in `where` and `map`
+layers. Fields that `eventsOn` watches are read from the base document. A document that enters the
+base set must have at least one of them, a document that leaves it must have had all of them, and an
+update must change at least one.
 
-Trap: losing the right to read is leaving the set; what was readable before is shown once more.
+Note: losing read access counts as leaving the set. The `remove` event shows the last readable
+version once more.
 """
 
 from collections.abc import Callable
@@ -32,14 +36,18 @@ Layer = WhereSet | MapSet
 
 
 class SetEvent(NamedTuple):
-    """An event: what it did to the set, and what the client is shown."""
+    """An event's type and the data that the client receives."""
 
     kind: EventType
     data: Result
 
 
 class SourceParts(NamedTuple):
-    """A source taken apart. `filters` are the layers up to the last `where`, `projections` those above."""
+    """The components of an event source.
+
+    `filters` holds the layers up to and including the last `where`, and `projections` the `map`
+    layers after it. `fields` holds the watched paths, and is empty if every change counts.
+    """
 
     base: SetValue
     coll: int
@@ -49,7 +57,7 @@ class SourceParts(NamedTuple):
 
 
 def decompose_source(source: EventSource) -> SourceParts:
-    """Take apart a source that `check_source` let through."""
+    """Split an event source that `check_source` has accepted into its components."""
     layers: list[Layer] = []
     base = source.source
     while isinstance(base, WhereSet | MapSet):
@@ -83,14 +91,14 @@ def compute_event(
     after: Runtime,
     in_base: Callable[[Document], bool],
 ) -> SetEvent | None:
-    """Return what the transaction at `after`'s time did to the set by writing this document.
+    """Return the event for a document that the transaction at the time of `after` wrote, or None.
 
-    `in_base` says whether a version is in the base. Raises `QueryError`, `OverBudget`.
+    `in_base` tests whether a version is in the base set. Raises `QueryError` or `OverBudget`.
     """
     written = after.view.get(parts.coll, doc_id)
     after.charge_bytes_read()
     if written is not None and written.ts != after.view.snapshot_ts:
-        return None  # only an index was filled
+        return None  # An index backfill: the document itself did not change.
     previous = before.view.get(parts.coll, doc_id)
     before.charge_bytes_read()
     old = _readable(before, previous if previous is not None and in_base(previous) else None)
@@ -115,7 +123,7 @@ def _readable(rt: Runtime, document: Document | None) -> Doc | None:
 
 
 def _apply_filters(rt: Runtime, value: Any, filters: tuple[Layer, ...]) -> tuple[bool, Any]:
-    """Return whether a document of the base is in the set, and its value so far."""
+    """Return whether a base document passes all filters, and its value after these layers."""
     if value is None:
         return False, None
     for layer in filters:
@@ -155,7 +163,7 @@ def _watched_fields_changed(
 
 
 def _value_at(rt: Runtime, doc: Doc | None, path: tuple[str | int, ...]) -> Any:
-    """Return the value at a path, None when there is none."""
+    """Return the value at `path`, or None if there is none."""
     if doc is None:
         return None
     value = field_of(rt, doc, str(path[0]))

@@ -1,17 +1,22 @@
-"""Sets: what each consists of, and how its elements are read from a position on.
+"""Lazy sets: their representation, iteration and pagination.
 
-A set is a small frozen tree (`WhereSet(AllSet(1024), f)`), which a cursor can carry; reading
-never changes it. `elements(rt, after)` begins behind a position that an earlier run gave:
+A set is a small immutable tree, such as `WhereSet(AllSet(1024), f)`, which a cursor can store.
+`elements(rt, after)` yields (element, position) pairs and resumes after a position from an earlier
+iteration. The form of a position depends on the set:
 
-    all()              document id                 array, sequence, order, distinct   offset
-    index              [values, id]                where, map                         their source's
-    flatMap            [outer, inner]              concat                             [side, inner]
-    take               [taken, inner]              drop                               inner
+    all()                              document ID
+    index                              [values, document ID]
+    array, sequence, order, distinct   offset
+    where, map, drop                   the source's position
+    take                               [elements taken, the source's position]
+    flatMap                            [outer position, inner position]
+    concat                             [0 or 1 for the side, position in that side]
 
-`at` is the snapshot that a set was made under (`at(t) C.all()`), None for "when it is read".
+A set's `at` is the timestamp of the `at(t)` expression in which it was created. None means that it
+uses the snapshot in effect when it is read. `size` is its page size.
 
-Trap: `reverse()` of `all()` and of index sets is not undone by a second one, nor is that of what
-`flatMap` gives for an element (as the original).
+Note: as in Fauna, a second `reverse()` does not undo the first for `all()`, for index sets, or for
+the inner sets of `flatMap`.
 """
 
 from collections.abc import Callable, Iterator
@@ -28,13 +33,13 @@ from faunadb.fql.runtime.errors import invalid_cursor, invalid_effect, too_large
 from faunadb.fql.runtime.state import ELEMENTS_MAX, PAGE_SIZE, READ, Doc, Runtime, SetValue
 from faunadb.model.schema import Bound, IndexDefinition
 
-WHERE_BATCH_MIN = 16  # elements, as the original
+WHERE_BATCH_MIN = 16  # Elements. Gives the same page boundaries as Fauna.
 Elements = Iterator[tuple[Any, Any]]
 
 
 @dataclass(frozen=True, slots=True)
 class AllSet(SetValue):
-    """Documents of one collection by id, `lower` to `upper` inclusive."""
+    """The documents of one collection in ID order, from `lower` to `upper` inclusive."""
 
     tag = "all"
     coll: int
@@ -73,7 +78,7 @@ class AllSet(SetValue):
 
 @dataclass(frozen=True, slots=True)
 class IndexSet(SetValue):
-    """Documents of one index with equal terms, in the index's order."""
+    """The documents that match `terms` in one index, in index order."""
 
     tag = "index"
     coll: int
@@ -84,7 +89,7 @@ class IndexSet(SetValue):
     backward: bool
     at: int | None
     size: int
-    origin: Any = field(default=None, compare=False)  # for `hints`: no part of what the set is
+    origin: Any = field(default=None, compare=False)  # Used only for performance hints.
 
     def elements(self, rt: Runtime, after: Any) -> Elements:
         if rt.effect_limit < READ:
@@ -141,7 +146,7 @@ class ArraySet(SetValue):
 
 @dataclass(frozen=True, slots=True)
 class SingleSet(SetValue):
-    """`Set.single(value)`: unlike an array it can be followed."""
+    """`Set.single(value)`. Unlike an `ArraySet`, it can be an event source."""
 
     tag = "single"
     value: Any
@@ -226,7 +231,7 @@ class FlatMapSet(SetValue):
             outer, inner = position, None
 
     def part(self, rt: Runtime, value: Any) -> SetValue:
-        """Return the set that an element of the source gives."""
+        """Return the inner set for one element of the source."""
         part = call_set_callback(rt, self.function, (value,), self.at)
         if not isinstance(part, SetValue):
             raise add_callback_frame(type_mismatch("Set<Any>", type_name(part)), self.function)
@@ -301,7 +306,7 @@ class DropSet(SetValue):
 
 @dataclass(frozen=True, slots=True)
 class ReverseSet(SetValue):
-    """A set that can only be turned by reading all of it (at most 16,000 elements)."""
+    """The reverse of a set that must be read in full to reverse it (at most 16,000 elements)."""
 
     tag = "reverse"
     source: SetValue
@@ -319,7 +324,7 @@ class ReverseSet(SetValue):
 
 @dataclass(frozen=True, slots=True)
 class DistinctSet(SetValue):
-    """Sorted by the total order, duplicates gone; not turned by `reverse`."""
+    """The distinct elements of a set, sorted by the total order. `reverse` has no effect."""
 
     tag = "distinct"
     source: SetValue
@@ -339,7 +344,7 @@ class DistinctSet(SetValue):
 
 @dataclass(frozen=True, slots=True)
 class OrderSet(SetValue):
-    """Sorted when read; `orderings` are (function or None, descending)."""
+    """A set that is sorted when it is read. Each ordering is (key function or None, descending)."""
 
     tag = "order"
     source: SetValue
@@ -369,7 +374,7 @@ SETS: dict[str, type[SetValue]] = {
 
 
 def read_all(rt: Runtime, source: SetValue, limit: int = ELEMENTS_MAX) -> list[Any]:
-    """Return all elements; raises `value_too_large` beyond `limit`."""
+    """Return all elements. Raises `value_too_large` if there are more than `limit`."""
     items = []
     for item, _ in source.elements(rt, None):
         items.append(item)
@@ -379,7 +384,7 @@ def read_all(rt: Runtime, source: SetValue, limit: int = ELEMENTS_MAX) -> list[A
 
 
 def iterate(rt: Runtime, source: SetValue) -> Iterator[Any]:
-    """Yield all elements, however many."""
+    """Yield all elements, without a limit on their number."""
     for item, _ in source.elements(rt, None):
         rt.charge(1)
         yield item
@@ -389,11 +394,12 @@ Page = tuple[list[Any], Any]
 
 
 def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
-    """Return up to `size` elements and the position behind them, None when none follow.
+    """Return up to `size` elements and the position to resume after, or None at the end of the set.
 
-    What `map` gives is computed for the page alone, not for the element that shows there is more.
-    So nobody looks into the next part of a `concat` or `flatMap` when one ends with the page: the
-    page behind it may be empty (as the original).
+    A `map` function runs only for the elements of the page, not for the lookahead element that
+    shows whether more follow. For the same reason, a page that ends exactly with one part of a
+    `concat` or `flatMap` does not examine the next part. The next page may then be empty, as in
+    Fauna.
     """
     paginate = _PAGINATORS.get(type(source))
     if paginate is not None:
@@ -409,10 +415,11 @@ def page(rt: Runtime, source: SetValue, size: int, after: Any) -> Page:
 
 
 def _paginate_where(rt: Runtime, source: WhereSet, size: int, after: Any) -> Page:
-    """Look at 16 elements, or as many as wanted; then at four times as many, and so on.
+    """Scan the source in batches: first the page size (at least 16), then four times more each
+    time.
 
-    A page that is full at the end of such a step ends there, so that nobody reads a whole
-    collection to learn that nothing follows: the page behind it may be empty (as the original).
+    A page that is full at the end of a batch ends there. This avoids scanning an entire collection
+    only to learn that nothing else matches. The next page may then be empty, as in Fauna.
     """
     items: list[Any] = []
     next_after = None
@@ -488,9 +495,10 @@ _PAGINATORS: dict[type[SetValue], Callable[[Runtime, Any, int, Any], Page]] = {
 
 
 def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
-    """Return a set with the same positions, its order read now where only reading tells it.
+    """Return an equivalent set in which the sorted and reversed parts are read into arrays.
 
-    Otherwise a page that is read at another time would begin elsewhere.
+    Their positions are offsets, which would point to other elements if the next page were sorted
+    again at a later snapshot.
     """
     if isinstance(source, OrderSet | DistinctSet | ReverseSet):
         items = [item for item, _ in source.elements(rt, None)]
@@ -504,7 +512,7 @@ def freeze_order(rt: Runtime, source: SetValue) -> SetValue:
 
 
 def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
-    """Return `fixed` of a set as it was at `at`."""
+    """Return the result of `freeze_order` as of the timestamp `at`."""
     saved, rt.base_at = rt.base_at, at
     try:
         return freeze_order(rt, source)
@@ -515,7 +523,7 @@ def freeze_order_at(rt: Runtime, source: SetValue, at: int) -> SetValue:
 def ordered(
     rt: Runtime, items: list[Any], orderings: tuple[tuple[Any, bool], ...], at: int | None
 ) -> list[Any]:
-    """Sort stably; a bare order() sorts by the value itself."""
+    """Return the items in stable sorted order. Without orderings, sort by the values themselves."""
     rt.charge(len(items) * 8 * (len(orderings) or 1))
     items = list(items)
     for function, descending in reversed(orderings or ((None, False),)):
@@ -529,7 +537,7 @@ def ordered(
 
 
 def distinct(rt: Runtime, items: list[Any]) -> list[Any]:
-    """Keep the first of equal values, by hash and structural equality."""
+    """Return the items without structural duplicates, keeping the first of each."""
     seen: dict[Any, list[Any]] = {}
     unique = []
     for item in items:

@@ -1,13 +1,14 @@
-"""What do the schema files of a database say, and what has been changed beside them?
+"""A database's schema files, and their reconciliation with its active definitions.
 
-Files are kept as they were pushed, comments and all. What FQL changed since then is patched in
-whenever they are read: an item whose definition differs is written anew, one that is gone is cut
-out, one that is new stands at the end of `main.fsl` (schema.md §4).
+Files are stored exactly as they were pushed, including comments. Changes that queries have made
+since then are patched in whenever the files are read: a changed item is printed again, a deleted
+item is removed, and a new item is appended to `main.fsl`.
 
-    Files        name → text
-    Definitions  (system collection, name) → fields
+    Files         file name → text
+    Definitions   (system collection, name) → fields
 
-Trap: definitions are compared by their canonical text, so that spelling alone is no difference.
+Note: definitions are compared by their canonical FSL text, so two notations for the same definition
+are equal.
 """
 
 import re
@@ -28,18 +29,18 @@ from faunadb.fql.syntax.nodes import Span
 from faunadb.model.schema import SystemCollection
 
 MAIN = "main.fsl"
-STAGED = "*staged"  # names what is no file: theirs do not begin with a star
+STAGED = "*staged"  # Holds the staged schema. A file name cannot start with `*`.
 FILES_MAX = 1024
 GENERATED_HEADER = """// The items in this file were created or changed by FQL queries.
 // You can edit this file and push it. Comments are preserved.
-"""  # two lines, as in the original: errors tell lines of such a file
+"""  # Two lines long, so that line numbers in errors match Fauna's.
 KINDS = {
     SystemCollection.COLLECTION: "collection",
     SystemCollection.FUNCTION: "function",
     SystemCollection.ROLE: "role",
     SystemCollection.ACCESS_PROVIDER: "access provider",
 }
-_NAMESPACES = {  # collections and functions share one
+_NAMESPACES = {  # Collections and functions share a namespace.
     SystemCollection.COLLECTION: "collection or function",
     SystemCollection.FUNCTION: "collection or function",
 }
@@ -50,14 +51,14 @@ Definitions = dict[DefinitionKey, Fields]
 
 
 class InvalidSchemaFiles(QueryError):
-    """The files cannot be a schema; the message is drawn already."""
+    """The files are not a valid schema. The message is already rendered for the client."""
 
     def __init__(self, message: str) -> None:
         super().__init__("invalid_schema", message)
 
 
 class Location(msgspec.Struct, frozen=True):
-    """Where an item stands."""
+    """The location of an item in a schema file. Lines and columns start at 1."""
 
     file: str
     span: Span
@@ -69,7 +70,7 @@ class Location(msgspec.Struct, frozen=True):
 
 
 class ParsedSchema(msgspec.Struct, frozen=True):
-    """What files define, and where."""
+    """The definitions in a set of files, with the location and syntax tree of each."""
 
     definitions: Definitions
     locations: dict[DefinitionKey, Location]
@@ -77,7 +78,7 @@ class ParsedSchema(msgspec.Struct, frozen=True):
 
 
 def parse_files(files: Mapping[str, str]) -> ParsedSchema:
-    """Read all files; raises `BadFiles` with every problem of every file."""
+    """Parse all files. Raises `InvalidSchemaFiles` with the errors of every file."""
     parsed = ParsedSchema({}, {}, {})
     seen: dict[tuple[str, str], str] = {}
     problems = []
@@ -115,7 +116,7 @@ def _locate(name: str, text: str, item: Item) -> Location:
 
 
 def live_definitions(rt: Runtime) -> Definitions:
-    """Return what is defined, as the schema language can say it."""
+    """Return the active definitions of the kinds that FSL can express."""
     definitions: Definitions = {}
     for coll in KINDS:
         for document in rt.view.scan(coll):
@@ -125,7 +126,7 @@ def live_definitions(rt: Runtime) -> Definitions:
 
 
 def stored_files(rt: Runtime) -> Files:
-    """Return the files as they were pushed."""
+    """Return the files exactly as they were pushed."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     return {
         str(source.data["name"]): str(source.data["content"])
@@ -135,18 +136,18 @@ def stored_files(rt: Runtime) -> Files:
 
 
 def source_document_ids(rt: Runtime) -> dict[str, int]:
-    """Return the documents of the files by name, and of what is `STAGED`."""
+    """Return the ID of the document that stores each file, and `STAGED`, by name."""
     sources = rt.view.scan(SystemCollection.SCHEMA_SOURCE)
     return {str(source.data["name"]): source.id for source in sources}
 
 
 def current_files(rt: Runtime) -> Files:
-    """Return the files with all that was changed beside them."""
+    """Return the stored files, patched with the changes that queries have made."""
     return patched_files(stored_files(rt), live_definitions(rt))
 
 
 def patched_files(files: Files, live: Definitions) -> Files:
-    """Return `files` changed so that they define exactly what is `live`."""
+    """Return `files`, edited so that they define exactly the definitions in `live`."""
     parsed = parse_files(files)
     patched = dict(files)
     edits = [
@@ -167,7 +168,7 @@ def patched_files(files: Files, live: Definitions) -> Files:
 
 
 def _replacement_text(file: str, location: Location, coll: int, live: Fields | None) -> str:
-    """Return what takes the place of an item; the lines of comment above it stay."""
+    """Return the new text of an item with its leading line comments, or "" if it was deleted."""
     if live is None:
         return ""
     comment = _COMMENTS.match(file, *location.span)
@@ -179,7 +180,7 @@ def _is_same(key: DefinitionKey, desired: Fields, live: Fields | None) -> bool:
 
 
 class Change(msgspec.Struct, frozen=True):
-    """One definition before and after; None is none."""
+    """One definition before and after a change. None means that it does not exist."""
 
     key: DefinitionKey
     before: Fields | None
@@ -187,7 +188,7 @@ class Change(msgspec.Struct, frozen=True):
 
 
 def diff_definitions(live: Definitions, desired: Definitions) -> Iterator[Change]:
-    """Yield what differs, by kind and name."""
+    """Yield the definitions that differ, ordered by kind and name."""
     for key in sorted({*live, *desired}):
         before, after = live.get(key), desired.get(key)
         if (
@@ -199,15 +200,15 @@ def diff_definitions(live: Definitions, desired: Definitions) -> Iterator[Change
 
 
 def _with_explicit_wildcard(fields: Fields) -> Fields:
-    """Say it of a definition that any other field is allowed, where no field says the contrary.
+    """Add the wildcard that a collection without defined fields has implicitly.
 
-    Only collections have fields; for the other kinds it means nothing.
+    The printer ignores `wildcard` in other kinds of definition.
     """
     return fields if fields.get("fields") else {"wildcard": "Any", **fields}
 
 
 def check_file_names(files: Mapping[str, Any]) -> None:
-    """Raise `BadFiles` for names and numbers of files that are not accepted."""
+    """Raise `InvalidSchemaFiles` if a file name is invalid or there are too many files."""
     for name in files:
         if not name.endswith(".fsl") or name.startswith("*"):
             raise InvalidSchemaFiles(f"Invalid filename `{name}`")

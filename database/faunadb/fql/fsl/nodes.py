@@ -1,7 +1,7 @@
-"""What a schema file says: collections, functions, roles and access providers, with places.
+"""The syntax tree of a schema file: collections, functions, roles and access providers.
 
-Bodies are trees for those who check them, and texts for those who store them: the text of any
-node is `source[span]`. An item's `span` begins with the comment directly above it.
+Bodies are held as expression trees. Their source text, which is what a definition stores, is the
+slice of the file at the node's `span`. An item's `span` includes the comment directly above it.
 """
 
 from faunadb.fql.syntax.nodes import Block, Expr, Lambda, Node, ShortLambda, Span, Type
@@ -29,7 +29,7 @@ class ComputedField(Node, frozen=True, gc=False):
 
 
 class IndexedPath(Node, frozen=True, gc=False):
-    """A term or value of an index; terms are never descending."""
+    """A term or value of an index. A term is never descending."""
 
     path: tuple[str | int, ...]
     mva: bool
@@ -56,7 +56,7 @@ class Check(Node, frozen=True, gc=False):
 
 
 class Setting(Node, frozen=True, gc=False):
-    """`history_days 3`, `ttl_days 3`, `document_ttls true`; `name` says which."""
+    """`history_days 3`, `ttl_days 3` or `document_ttls true`. `name` is the keyword."""
 
     name: str
     value: int | bool
@@ -64,7 +64,9 @@ class Setting(Node, frozen=True, gc=False):
 
 
 class Migration(Node, frozen=True, gc=False):
-    """One step, `kind` being its word; `paths` has the source first, then the targets."""
+    """One migration statement. `kind` is its keyword. `paths` holds the source, then the
+    targets.
+    """
 
     kind: str
     paths: tuple[tuple[str | int, ...], ...]
@@ -94,7 +96,9 @@ class Argument(Node, frozen=True, gc=False):
 
 
 class Function(Node, frozen=True, gc=False):
-    """`signature_span` runs from `(` to the `)` or the result's type, `body.span` is the block."""
+    """A function item. `signature_span` runs from `(` to the `)` or to the end of the return
+    type.
+    """
 
     name: Name
     alias: Name | None
@@ -120,7 +124,7 @@ class Privileges(Node, frozen=True, gc=False):
 
 
 class Membership(Node, frozen=True, gc=False):
-    """Of a role in a collection, or of a role in an access provider."""
+    """A `membership` entry of a role, or a `role` entry of an access provider."""
 
     resource: Name
     predicate: Lambda | ShortLambda | None

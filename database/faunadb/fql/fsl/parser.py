@@ -1,12 +1,15 @@
-"""What does a schema file define? The parser of the schema language (schema.md §4).
+"""The parser for the Fauna Schema Language (FSL).
 
-    file := item (sep item)*          item := annotation* (collection | function | role | access)
+    file := item (sep item)*
+    item := annotation* (collection | function | role | access)
 
-Expressions, lambdas, paths and types are those of queries; `Parser` reads them. What can be
-read over is reported together; doubles point at the first definition.
+Expressions, lambdas, paths and types have the same syntax as in queries, and the base class
+`Parser` reads them. Most method docstrings give the grammar production that the method parses.
+Recoverable errors are collected and reported together, with Fauna's messages. An error about a
+duplicate also points to the first definition.
 
-Trap: a member that is followed by `:` or `=` is a field, whatever its name, so that a field
-may be called `index` or `history_days`.
+Note: a collection member that is followed by `:` or `=` is always a field, so a field may be named
+`index` or `history_days`.
 """
 
 import re
@@ -77,7 +80,7 @@ _IDENTIFIER = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 
 
 def parse_schema(text: str) -> tuple[Item, ...]:
-    """Parse one file. Raises `InvalidQuery` with every problem found."""
+    """Parse one file. Raises `InvalidQuery` with every error found."""
     parser = SchemaParser(text)
     items = parser.file()
     for item in items:
@@ -87,7 +90,7 @@ def parse_schema(text: str) -> tuple[Item, ...]:
 
 
 class _DuplicateTracker:
-    """First places of what may stand once, by name ("" for what has none)."""
+    """Reports the second occurrence of a construct that may appear only once per name."""
 
     def __init__(self, parser: Parser) -> None:
         self._parser = parser
@@ -108,7 +111,7 @@ class _DuplicateTracker:
 
 
 class SchemaParser(Parser):
-    """Reads schema items; see `parse_schema`."""
+    """The parser for schema items. Use it through `parse_schema`."""
 
     __slots__ = ()
 
@@ -156,7 +159,9 @@ class SchemaParser(Parser):
         return read(self, start, annotations, seen)
 
     def _comment_start(self) -> int:
-        """Return where the comment directly above the current token begins, else the token."""
+        """Return the offset of the comment directly above the current token, or else of the
+        token.
+        """
         position = self.ends[self.pos - 1] if self.pos else 0
         end = self.starts[self.pos]
         start: int | None = None
@@ -181,7 +186,7 @@ class SchemaParser(Parser):
                 self.report(message or "Annotations are not allowed here", (start, end))
 
     def _name(self) -> Name:
-        """name := identifier | quoted name of the older kind"""
+        """name := identifier | quoted legacy name"""
         pos = self.pos
         if self.kinds[pos] != "string":
             return Name(self.identifier(), self.span(pos))
@@ -192,13 +197,13 @@ class SchemaParser(Parser):
         return Name(text, self.span(pos))
 
     def _require_name(self) -> Name:
-        """name, behind a word that would also be a member without one"""
+        """Parse the name that must follow the preceding keyword."""
         if self.kinds[self.pos] not in NAMES and self.kinds[self.pos] != "string":
             self.reject("Missing required name", self.span(self.pos - 1))
         return self._name()
 
     def _require_value(self) -> None:
-        """Refuse an item or member that ends before its value."""
+        """Reject an item or member that ends before its value."""
         pos = self.pos
         if pos in self.newlines or self.kinds[pos] in ("}", ";", "end"):
             start = pos - 1
@@ -207,7 +212,7 @@ class SchemaParser(Parser):
             self.reject("Missing required value", (self.starts[start], self.ends[pos - 1]))
 
     def _forbid_name(self) -> None:
-        """Refuse a name behind a word whose member has none, and read on behind it."""
+        """Report and skip a name after a keyword that takes none."""
         pos = self.pos
         quoted = self.kinds[pos] == "string" and _QUOTED_NAME.fullmatch(str(self.values[pos]))
         if pos not in self.newlines and (self.kinds[pos] == "identifier" or quoted):
@@ -217,9 +222,10 @@ class SchemaParser(Parser):
     def _members(
         self, read: Callable[[], None], what: str = "a block", *, on_one_line: bool = False
     ) -> Span:
-        """block := "{" [member (sep member)*] "}"; returns the place of the block
+        """block := "{" [member (sep member)*] "}"
 
-        Members whose end is plain may stand `on_one_line`, without a separator.
+        Calls `read` for each member and returns the span of the block. With `on_one_line`, members
+        need no separator.
         """
         if self.kinds[self.pos] != "{":
             self._require_value()
@@ -317,7 +323,7 @@ class SchemaParser(Parser):
         return ComputedField(name, found, body, (start, self.ends[self.pos - 1]))
 
     def _as_lambda(self, value: Expr, what: str, annotation: str = "") -> Lambda | ShortLambda:
-        """Return the lambda that `value` is, in parentheses or not; refuse anything else."""
+        """Return `value` as a lambda, removing its parentheses. Reject any other expression."""
         if isinstance(value, Tuple) and len(value.elements) == 1:
             value = value.elements[0]
         if not isinstance(value, Lambda | ShortLambda):
@@ -437,7 +443,7 @@ class SchemaParser(Parser):
         return Migrations(tuple(steps), (self.starts[pos], end))
 
     def _migration(self) -> Migration:
-        """migration := word path ["->" path,..] | "backfill" path "=" expr | "add_wildcard" """
+        """migration := keyword path ["->" path,..] | "backfill" path "=" expr | "add_wildcard" """
         pos = self.pos
         kind = self.identifier()
         if kind not in _MIGRATIONS:
@@ -531,7 +537,10 @@ class SchemaParser(Parser):
         return found, variadic
 
     def _check_signature(self, arguments: list[Argument], result: Type | None, end: Span) -> None:
-        """The first argument says whether all have types, and the result; `end` is the `)`."""
+        """Check that argument names are unique and that types are given everywhere or nowhere.
+
+        The first argument determines whether types are expected. `end` is the span of the `)`.
+        """
         names: dict[str, Span] = {}
         for one in arguments:
             first = names.setdefault(one.name.text, one.name.span)
@@ -670,7 +679,7 @@ class SchemaParser(Parser):
 
 
 def _block_comment_end(text: str, start: int) -> int:
-    """Return where a comment that the lexer accepted ends, its line included."""
+    """Return the offset after a valid block comment and the blank rest of its line."""
     depth, position = 0, start
     while True:
         if text.startswith("/*", position):

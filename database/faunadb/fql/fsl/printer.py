@@ -1,10 +1,10 @@
-"""How is a definition written in a schema file? The way back from `fsl_fields`.
+"""Printing of definitions as FSL, the inverse of `to_definition`.
 
-The text is canonical: definitions that mean the same, however they were written down, have equal
-texts. Bodies keep theirs.
+The output is canonical: equivalent definitions print the same text, however they were written. The
+bodies of functions, predicates and computed fields keep their source text.
 
-Trap: FQL lets a path be written without its dot and a list of one as the one itself; here they
-are all the same.
+Note: FQL accepts a path without its leading dot, and a single item in place of a one-element array.
+Both forms print identically.
 """
 
 from collections.abc import Iterator
@@ -21,7 +21,9 @@ from faunadb.model.values import LONG_MAX
 
 
 def print_definition(coll: int, fields: Fields) -> str:
-    """Return the item that defines this, without a newline at its end."""
+    """Return the FSL item for a document of the system collection `coll`, without a final
+    newline.
+    """
     if coll == SystemCollection.COLLECTION:
         return _collection(fields)
     if coll == SystemCollection.FUNCTION:
@@ -32,7 +34,7 @@ def print_definition(coll: int, fields: Fields) -> str:
 
 
 def _members(fields: Fields) -> Iterator[str]:
-    """Yield what a collection has, each as a line or lines of a file, in the original's order."""
+    """Yield the text of each member of a collection, in the same order as Fauna's output."""
     for name, field in (fields.get("fields") or {}).items():
         yield _field(name, field)
     for name, field in (fields.get("computed_fields") or {}).items():
@@ -83,6 +85,7 @@ def _indented(text: str) -> str:
 
 
 def name_text(name: str) -> str:
+    """Return a name as FSL writes it, in quotes unless it is an identifier."""
     return name if is_identifier(name) else f"'{name}'"
 
 
@@ -113,7 +116,7 @@ def _index(name: str, index: Fields) -> str:
 
 
 def print_index_paths(items: list[Any]) -> str:
-    """Return the terms or values of an index."""
+    """Return the terms or values of an index as an FSL array."""
     return f"[{', '.join(map(_indexed, items))}]"
 
 
@@ -132,7 +135,7 @@ def _constraint(item: Fields) -> str:
 
 
 def _in_parentheses(body: str) -> str:
-    """Return a lambda as a check or predicate wants it; a short one has its parentheses."""
+    """Parenthesize a lambda for a check or predicate. A short lambda already has parentheses."""
     return f"({body})" if isinstance(parse_lambda(body), Lambda) else body
 
 
@@ -168,7 +171,7 @@ def _signature(names: list[str], variadic: str | None, signature: str | None) ->
 
 
 def role_members(fields: Fields) -> dict[str, str]:
-    """Return what a role has, by name: privileges on and membership of resources."""
+    """Return the FSL text of each `privileges` and `membership` entry of a role, by label."""
     members = {}
     for item in as_object_list(fields.get("privileges")):
         lines = [
@@ -206,7 +209,7 @@ def _access_provider(fields: Fields) -> str:
 
 
 def provider_roles(fields: Fields) -> list[Any]:
-    """Return the roles of an access provider, each as an object."""
+    """Return the roles of an access provider, each normalized to an object with a `role` key."""
     roles = _list(fields.get("roles") or [])
     return [{"role": one} if isinstance(one, str) else one for one in roles]
 

@@ -1,9 +1,9 @@
-"""Which definition does an item of a schema file ask for? From its tree to a document's fields.
+"""Conversion of an FSL item's syntax tree to the fields of a definition document.
 
-The fields are those that `Collection.create` and its kin take (schema.md §2, §4); bodies are the
-text of the file, types and values are written anew. `fsl_write` is the way back.
+The fields are those that `Collection.create`, `Role.create` and so on accept. Bodies are copied
+from the file's text. Types and values are printed from their trees. `printer` is the inverse.
 
-Trap: a short lambda is stored with its parentheses, which are no part of its node.
+Note: a short lambda is stored with its parentheses, although its node does not include them.
 """
 
 from typing import Any, assert_never
@@ -36,7 +36,7 @@ Fields = dict[str, Any]
 
 
 def item_to_definition(item: Item, text: str) -> tuple[int, Fields]:
-    """Return the system collection and the fields of an item of the file `text`."""
+    """Return (system collection, fields) for an item that was parsed from `text`."""
     converter = _ItemConverter(text)
     match item:
         case Collection():
@@ -51,7 +51,7 @@ def item_to_definition(item: Item, text: str) -> tuple[int, Fields]:
 
 
 def path_text(path: tuple[str | int, ...]) -> str:
-    """Return a path as definitions have it: `.a["b c"][0]`."""
+    """Format a path as definitions store it, such as `.a["b c"][0]`."""
     parts = []
     for part in path:
         if isinstance(part, int):
@@ -63,7 +63,7 @@ def path_text(path: tuple[str | int, ...]) -> str:
 
 
 def split_path(text: str) -> tuple[str | int, ...]:
-    """Read `.a.b`, and `a` for `.a`; raises `InvalidQuery`."""
+    """Parse a path such as `.a.b`. The leading dot is optional. Raises `InvalidQuery`."""
     return parse_path(text if text[:1] in (".", "[") else f".{text}")
 
 

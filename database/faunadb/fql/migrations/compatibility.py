@@ -1,7 +1,8 @@
-"""What keeps a definition from following from the live one? Each difference, with a way out.
+"""Error messages for a submitted schema that its migrations do not connect to the live schema.
 
-Asked only when `shapes.is_compatible` said no. `rewound` is the new definition before its
-migrations, `live` what documents have now.
+This runs only after `shapes.is_compatible` has failed. It reports each difference, with a suggested
+fix where there is one. `rewound` is the submitted schema with its migrations undone, and `live` is
+the schema that the documents have now.
 """
 
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ from faunadb.model.field_types import contains
 
 
 def explain_incompatibility(rewound: Shape, live: Shape) -> list[Problem]:
-    """Return at least one problem."""
+    """Return the differences between the two shapes. The list is never empty."""
     found = [
         *_live_field_problems(rewound, live),
         *_new_field_problems(rewound, live),
@@ -67,7 +68,7 @@ def _new_field_problems(rewound: Shape, live: Shape) -> Iterator[Problem]:
 
 
 def _missing_add_problem(name: str, field: Field) -> Problem:
-    """Say which field has no `add`: the only one in an object that others were added to."""
+    """Report a field that lacks an `add`. If only one of its nested fields does, name that one."""
     message = "Provide an `add` migration for this field"
     if not field.is_required:
         hint = Suggestion(message, steps=(f"add .{name}",))
@@ -104,7 +105,7 @@ def _wildcard_problems(rewound: Shape, live: Shape) -> Iterator[Problem]:
 
 
 def _missing_wildcard_problem(first: str, live: Wildcard) -> Problem:
-    """Say how to keep what a wildcard has let in; `first` is a defined field."""
+    """Report a removed wildcard. Suggested text is inserted before the field named `first`."""
     at, declaration = ("fields", first), "*: Any\n"
     if live is Wildcard.IMPLICIT:
         message = (

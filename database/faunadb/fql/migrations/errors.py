@@ -1,8 +1,8 @@
-"""Why does a definition not follow from the one before, and how is that said?
+"""Migration errors and their rendering.
 
-A problem points into the definition, not into a text: definitions come from queries and from
-files. `Incompatible` says its problems as a query is told them; a push of files draws them again
-over its own text (`render`).
+A definition can come from a query or from a file, so a `Problem` points to a part of the definition
+rather than to an offset in a text. The message of a `MigrationError` is written for a query. A push
+of schema files renders the same problems against the file's text with `MigrationError.render`.
 """
 
 import re
@@ -20,15 +20,23 @@ from faunadb.fql.syntax.parser import parse_schema_type
 from faunadb.model.migration_steps import FieldPath
 
 Pointer = tuple[str | int, ...]
-"""("fields", name, ..), ("types", name, ..), ("migrations", number), ("paths", number) for its
-first path, or () for the collection."""
+"""A part of a collection definition.
+
+    ("fields", name, ...)    the name of a field, which may be nested
+    ("types", name, ...)     the type of that field
+    ("migrations", number)   a migration statement
+    ("paths", number)        the first path in that statement
+    ()                       the collection itself
+"""
 _PATH = re.compile(r"""\.(?:[^\s,="']|"[^"]*"|'[^']*')+""")
 
 
 class Suggestion(msgspec.Struct, frozen=True):
-    """`text` goes behind what `at` points to, or `before` it; None only points, "" takes it away.
+    """A hint attached to a problem, usually with an edit that would fix it.
 
-    With `steps` these lines are to be migrations: in the block of them, or in a new one there.
+    `text` is inserted after the part that `at` points to, or in front of it if `before` is true.
+    None only highlights the part, and "" removes it. `steps` holds migration statements to append
+    to the `migrations` block. If there is no such block, one is inserted at `at`.
     """
 
     message: str
@@ -39,15 +47,18 @@ class Suggestion(msgspec.Struct, frozen=True):
 
 
 class Problem(msgspec.Struct, frozen=True):
+    """One migration error and the part of the definition that it concerns."""
+
     message: str
     at: Pointer = ()
     suggestions: tuple[Suggestion, ...] = ()
 
 
 class MigrationError(QueryError):
-    """A definition does not fit the documents of its collection, or its migrations no sense.
+    """A collection's migrations are invalid, or do not lead from its live schema to the new one.
 
-    What a query defined has no text to point into, but for the signatures of its fields.
+    A definition from a query has no source file, so the message shows excerpts of field signatures
+    only.
     """
 
     def __init__(self, definition: Mapping[str, Any], problems: Iterable[Problem]) -> None:
@@ -60,7 +71,7 @@ class MigrationError(QueryError):
         super().__init__("invalid_schema", text)
 
     def render(self, item: Collection, source: SourceText) -> str:
-        """Return all problems as they look in the text that `item` was read from."""
+        """Render all problems against the file from which `item` was parsed."""
         assert source.text is not None
         return "\n".join(
             render_diagnostic(_diagnostic(problem, item, source.text), source)
@@ -101,7 +112,7 @@ def _hint(suggestion: Suggestion, item: Collection, text: str) -> Hint:
     steps = "\n    ".join(suggestion.steps)
     for member in item.members:
         if isinstance(member, Migrations):
-            end = member.span[1] - 1  # before the brace
+            end = member.span[1] - 1  # Just before the closing brace.
             return Hint(suggestion.message, (end, end), f"  {steps}\n")
     start, end = _span(suggestion.at, item, text)
     offset = start if suggestion.at else end - 1
@@ -109,7 +120,7 @@ def _hint(suggestion: Suggestion, item: Collection, text: str) -> Hint:
 
 
 def _edit_span(span: Span, suggestion: Suggestion) -> Span:
-    """Return where a text is to be put, or what is to be taken away or looked at."""
+    """Return the insertion point of a suggestion, or else the span to remove or highlight."""
     offset = span[0] if suggestion.before else span[1]
     return (offset, offset) if suggestion.text else span
 
@@ -133,7 +144,7 @@ def _span(at: Pointer, item: Collection, text: str) -> Span:
 
 
 def _first_path(text: str, step: Span) -> Span:
-    """Return where the first path of a migration is, itself when it has none."""
+    """Return the span of a statement's first path, or of the statement if it has no path."""
     found = _PATH.search(text, *step)
     return found.span() if found else step
 
@@ -168,5 +179,5 @@ def _object_field(node: Type, name: str) -> tuple[Span, Type] | None:
 
 
 def format_path(path: FieldPath) -> str:
-    """Return a path as errors name it."""
+    """Format a path for an error message, such as `.a.b`."""
     return "".join(f".{name}" for name in path)

@@ -1,12 +1,13 @@
-"""How do the documents of a collection become those of its new definition? `planned` says.
+"""Planning of the steps that migrate a collection's documents to a new definition.
 
-Without documents nothing has to be done, but the migrations must make sense. With documents a
-change of fields needs them, except one that keeps every old value valid. Those that were done
-before may stay in the list: what is new begins behind the longest beginning of the new list
-that is an end of the old one.
+A collection without documents needs no steps, but its migrations must still be valid. With
+documents, a change of fields requires migrations unless every existing value stays valid.
 
-Values (backfills, and defaults of fields that are added) are computed here, once for all
-documents, with nobody's rights; they may observe (`Time.now()`), not read.
+Statements that were already applied may stay in the list. The new statements start after the
+longest prefix of the new list that is a suffix of the old list.
+
+Backfill values and the defaults of added fields are evaluated here, once for all documents. They
+may call `Time.now()` but may not read.
 """
 
 from collections.abc import Mapping, Sequence
@@ -41,9 +42,9 @@ Definition = Mapping[str, Any]
 def plan_migration(
     rt: Runtime, after: Definition, before: Definition | None, *, has_documents: bool
 ) -> tuple[Step, ...]:
-    """Return the steps from `before` to `after`.
+    """Return the steps that lead from the definition `before` (None if it is new) to `after`.
 
-    Raises `Incompatible`, or `constraint_failure` for a value that does not fit.
+    Raises `MigrationError`, or `invalid_schema` if a backfill or default value has the wrong type.
     """
     statements = parse_statements(after)
     resolve_collection = collection_resolver(rt)
@@ -66,14 +67,14 @@ def plan_migration(
 
 
 def summarize_migration(rt: Runtime, after: Definition, before: Definition) -> list[StepSummary]:
-    """Return for people what the new migrations do, as far as they make sense."""
+    """Describe the new migration statements for a schema diff, without raising their errors."""
     rewinder = Rewinder(build_shape(collection_resolver(rt), after))
     rewinder.rewind(_unapplied(parse_statements(after), parse_statements(before)))
     return rewinder.summaries
 
 
 def parse_statements(definition: Definition) -> list[Statement]:
-    """Return the migrations of a definition whose types and paths were checked."""
+    """Return the migration statements of a definition that `check_collection` has accepted."""
     found = []
     for number, migration in enumerate(definition.get("migrations") or ()):
         ((kind, parts),) = migration.items()
@@ -87,14 +88,14 @@ def parse_statements(definition: Definition) -> list[Statement]:
 
 
 def parse_field_path(text: str) -> FieldPath:
-    """Read the path of a field; raises `InvalidQuery`."""
+    """Parse a field path whose leading dot is optional. Raises `InvalidQuery`."""
     return tuple(map(str, parse_path(text if text[:1] in (".", "[") else f".{text}")))
 
 
 def _unapplied(
     statements: Sequence[Statement], applied: Sequence[Statement]
 ) -> Sequence[Statement]:
-    """Return the migrations that were not done before."""
+    """Return the statements that have not been applied yet."""
     known = [_unnumbered(statement) for statement in applied]
     for count in range(len(statements), 0, -1):
         if known[-count:] == [_unnumbered(statement) for statement in statements[:count]]:

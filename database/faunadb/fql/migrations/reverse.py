@@ -1,15 +1,17 @@
-"""Which steps lead to a definition? Its migrations, undone one by one from the last to the first.
+"""Validation of migration statements by undoing them, from the last to the first.
 
-Undoing leaves the shape that the live collection must have, and the steps that make its
-documents those of the new definition. What makes no sense is reported, all of it together.
+Undoing the statements on the submitted schema yields the shape that the live schema must have, and
+the steps that transform its documents. All invalid statements are reported together.
 
-    add       a field that is there now was not there, or only below a wildcard
-    backfill  a value for an add or split that stands before it
-    drop      a field that is not there now was there
-    move      what is at the target was at the source
-    split     what is at several targets was at one source
+    add        The field did not exist before, except under a wildcard.
+    backfill   Supplies the value for an earlier `add` or `split`.
+    drop       The field existed before, with any type.
+    move       The target field was at the source path before.
+    split      The target fields were one field at the source path before.
 
-Trap: steps are found in reverse, and so are the texts of their values; `steps` is in order.
+Provenance: this algorithm was modelled on Fauna's implementation, and the messages are Fauna's.
+
+Note: steps are discovered in reverse order, but `steps` and `summaries` are in execution order.
 """
 
 from collections.abc import Callable, Sequence
@@ -36,7 +38,7 @@ _CATCH_ALL_TYPES = (OneOf((_ANY_OBJECT, NULL)), OneOf((NULL, _ANY_OBJECT)))
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """One migration as written: `number` is its place in the list, `value` the text of one."""
+    """One migration statement. `value` is a backfill's source text, `number` its list index."""
 
     kind: str
     paths: tuple[FieldPath, ...]
@@ -45,7 +47,7 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 class DefaultValue(msgspec.Struct, frozen=True):
-    """The text of a value for a field: its default or a backfill."""
+    """The unevaluated default or backfill expression for a field, with the field's type."""
 
     text: str
     path: FieldPath
@@ -53,14 +55,20 @@ class DefaultValue(msgspec.Struct, frozen=True):
 
 
 class PendingStep(msgspec.Struct, frozen=True):
-    """A step whose values are still texts, in the order of its fields for values."""
+    """A step whose values are not evaluated yet. `values` follows the order of the step's
+    fields.
+    """
 
     step: Step
     values: tuple[DefaultValue | None, ...] = ()
 
 
 class StepSummary(msgspec.Struct, frozen=True):
-    """A step for people: what documents get at its paths, and the types or names it goes by."""
+    """The description of a statement for a schema diff.
+
+    `values` holds the backfill expression of each target. `names` holds the target types of a
+    `split`, or the fields that a `move_wildcard` keeps.
+    """
 
     kind: str
     paths: tuple[FieldPath, ...] = ()
@@ -69,7 +77,10 @@ class StepSummary(msgspec.Struct, frozen=True):
 
 
 class Rewinder:
-    """Undoes migrations on `shape`; `steps`, `summaries` and `problems` are what comes of it."""
+    """Undoes statements on `shape` in place, and collects `steps`, `summaries` and `problems`.
+
+    Each kind of statement is undone by the method with its name.
+    """
 
     def __init__(self, shape: Shape) -> None:
         self.shape = shape
@@ -79,28 +90,29 @@ class Rewinder:
         self._moves_conflicts = False
 
     def rewind(self, statements: Sequence[Statement]) -> None:
-        for item in reversed(statements):
-            _UNDO[item.kind](self, item)
-        for item in statements:
-            if item.kind == "backfill":
-                field = self.shape.get(item.paths[0])
+        """Undo all statements, then report the backfills that no `add` or `split` consumed."""
+        for statement in reversed(statements):
+            _UNDO[statement.kind](self, statement)
+        for statement in statements:
+            if statement.kind == "backfill":
+                field = self.shape.get(statement.paths[0])
                 if isinstance(field, Field) and field.origin is FieldOrigin.BACKFILL:
                     self._report(
-                        item,
-                        f"Field `{format_path(item.paths[0])}` is backfilled without being declared by "
-                        "an `add` or `split` migration",
+                        statement,
+                        f"Field `{format_path(statement.paths[0])}` is backfilled without being "
+                        "declared by an `add` or `split` migration",
                         entire_statement=True,
                     )
 
     def _report(
         self,
-        item: Statement,
+        statement: Statement,
         message: str,
         *suggestions: Suggestion,
         entire_statement: bool = False,
     ) -> None:
-        """Blame the field that a step names, or the `entire_statement` step."""
-        at = ("migrations" if entire_statement else "paths", item.number)
+        """Record a problem at the statement's first path, or at the entire statement."""
+        at = ("migrations" if entire_statement else "paths", statement.number)
         self.problems.append(Problem(message, at, suggestions))
 
     def _emit(self, step: Step, *values: DefaultValue | None) -> None:
@@ -116,8 +128,8 @@ class Rewinder:
         texts = tuple([None if value is None else value.text for value in values])
         self.summaries.insert(0, StepSummary(kind, paths, texts, tuple(names)))
 
-    def backfill(self, item: Statement) -> None:
-        (path,) = item.paths
+    def backfill(self, statement: Statement) -> None:
+        (path,) = statement.paths
         field, name = self.shape.get(path), format_path(path)
         message = ""
         if field == "wildcard":
@@ -137,14 +149,14 @@ class Rewinder:
         elif not field.is_present:
             message = f"Cannot backfill field `{name}`, as it is not in the submitted schema"
         else:
-            new = with_origin(field, FieldOrigin.BACKFILL, item)
-            new.default = item.value
+            new = with_origin(field, FieldOrigin.BACKFILL, statement)
+            new.default = statement.value
             self.shape.put(path, new)
             return
-        self._report(item, message)
+        self._report(statement, message)
 
-    def drop(self, item: Statement) -> None:
-        (path,) = item.paths
+    def drop(self, statement: Statement) -> None:
+        (path,) = statement.paths
         name = format_path(path)
         self._emit(Drop(path))
         self._summarize("drop", path)
@@ -152,58 +164,62 @@ class Rewinder:
         if isinstance(field, Field) and field.is_present:
             hint = Suggestion("Field defined here", ("fields", *path))
             message = f"Cannot drop field `{name}`. Dropped fields must be removed from schema"
-            self._report(item, message, hint)
+            self._report(statement, message, hint)
             return
         if path[:-1]:
             parent = self.shape.get(path[:-1])
             if not isinstance(parent, Field):
                 message = f"Cannot drop field `{name}`, as the parent object was removed"
-                self._report(item, message)
+                self._report(statement, message)
                 return
             if parent.inner is None:
-                self._report(item, f"Cannot drop field `{name}`, as the parent is not an object")
+                self._report(
+                    statement, f"Cannot drop field `{name}`, as the parent is not an object"
+                )
                 return
-        self.shape.put(path, Field(FieldOrigin.DROP, step=item.number))
+        self.shape.put(path, Field(FieldOrigin.DROP, step=statement.number))
 
-    def move(self, item: Statement) -> None:
-        source, target = item.paths
+    def move(self, statement: Statement) -> None:
+        source, target = statement.paths
         target_field = self.shape.get(target)
         if target_field == "missing":
             message = f"Cannot move field `{format_path(source)}`, as it is not in the live schema"
-            self._report(item, message)
+            self._report(statement, message)
         elif not isinstance(target_field, Field):
             name = format_path(target)
             self._report(
-                item, f"Cannot move field `{name}` into a struct with a wildcard definition"
+                statement, f"Cannot move field `{name}` into a struct with a wildcard definition"
             )
         elif source == target:
-            remove = Suggestion("Remove the futile `move`", ("migrations", item.number), "")
-            self._report(item, "Cannot move a field to itself", remove)
+            remove = Suggestion("Remove the futile `move`", ("migrations", statement.number), "")
+            self._report(statement, "Cannot move a field to itself", remove)
         else:
-            self._check_source(item, source)
-            if self._has_parent(item, source):
+            self._check_source(statement, source)
+            if self._has_parent(statement, source):
                 self._emit(Move(source, target))
                 self._summarize("move", source, target)
                 self.shape.put(source, msgspec.structs.replace(target_field))
-            self.shape.put(target, with_origin(target_field, FieldOrigin.MOVED_INTO, item))
+            self.shape.put(target, with_origin(target_field, FieldOrigin.MOVED_INTO, statement))
 
-    def _check_source(self, item: Statement, source: FieldPath) -> None:
-        """What is moved away may be there anew, if a document can be without it."""
+    def _check_source(self, statement: Statement, source: FieldPath) -> None:
+        """Check the source of a `move`. It may stay in the schema if it is nullable or has a
+        default.
+        """
         source_field, name = self.shape.get(source), format_path(source)
         if source_field == "wildcard":
             self._report(
-                item, f"Cannot move field `{name}` out of a struct with a wildcard definition"
+                statement, f"Cannot move field `{name}` out of a struct with a wildcard definition"
             )
         elif isinstance(source_field, Field) and source_field.is_present:
             if source_field.is_required:
                 self._report(
-                    item,
+                    statement,
                     f"Cannot move field `{name}`, as it is in the submitted schema",
                     Suggestion("Field defined here", ("fields", *source)),
                     Suggestion(
-                        f"To move `{name}` to `{format_path(item.paths[1])}` and add a new field named "
-                        f"`{source[-1]}`, add an `add` migration",
-                        ("migrations", item.number),
+                        f"To move `{name}` to `{format_path(statement.paths[1])}` and add a new "
+                        f"field named `{source[-1]}`, add an `add` migration",
+                        ("migrations", statement.number),
                         f"\n    add {name}",
                     ),
                 )
@@ -212,7 +228,7 @@ class Rewinder:
                 self._emit(Add(source, source_field.kind), default)
                 self._summarize("add", source, values=[default])
 
-    def _has_parent(self, item: Statement, path: FieldPath) -> bool:
+    def _has_parent(self, statement: Statement, path: FieldPath) -> bool:
         if not path[:-1]:
             return True
         parent = self.shape.get(path[:-1])
@@ -222,12 +238,12 @@ class Rewinder:
         elif parent.inner is None and parent.origin is not FieldOrigin.DROP:
             reason = "as the parent value is not an object."
         if reason:
-            self._report(item, f"Cannot move field `{format_path(path)}`, {reason}")
+            self._report(statement, f"Cannot move field `{format_path(path)}`, {reason}")
         return not reason
 
-    def split(self, item: Statement) -> None:
-        source, *targets = item.paths
-        self._check_split(item, source, targets)
+    def split(self, statement: Statement) -> None:
+        source, *targets = statement.paths
+        self._check_split(statement, source, targets)
         parts: list[tuple[FieldPath, FieldType, DefaultValue | None]] = []
         kinds: list[FieldType] = []
         texts: list[str] = []
@@ -236,19 +252,19 @@ class Rewinder:
             if not isinstance(field, Field):
                 kinds.append(ANY)
                 self._report(
-                    item,
+                    statement,
                     f"Cannot split field, as `{format_path(path)}` is not in the submitted schema"
                     if field == "missing"
-                    else f"Cannot split into field `{format_path(path)}`, which is in a struct with a "
-                    "wildcard definition",
+                    else f"Cannot split into field `{format_path(path)}`, which is in a struct "
+                    "with a wildcard definition",
                 )
                 continue
             if error := _SPLIT_TARGET_ERRORS.get(field.origin):
-                self._report(item, error)
-            parts.append((path, field.kind, self._default_value(item, field, path)))
+                self._report(statement, error)
+            parts.append((path, field.kind, self._default_value(statement, field, path)))
             kinds.append(field.kind)
             texts.append(field.text)
-            self.shape.put(path, with_origin(field, FieldOrigin.SPLIT_INTO, item))
+            self.shape.put(path, with_origin(field, FieldOrigin.SPLIT_INTO, statement))
         for (path, kind, value), (spill, _, spilled) in reversed(list(pairwise(parts))):
             self._emit(Split(path, spill, kind), value, spilled)
         if source != targets[0]:
@@ -258,61 +274,65 @@ class Rewinder:
                 "split", source, *targets, values=[part[2] for part in parts], names=texts
             )
         text = " | ".join([*texts, "Null"])
-        combined = Field(FieldOrigin.SPLIT, text, OneOf((*kinds, NULL)), step=item.number)
+        combined = Field(FieldOrigin.SPLIT, text, OneOf((*kinds, NULL)), step=statement.number)
         self.shape.put(source, combined)
 
-    def _check_split(self, item: Statement, source: FieldPath, targets: list[FieldPath]) -> None:
+    def _check_split(
+        self, statement: Statement, source: FieldPath, targets: list[FieldPath]
+    ) -> None:
         field = self.shape.get(source)
         if field == "wildcard":
             self._report(
-                item,
+                statement,
                 f"Cannot split field `{format_path(source)}`, which is in a struct with a wildcard "
                 "definition",
             )
         elif isinstance(field, Field) and field.is_present and source not in targets:
-            self._report(item, _SPLIT_SOURCE_ERRORS[field.origin])
+            self._report(statement, _SPLIT_SOURCE_ERRORS[field.origin])
 
-    def add(self, item: Statement) -> None:
-        (path,) = item.paths
+    def add(self, statement: Statement) -> None:
+        (path,) = statement.paths
         field, name = self.shape.get(path), format_path(path)
         if not isinstance(field, Field):
             self._report(
-                item,
+                statement,
                 f"Cannot add field, as `{name}` is not in the submitted schema"
                 if field == "missing"
                 else f"Cannot add field, as there is a wildcard in the same struct as `{name}`",
             )
             return
         if not field.is_present:
-            self._report(item, _ADD_ERRORS[field.origin].format(name))
+            self._report(statement, _ADD_ERRORS[field.origin].format(name))
             return
-        value = self._default_value(item, field, path)
+        value = self._default_value(statement, field, path)
         under_wildcard = self.shape.wildcard is not None and len(path) == 1
         if under_wildcard and not self._moves_conflicts and not contains(field.kind, ANY):
             self._report(
-                item,
+                statement,
                 f"Cannot add field, as `{name}` conflicts with the wildcard",
                 Suggestion(
                     "Add a `move_conflicts` migration",
-                    ("migrations", item.number),
+                    ("migrations", statement.number),
                     "\n    move_conflicts .conflicts",
                 ),
             )
         self._emit(Add(path, field.kind), value)
         self._summarize("add", path, values=[value])
-        self.shape.put(path, with_origin(field, FieldOrigin.ADD, item))
+        self.shape.put(path, with_origin(field, FieldOrigin.ADD, statement))
 
-    def _default_value(self, item: Statement, field: Field, path: FieldPath) -> DefaultValue | None:
-        """Return what documents get for a field that is declared here."""
+    def _default_value(
+        self, statement: Statement, field: Field, path: FieldPath
+    ) -> DefaultValue | None:
+        """Return the value that existing documents get for a field that this statement creates."""
         if field.origin not in (FieldOrigin.SCHEMA, FieldOrigin.BACKFILL):
             return None
         if field.default is not None:
             return DefaultValue(field.default, path, field.kind)
         if not contains(field.kind, NULL):
             self._report(
-                item,
-                f"Cannot declare non-nullable field `{format_path(path)}`: it has no default and no "
-                "backfill value",
+                statement,
+                f"Cannot declare non-nullable field `{format_path(path)}`: it has no default and "
+                "no backfill value",
                 Suggestion("Make the field nullable", ("types", *path), "?"),
                 Suggestion("Add a default value to this field", ("types", *path), " = <expr>"),
                 Suggestion(
@@ -321,11 +341,11 @@ class Rewinder:
             )
         return None
 
-    def move_conflicts(self, item: Statement) -> None:
-        (into,) = item.paths
+    def move_conflicts(self, statement: Statement) -> None:
+        (into,) = statement.paths
         if self.shape.wildcard in (None, Wildcard.ADDED):
             self._report(
-                item,
+                statement,
                 "Cannot move wildcard conflicts, as there is no wildcard in the submitted schema",
                 Suggestion(
                     "Move the extra fields into a conflicts field with `move_wildcard`",
@@ -333,25 +353,25 @@ class Rewinder:
                 ),
             )
             return
-        self._check_catch_all(item, into)
+        self._check_catch_all(statement, into)
         self._moves_conflicts = True
         self._emit(MoveConflicts(into))
         self._summarize("move_conflicts", into)
 
-    def move_wildcard(self, item: Statement) -> None:
-        (into,) = item.paths
+    def move_wildcard(self, statement: Statement) -> None:
+        (into,) = statement.paths
         if self.shape.wildcard not in (None, Wildcard.ADDED):
             message = "Cannot move wildcard, as there is still a wildcard in the submitted schema"
-            self._report(item, message)
+            self._report(statement, message)
             return
-        self._check_catch_all(item, into)
+        self._check_catch_all(statement, into)
         keep = tuple([name for name, field in self.shape.fields.items() if field.is_present])
         self._emit(MoveWildcard(into, keep))
         self._summarize("move_wildcard", into, names=keep)
         self.shape.wildcard = Wildcard.MOVED
 
-    def _check_catch_all(self, item: Statement, into: FieldPath) -> None:
-        """Where loose fields go must be able to hold any, or be dropped afterwards."""
+    def _check_catch_all(self, statement: Statement, into: FieldPath) -> None:
+        """Check that a catch-all field has the type `{ *: Any }?` or is dropped afterwards."""
         field, name = self.shape.get(into), format_path(into)
         if field == "wildcard":
             message = (
@@ -370,24 +390,26 @@ class Rewinder:
             return
         else:
             message = "Wildcard conflicts field must have the type `{ *: Any } | Null`"
-        self._report(item, message)
+        self._report(statement, message)
 
-    def add_wildcard(self, item: Statement) -> None:
+    def add_wildcard(self, statement: Statement) -> None:
         if self.shape.wildcard is None:
-            self._report(item, "Cannot add wildcard, as the submitted schema lacks a wildcard")
+            self._report(statement, "Cannot add wildcard, as the submitted schema lacks a wildcard")
         elif self.shape.wildcard is Wildcard.ADDED:
             hint = Suggestion(
-                "Remove the duplicate `add_wildcard` migration", ("migrations", item.number), ""
+                "Remove the duplicate `add_wildcard` migration",
+                ("migrations", statement.number),
+                "",
             )
-            self._report(item, "Cannot add a wildcard twice", hint)
+            self._report(statement, "Cannot add a wildcard twice", hint)
         else:
             self.shape.wildcard = Wildcard.ADDED
             self._summarize("add_wildcard")
 
 
-def with_origin(field: Field, origin: FieldOrigin, item: Statement) -> Field:
-    """Return the field with another story."""
-    return msgspec.structs.replace(field, origin=origin, step=item.number)
+def with_origin(field: Field, origin: FieldOrigin, statement: Statement) -> Field:
+    """Return a copy of the field whose state is attributed to the given statement."""
+    return msgspec.structs.replace(field, origin=origin, step=statement.number)
 
 
 _UNDO: dict[str, Callable[[Rewinder, Statement], None]] = {
@@ -412,7 +434,9 @@ _SPLIT_SOURCE_ERRORS = {
     FieldOrigin.DROP: "Cannot drop field that was split",
 }
 _ADD_ERRORS = {
-    FieldOrigin.SPLIT_INTO: "Cannot split field: field `{}` cannot both be added and be a split output",
+    FieldOrigin.SPLIT_INTO: (
+        "Cannot split field: field `{}` cannot both be added and be a split output"
+    ),
     FieldOrigin.ADD: "Cannot add field `{}` twice",
     FieldOrigin.MOVED_INTO: "Cannot move into field `{}` as it was also added",
 }

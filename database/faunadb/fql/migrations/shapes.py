@@ -1,9 +1,11 @@
-"""Which fields does a collection have, and where did each come from, going back in time?
+"""The model of a collection's fields on which migrations are undone.
 
-A `Shape` begins as what a definition says. Migrations are undone on it from the last to the
-first (`rewinding`); `origin` tells which of them brought a field, or took it away.
+A `Shape` starts as the fields of the submitted definition. `reverse` then undoes the migration
+statements on it, from the last to the first. Each field's `origin` records the kind of statement
+that was most recently undone for it. Like `reverse`, this was modelled on Fauna's implementation.
 
-Trap: a field that is not `present` stays in the shape, to say what happened to it.
+Note: a field that does not exist at the current point stays in the shape, with `is_present` false,
+so that errors can name the statement that creates it.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,11 +26,13 @@ Definition = Mapping[str, Any]
 
 
 class FieldOrigin(Enum):
-    SCHEMA = auto()  # the definition has it
-    BACKFILL = auto()  # and a value for it was given, which an add or split must take
-    SPLIT = auto()  # what was split, as it was before
-    DROP = auto()  # what was dropped
-    ADD = auto()  # from here on: not there before
+    """The reason why a field exists, or does not exist, before the statements undone so far."""
+
+    SCHEMA = auto()  # Declared in the definition.
+    BACKFILL = auto()  # Has a backfill, which an earlier `add` or `split` must consume.
+    SPLIT = auto()  # The source of a `split`.
+    DROP = auto()  # Removed by a `drop`.
+    ADD = auto()  # This and the following origins mean that the field does not exist yet.
     SPLIT_INTO = auto()
     MOVED_INTO = auto()
 
@@ -37,23 +41,29 @@ _ABSENT = frozenset((FieldOrigin.ADD, FieldOrigin.SPLIT_INTO, FieldOrigin.MOVED_
 
 
 class Wildcard(Enum):
-    IMPLICIT = auto()  # no fields are defined, so all are allowed
+    """The origin of a collection's top-level wildcard."""
+
+    IMPLICIT = auto()  # No fields are defined, so all fields are allowed.
     SCHEMA = auto()
-    MOVED = auto()  # by move_wildcard
-    ADDED = auto()  # not there before
+    MOVED = auto()  # Removed by `move_wildcard`.
+    ADDED = auto()  # Created by `add_wildcard`, so it does not exist yet.
 
 
 class Field(msgspec.Struct):
-    """`inner` are the fields of an object type, else `plain` is its type; `text` shows it."""
+    """One field of a `Shape`.
+
+    For an object type, `inner` holds the nested fields. For any other type, `inner` is None and
+    `plain` holds the type. `text` is the type as error messages show it.
+    """
 
     origin: FieldOrigin
     text: str = "Any"
     plain: FieldType = ANY
     inner: "dict[str, Field] | None" = None
-    rest: FieldType | None = None  # wildcard of an object type
-    default: str | None = None  # text of an expression: its default or what it is backfilled with
-    step: int = -1  # which migration `origin` speaks of
-    is_implicit: bool = False  # by moving a wildcard's fields into it, if it was not there before
+    rest: FieldType | None = None  # The wildcard of an object type.
+    default: str | None = None  # The source text of its default or backfill.
+    step: int = -1  # The index of the statement that set `origin`.
+    is_implicit: bool = False  # A catch-all field that need not exist in the live schema.
 
     @property
     def is_present(self) -> bool:
@@ -67,7 +77,7 @@ class Field(msgspec.Struct):
 
     @property
     def is_required(self) -> bool:
-        """Return whether a document cannot be without it."""
+        """Return whether existing documents must already have the field."""
         if self.origin is FieldOrigin.DROP:
             return True
         has_default = self.origin is FieldOrigin.SCHEMA and self.default is not None
@@ -75,11 +85,13 @@ class Field(msgspec.Struct):
 
 
 class Shape(msgspec.Struct):
+    """The top-level fields of a collection, and its wildcard (None if it has none)."""
+
     fields: dict[str, Field]
     wildcard: Wildcard | None
 
     def get(self, path: FieldPath) -> Field | Literal["missing", "wildcard"]:
-        """Return a field, or why there is none: `wildcard` when its object has one."""
+        """Return the field at `path`, "wildcard" if an enclosing object has one, or "missing"."""
         fields = self.fields
         for name in path[:-1]:
             parent = fields.get(name)
@@ -91,7 +103,7 @@ class Shape(msgspec.Struct):
         return fields.get(path[-1], "missing")
 
     def put(self, path: FieldPath, field: Field) -> None:
-        """Set a field; what lies in no object is left alone."""
+        """Set the field at `path`. Do nothing if its parent is missing or is not an object."""
         fields = self.fields
         for name in path[:-1]:
             parent = fields.get(name)
@@ -102,7 +114,7 @@ class Shape(msgspec.Struct):
 
 
 def build_shape(resolve_collection: CollectionResolver, definition: Definition) -> Shape:
-    """Return the shape that a definition gives to documents."""
+    """Return the shape that a collection definition declares."""
     fields = {
         name: _build_field(resolve_collection, parsed_type(item["signature"]), item.get("default"))
         for name, item in (definition.get("fields") or {}).items()
@@ -136,7 +148,7 @@ def _build_field(resolve_collection: CollectionResolver, node: Type, default: st
 
 
 def is_compatible(rewound: Shape, live: Shape) -> bool:
-    """Return whether documents of `live` are what the migrations begin with."""
+    """Return whether documents of the `live` shape are valid input for the migrations."""
     for name in {**rewound.fields, **live.fields}:
         field, before = rewound.fields.get(name), live.fields.get(name)
         if field is None:
@@ -164,7 +176,7 @@ def _may_be_new(field: Field, shape: Shape) -> bool:
 
 
 def leaves(field: Field, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Field]]:
-    """Yield what an object without a wildcard is made of, itself when it is no such object."""
+    """Yield (path, field) for each leaf, descending into declared objects without a wildcard."""
     if field.origin is FieldOrigin.SCHEMA and field.inner and field.rest is None:
         for name, part in field.inner.items():
             yield from leaves(part, (*path, name))

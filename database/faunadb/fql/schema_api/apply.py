@@ -1,9 +1,9 @@
-"""How does a database come to have the schema of its files? Definitions first, then the files.
+"""Application of schema files to a database: writing the definitions and storing the files.
 
-Definitions are written in an order in which names and roles are there when they are needed.
+Definitions are written in an order that creates names and roles before they are referenced.
 
-Trap: a definition that means what it meant is not written: it may have documents, and a change
-of its fields would need migrations.
+Note: a definition whose meaning is unchanged is not written again. Its collection may have
+documents, and any change to its stored fields would require migrations.
 """
 
 from faunadb.errors import QueryError
@@ -32,7 +32,7 @@ from faunadb.model.values import Fields
 
 
 def apply_files(rt: Runtime, files: Files) -> None:
-    """Make the schema what the files say; they themselves are kept by `keep_files`."""
+    """Make the definitions match `files`. Call `store_files` to store the files themselves."""
     desired = parse_files(files)
     _apply(rt, list(diff_definitions(live_definitions(rt), desired.definitions)), desired, files)
     check_files(rt, desired, files)
@@ -47,9 +47,10 @@ _WRITE_ORDER = (
 
 
 def _apply(rt: Runtime, changes: list[Change], desired: ParsedSchema, files: Files) -> None:
-    """Delete what stands in the way, write, and delete roles when nobody names them any more.
+    """Delete the removed definitions, write the others, and delete the removed roles last.
 
-    New collections get their names before all else: types may name them in any order.
+    A role can be deleted only when nothing refers to it. New collections are first created with
+    only their names, because field types may refer to them in any order.
     """
     for change in changes:
         if change.after is None and change.key[0] != SystemCollection.ROLE:
@@ -96,13 +97,14 @@ def _write(rt: Runtime, change: Change) -> None:
     try:
         system_collections.update(rt, doc, {**change.after, **data}, replace=True)
     except QueryError as error:
-        if change.before is None and error.constraint_failures:  # it has only its name so far
+        # A new collection was created with only its name, so report this as a failed creation.
+        if change.before is None and error.constraint_failures:
             raise constraint_error("create", "Collection", error.constraint_failures) from None
         raise
 
 
 def store_files(rt: Runtime, files: Files) -> None:
-    """Keep the files as they came."""
+    """Store the files verbatim and delete the stored files that are not among them."""
     if stored_files(rt) == files:
         return
     document_ids = source_document_ids(rt)

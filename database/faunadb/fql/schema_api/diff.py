@@ -1,13 +1,14 @@
-"""What would a push change? In words (`semantic`, `summary`) or in lines (`textual`).
+"""The `semantic` and `summary` schema diffs, which describe changes in Fauna's format.
 
     * Modifying collection `Foo` at main.fsl:1:1:
       * Indexes:
       + add index `byName`
 
-First what is new, then what is gone, then what is another; each by kind and name.
+Additions come first, then removals, then modifications, each ordered by kind and name. Changes to
+fields are listed only as the migrations that existing documents go through. A modified item with
+nothing to list gets the line "No semantic changes."
 
-Traps: the command line takes an empty text for "nothing changes". Fields are told only where
-documents have to follow them, by `migrated`; an item of which nothing is told has a sentence.
+Note: the diff must be empty if nothing changes, because Fauna's CLI tests for that.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -33,7 +34,7 @@ def semantic_diff(
     *,
     titles_only: bool = False,
 ) -> str:
-    """Return the changes item by item; with `titles_only` a line each."""
+    """Describe the changes item by item. With `titles_only`, return one line for each item."""
     lines: list[str] = []
     for change in sorted(changes, key=_sort_key):
         title = _title(change, before, after)
@@ -66,7 +67,7 @@ def _title(change: Change, before: Locations, after: Locations) -> str:
 
 
 def _is_minimal(change: Change) -> bool:
-    """Return whether an item that comes or goes says no more than it must."""
+    """Return whether an added or removed item has only its required fields."""
     if change.before is not None and change.after is not None:
         return False
     fields = change.before or change.after or {}
@@ -107,7 +108,7 @@ def _body(change: Change, migrated: Sequence[StepSummary]) -> Iterator[str]:
 
 
 def _diff_parts(old: Mapping[str, Part], new: Mapping[str, Part]) -> Iterator[tuple[str, str]]:
-    """Yield what differs, each line with its group."""
+    """Yield (group, line) for each added, removed or changed part."""
     for key, part in new.items():
         if key not in old:
             yield part.group, f"+ add {part.description}"
@@ -148,7 +149,7 @@ def _quote_path(path: Sequence[str]) -> str:
 
 
 def _describe_add(step: StepSummary) -> Iterator[str]:
-    """Documents that get nothing are not spoken of."""
+    """Describe an `add`, unless it leaves existing documents unchanged."""
     if step.values[0] is not None:
         yield f"+ add field {_quote_path(step.paths[0])} with backfill `{step.values[0]}`"
 
@@ -157,9 +158,10 @@ def _describe_split(step: StepSummary) -> Iterator[str]:
     source, *targets = step.paths
     yield f"~ split field {_quote_path(source)} into fields {','.join(map(_quote_path, targets))}"
     for nth, (path, kind) in enumerate(zip(targets, step.names, strict=True)):
-        begin = "else if" if nth else "if"
-        goes = "stays in" if path == source else "moves to"
-        yield f"  - {begin} the value matches type `{kind}`, the value {goes} field {_quote_path(path)}"
+        condition = "else if" if nth else "if"
+        verb = "stays in" if path == source else "moves to"
+        field = _quote_path(path)
+        yield f"  - {condition} the value matches type `{kind}`, the value {verb} field {field}"
     for path, value in zip(targets, step.values, strict=True):
         if value is not None:
             yield f"+ backfill field {_quote_path(path)} with value `{value}`"

@@ -1,7 +1,7 @@
-"""Of which parts is a definition made, as far as people are told when one changes?
+"""Decomposition of a definition into the parts that a semantic diff compares.
 
-Trap: two parts are equal when their definitions mean the same: bodies and predicates are compared
-by their trees written anew, not by their text.
+Note: bodies and predicates are compared in canonical form, printed from their syntax trees. A
+change of whitespace or comments is therefore not a difference.
 """
 
 from collections.abc import Iterator
@@ -19,26 +19,26 @@ from faunadb.model.schema import SystemCollection
 
 
 class Part(msgspec.Struct, frozen=True):
-    """One part, known by its label; `group` is the heading of its list, "" for none."""
+    """One part of a definition, identified by `label`. `group` is its heading, or "" for none."""
 
     label: str
     group: str = ""
-    value: str = ""  # told when it comes, goes or changes
+    value: str = ""  # Shown when the part is added, removed or changed.
     predicate: str = ""
-    body: str = ""  # only told to be another one
-    aspect: str = ""  # what that is called
+    body: str = ""  # Compared, but never shown.
+    aspect: str = ""  # Appended to the label when `body` changes.
     inner: "dict[str, Part]" = {}
     is_annotation: bool = False
-    is_implied: bool = False  # nobody wrote it: it has its usual value
+    is_implied: bool = False  # True if the part has its default value.
 
     @property
     def description(self) -> str:
-        """Return how it is called when it comes or goes."""
+        """Return the text that names the part when it is added or removed."""
         return f"{self.label} set to {self.value}" if self.value else self.label
 
 
 def definition_parts(coll: int, fields: Fields) -> dict[str, Part]:
-    """Return the parts of a definition by label."""
+    """Return the parts of a definition, by label."""
     match coll:
         case SystemCollection.COLLECTION:
             parts = _collection(fields)

@@ -1,4 +1,4 @@
-"""Which lines of the files would a push change? The textual difference.
+"""The `textual` schema diff, which lists the changed lines of each file in Fauna's format.
 
     main.fsl
     @ line 1 to 4
@@ -7,7 +7,7 @@
     +   a: String
       }
 
-Trap: lines that take each other's place stand in pairs, as the original has them.
+Note: as in Fauna's output, each removed line is directly followed by the line that replaces it.
 """
 
 from collections.abc import Iterator, Mapping
@@ -15,12 +15,12 @@ from difflib import SequenceMatcher
 from itertools import accumulate, pairwise, zip_longest
 
 CONTEXT_LINES = 3
-HUNK_GAP_LINES = 7  # so many equal lines divide two changes
-_Row = tuple[str | None, str | None]  # a line before and after; the same one when nothing changed
+HUNK_GAP_LINES = 7  # This many unchanged lines separate two hunks.
+_Row = tuple[str | None, str | None]  # The old and the new line. None means absent.
 
 
 def textual_diff(before: Mapping[str, str], after: Mapping[str, str]) -> str:
-    """Return the changed lines of each file with three lines around them."""
+    """Return the changed lines of each file, with three lines of context."""
     sections = []
     for name in sorted({*before, *after}):
         old, new = before.get(name, ""), after.get(name, "")
@@ -40,7 +40,7 @@ def _rows(old: list[str], new: list[str]) -> Iterator[_Row]:
 
 
 def _hunks(rows: list[_Row]) -> Iterator[str]:
-    """A hunk is changes with fewer than `APART_LINES` equal lines between them."""
+    """Yield the lines of each hunk: changes fewer than `HUNK_GAP_LINES` unchanged lines apart."""
     changed = [number for number, (old, new) in enumerate(rows) if old != new]
     hunk_starts = [
         at
@@ -48,11 +48,12 @@ def _hunks(rows: list[_Row]) -> Iterator[str]:
         if current - previous > HUNK_GAP_LINES
     ]
     counts = [0, *(int(new is not None) for _, new in rows)]
-    lines = list(accumulate(counts))  # of the new text, before a row
+    lines = list(accumulate(counts))  # The number of lines of the new text before each row.
     for first, stop in pairwise([0, *hunk_starts, len(changed)] if changed else []):
         start = max(0, changed[first] - CONTEXT_LINES)
         end = min(len(rows), changed[stop - 1] + CONTEXT_LINES + 1)
-        # the original's end: where a text ends in lines that are gone, it counts some of them
+        # As in Fauna's output, the last line number counts some removed lines if they are at the
+        # end of the file.
         last = min(lines[changed[stop - 1] + 1] + CONTEXT_LINES, len(rows))
         yield f"@ line {lines[start] + 1} to {last}"
         for old, new in rows[start:end]:

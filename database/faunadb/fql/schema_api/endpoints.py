@@ -1,7 +1,8 @@
-"""The schema endpoints' work: read, compare, check, stage and push the files of a schema.
+"""Handling of `/schema/1` requests: reading, comparing, validating, staging and pushing files.
 
-A push is one transaction. A check does the same and keeps nothing. A staged push keeps the files
-apart and prepares what takes long (`schema_staged`); a push that is not staged ends the staging.
+A push is one transaction. A validation does the same work, but its writes are discarded. A staged
+push stores the files separately and starts the index builds (see `staging`). A push that is not
+staged abandons any staged schema.
 """
 
 from collections.abc import Sequence
@@ -47,19 +48,22 @@ STALE_VERSION_MESSAGE = "Stale schema version provided"
 
 
 class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
-    """What a client asks of the schema's files.
+    """A request to one of the schema endpoints.
 
-    `action` is files, file, status, diff (validate is the same), update, commit, abandon or
-    environment; `diff` is "", semantic, summary or textual. `version` (microseconds) is what the
-    client believes the schema's version to be. `staged` speaks of the staged schema instead of
-    the active one.
+    `action` is one of the following:
 
-    Of a single item (`kind` is a word of `schema_items.KINDS`) the actions are item, put and
-    delete, and check and check_delete, which tell the difference and keep nothing; the only file
-    is the snippet.
+    - For all files: files, file, status, diff (or its synonym validate), update, commit, abandon
+      and environment.
+    - For one item: item, put and delete, or check and check_delete, which return the diff and
+      change nothing. `kind` is a key of `items.KINDS`, and the only entry of `files` is the FSL
+      snippet.
+    - keys: return the JWKS URI of the access provider for the issuer `name`, in the database whose
+      number is `kind`. Only members send this request, with root privileges.
 
-    `keys` is asked by members alone, as the root: where does the access provider for the issuer
-    `name`, of the database with the number `kind`, publish his keys?
+    `diff` selects the diff format: "", semantic, summary or textual. `version` is the schema
+    version that the client expects, in microseconds, or None to skip that check. `staged` selects
+    the staged schema instead of the active one. `override` makes a push delete the files that it
+    omits.
     """
 
     action: str
@@ -73,12 +77,12 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def writes(self) -> bool:
-        """Return whether it changes anything, so that only the leader can do it."""
+        """Return whether the request changes the schema and must therefore run on the leader."""
         return self.action in ("update", "commit", "abandon", "put", "delete")
 
 
 class SchemaResponse(msgspec.Struct, frozen=True):
-    """An HTTP status and what is said beside the version; `changed` says that it is a new one."""
+    """The HTTP status and the body without `version`. `changed` means that the version is new."""
 
     status: int
     body: dict[str, Any]
@@ -88,9 +92,9 @@ class SchemaResponse(msgspec.Struct, frozen=True):
 def handle_schema_request(
     request: SchemaRequest, view: View, context: Context, compiler: Compiler, steps: int
 ) -> SchemaResponse:
-    """Do what is asked; the writes are in `view`.
+    """Execute a schema request, leaving its writes in `view`.
 
-    Raises `Forbidden`, `QueryError`, `OverBudget`.
+    Raises `Forbidden`, `QueryError` or `OverBudget`.
     """
     if context.role not in READER_ROLES or (request.writes and context.role != "admin"):
         raise Forbidden("Access denied")
@@ -102,7 +106,8 @@ def handle_schema_request(
         return _handle_jwks_lookup(view, request)
     if request.version is not None and request.version != view.schema.version:
         return SchemaResponse(409, {"message": STALE_VERSION_MESSAGE})
-    # definitions are written with the rights of an admin: a check by a reader keeps nothing
+    # Definitions are written with admin privileges. That is safe for a validation by a role that
+    # may only read, because its writes are discarded.
     rt = Runtime(view, msgspec.structs.replace(context, role="admin"), compiler, steps_left=steps)
     staged = staged_schema(rt)
     if request.action in ("commit", "abandon"):
@@ -167,7 +172,7 @@ def _handle_item(
 
 
 def _activate(rt: Runtime, files: Files, staged: StagedSchema | None) -> None:
-    """Push files; what was staged beside others is staged no more."""
+    """Apply and store the files, and abandon any staged schema."""
     apply_files(rt, files)
     store_files(rt, files)
     if staged is not None:
@@ -211,7 +216,7 @@ def _diff_files(
     style: str,
     renamed: tuple[DefinitionKey, DefinitionKey] | None = None,
 ) -> str:
-    """Return what changes between two sets of files; `renamed` is an item's old and new name."""
+    """Return the diff of two sets of files. `renamed` holds a renamed item's old and new key."""
     old, new = parse_files(before), parse_files(after)
     rt.charge(len(new.definitions) + len(old.definitions))
     if style == "textual":
@@ -230,7 +235,7 @@ def _diff_files(
 
 
 def _migration_summary(rt: Runtime, change: Change) -> Sequence[reverse.StepSummary]:
-    """Return how the documents of a collection follow it; none have to when there are none."""
+    """Return the migrations that a change applies to documents. An empty collection has none."""
     coll, name = change.key
     if coll != SystemCollection.COLLECTION or change.before is None or change.after is None:
         return ()
@@ -241,5 +246,5 @@ def _migration_summary(rt: Runtime, change: Change) -> Sequence[reverse.StepSumm
 
 
 def schema_error_message(error: QueryError) -> str:
-    """Return what the schema endpoints say of a refused push."""
+    """Return the message that the schema endpoints send for a rejected push."""
     return error.message if isinstance(error, InvalidSchemaFiles) else full_message(error)

@@ -1,10 +1,10 @@
-"""One item of the schema's files: look at it, write it, take it away (schema.md §4, `items/..`).
+"""Reading, writing and deleting a single schema item (`/schema/1/items/...`).
 
-A snippet takes the place of the item in its file, or stands at the end of `main.fsl`; then the
-files are pushed as always.
+The client's FSL snippet replaces the item in its file, or is appended to `main.fsl`. The edited
+files are then pushed as usual.
 
-Trap: another name in the snippet is another collection for a push, and the documents of this one
-would be gone: so it is renamed first.
+Note: if the snippet has a different name, the item must be renamed first. Otherwise the push would
+delete the old collection with its documents and create a new one.
 """
 
 from typing import Any
@@ -28,7 +28,7 @@ SNIPPET = "*fsl*"
 
 
 def get_item(rt: Runtime, files: Files, kind: str, name: str) -> dict[str, Any] | None:
-    """Return where an item stands, its text and its definition; None when there is none."""
+    """Return an item's location, FSL text and definition, or None if it does not exist."""
     coll, _ = KINDS[kind]
     location = parse_files(files).locations.get((coll, name))
     if location is None:
@@ -44,9 +44,10 @@ def get_item(rt: Runtime, files: Files, kind: str, name: str) -> dict[str, Any] 
 
 
 def with_item(files: Files, kind: str, name: str, snippet: str) -> tuple[Files, str] | None:
-    """Return the files with a snippet in them and its name; None when `name` is not there.
+    """Return the files with the snippet in place of the item `name`, and the snippet's own name.
 
-    An empty `name` adds an item. Raises `BadFiles` for what is not one item of that kind.
+    An empty `name` adds an item. Returns None if the item does not exist. Raises
+    `InvalidSchemaFiles` unless the snippet is exactly one item of the given kind.
     """
     coll, expected_kind = KINDS[kind]
     if not snippet.strip():
@@ -66,12 +67,12 @@ def with_item(files: Files, kind: str, name: str, snippet: str) -> tuple[Files, 
 
 
 def rename_item(rt: Runtime, kind: str, name: str, new: str) -> None:
-    """Give an item the name that its snippet has."""
+    """Rename the definition of an item, keeping its documents."""
     system_collections.update(rt, Doc(KINDS[kind][0], 0, name=name), {"name": new}, replace=False)
 
 
 def without_item(files: Files, kind: str, name: str) -> Files | None:
-    """Return the files without an item; None when it is not there."""
+    """Return the files without the item, or None if it does not exist."""
     return _replace_item(files, KINDS[kind][0], name, "")
 
 

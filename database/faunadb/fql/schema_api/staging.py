@@ -1,11 +1,12 @@
-"""What waits to become the schema, and is it ready?
+"""Staged schemas: staging, status, commit and abandonment.
 
-Staged are the files, in one hidden document, and beside the definition of each collection the
-one that it would have, whose indexes are built meanwhile (`store/staging`). Queries know nothing
-of it. To commit is to push the files, when all is built.
+The staged files are stored in one hidden document. Each collection also stores its staged
+definition next to the active one, and the staged indexes are built in the background
+(`store/staging.py`). Queries do not see any of this. A commit pushes the staged files once all
+indexes are built.
 
-Trap: files say what the whole schema is. What a query has changed since they were staged would
-be undone by a commit, so that is refused: the files have to be staged again.
+Note: the files describe the entire schema, so a commit would undo any change that a query made
+after they were staged. Such a commit is rejected, and the files must be staged again.
 """
 
 from hashlib import sha256
@@ -30,14 +31,14 @@ _STALE_MESSAGE = "The active schema changed after the files were staged. Stage t
 
 
 class StagedSchema(msgspec.Struct, frozen=True):
-    """`live` is a digest of the definitions that the files were staged beside."""
+    """The staged files. `live` is the digest of the active definitions when they were staged."""
 
     files: Files
     live: str
 
 
 def staged_schema(rt: Runtime) -> StagedSchema | None:
-    """Return what is staged."""
+    """Return the staged schema, or None if there is none."""
     for source in rt.view.scan(SystemCollection.SCHEMA_SOURCE):
         if source.data["name"] == STAGED:
             return StagedSchema(_stored_to_files(source.data["files"]), str(source.data["live"]))
@@ -49,7 +50,7 @@ def _stored_to_files(files: Any) -> Files:
 
 
 def stage(rt: Runtime, files: Files) -> None:
-    """Check the files as a push does, and put them aside."""
+    """Validate the files as a push does, and store them as the staged schema."""
     live = _active_schema_digest(rt)
     with rt.view.catalog.staging():
         apply_files(rt, files)
@@ -61,7 +62,7 @@ def stage(rt: Runtime, files: Files) -> None:
 
 
 def staging_status(rt: Runtime, staged: StagedSchema) -> tuple[str, str]:
-    """Return ready, pending or failed, and line by line what it waits for."""
+    """Return "ready", "pending" or "failed", and a text that lists what blocks the commit."""
     lines = []
     statuses = set()
     for coll in rt.schema.collections.values():
@@ -84,7 +85,7 @@ def staging_status(rt: Runtime, staged: StagedSchema) -> tuple[str, str]:
 
 
 def _required_indexes(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]:
-    """Return the indexes that must be there: a failed one of the active schema is no news."""
+    """Return the indexes that a commit waits for. A failed active index does not block it."""
     building = [index for index in coll.indexes if index.status is IndexStatus.BUILDING]
     return (*building, *(() if coll.staged is None else coll.staged.indexes))
 
@@ -97,7 +98,7 @@ def _index_label(index: IndexDefinition) -> str:
 
 
 def commit(rt: Runtime, staged: StagedSchema | None) -> None:
-    """Make the staged schema the active one; refuses unless it is ready."""
+    """Make the staged schema active. Raises `invalid_schema` unless its status is "ready"."""
     if staged is None:
         raise _invalid_schema("There is no staged schema to commit")
     status, _ = staging_status(rt, staged)
@@ -116,7 +117,7 @@ def commit(rt: Runtime, staged: StagedSchema | None) -> None:
 
 
 def abandon(rt: Runtime, staged: StagedSchema | None) -> None:
-    """Forget what is staged; its indexes are removed with time."""
+    """Discard the staged schema. Its indexes are removed in the background."""
     if staged is None:
         raise _invalid_schema("There is no staged schema to abandon")
     rt.view.catalog.discard_staged()
@@ -130,7 +131,7 @@ def _invalid_schema(message: str) -> QueryError:
 
 
 def _active_schema_digest(rt: Runtime) -> str:
-    """Return what is equal as long as the active definitions mean the same."""
+    """Return a hash of the active definitions in canonical form."""
     found = sha256()
     for (coll, _), fields in sorted(live_definitions(rt).items()):
         found.update(print_definition(coll, fields).encode() + b"\0")

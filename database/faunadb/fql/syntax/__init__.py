@@ -1,1 +1,1 @@
-"""The FQL lexer, parser, syntax tree, name resolution and syntax error reporting."""
+"""The FQL lexer, parser, syntax tree, scope analysis and error rendering."""

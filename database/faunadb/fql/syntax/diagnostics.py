@@ -1,7 +1,7 @@
-"""What is wrong with a text, and where: the problems that are found before anything runs.
+"""Diagnostics: errors in source text that are found before evaluation.
 
-A `Diagnostic` is one problem as `render.py` draws it. `InvalidQuery` carries all that were
-found in one text; its own message only counts them, as the wire wants it.
+A `Diagnostic` is one error with its location, which `error_summary` renders. `InvalidQuery` carries
+all diagnostics of one text. Its own message only counts them, as the protocol requires.
 """
 
 from enum import StrEnum
@@ -14,7 +14,7 @@ Span = tuple[int, int]
 
 
 class HintKind(StrEnum):
-    """The word before the hint's message; a place in a trace has none."""
+    """The label in front of a hint's message. A stack frame has no label."""
 
     HINT = "hint"
     CAUSE = "cause"
@@ -23,7 +23,7 @@ class HintKind(StrEnum):
 
 
 class Hint(msgspec.Struct, frozen=True, gc=False):
-    """A second place in the text. `suggestion` replaces the span: "" removes it."""
+    """A note on a related span. `suggestion` is a replacement for the span, and "" removes it."""
 
     message: str
     span: Span
@@ -32,6 +32,8 @@ class Hint(msgspec.Struct, frozen=True, gc=False):
 
 
 class Diagnostic(msgspec.Struct, frozen=True, gc=False):
+    """One error. `annotation` is printed next to the marker that underlines `span`."""
+
     message: str
     span: Span
     annotation: str = ""
@@ -39,7 +41,7 @@ class Diagnostic(msgspec.Struct, frozen=True, gc=False):
 
 
 class InvalidQuery(QueryError):
-    """The text cannot be run; nothing was evaluated. Raised for FQL and for schema files."""
+    """A query or schema file is invalid, and nothing was evaluated."""
 
     def __init__(self, *diagnostics: Diagnostic) -> None:
         count = len(diagnostics)

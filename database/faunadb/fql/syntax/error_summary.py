@@ -1,4 +1,4 @@
-"""How does an error look? The `summary` of an answer: message, place, the lines of the source.
+"""Rendering of errors with source excerpts for the `summary` of a response, in Fauna's format.
 
     error: Unbound variable `nothere`
     at *query*:3:1
@@ -7,10 +7,11 @@
       | ^^^^^^^
       |
 
-Everything here takes spans in characters of the text as it was parsed. Shown are columns and
-marks in UTF-16 units, as the original counts, and a placeholder as `<value>`.
+Spans are character offsets in the text that was parsed. The output counts columns and markers in
+UTF-16 code units, as Fauna's does, and shows a placeholder as `<value>`.
 
-Trap: a span may lie behind the last visible character (the end of a query); it is moved back.
+Note: a span may start after the last visible character, for example at the end of a query. It is
+then moved back.
 """
 
 import re
@@ -24,18 +25,22 @@ from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, InvalidQu
 
 _PLACEHOLDER = re.compile(r"\x00[0-9]+\x00")
 _PLACEHOLDER_LABEL = "<value>"
-RENDERED_CHARS_MAX = 64 * 1024  # a text has thousands of places, each shown with its whole line
+# Limits the output, because one text can have thousands of errors and each shows its entire line.
+RENDERED_CHARS_MAX = 64 * 1024
 
 
 class SourceText(msgspec.Struct, frozen=True, gc=False):
-    """A text and what it is called: `*query*`, `*udf:Name*`, `main.fsl`; `None` is not shown."""
+    """Source text and its name, such as `*query*`, `*udf:Name*` or `main.fsl`.
+
+    If `text` is None, errors show `<no source>` instead of an excerpt.
+    """
 
     text: str | None
     name: str = "*query*"
 
 
 class Frame(msgspec.Struct, frozen=True, gc=False):
-    """A place beside the error's: a call that was running, or what made a null."""
+    """A location related to an error: an enclosing call, or the expression that produced a null."""
 
     source: SourceText
     span: Span
@@ -48,8 +53,11 @@ def summary(
     frames: Sequence[Frame] = (),
     null: Frame | None = None,
 ) -> str:
-    """Draw an error. `frames` are the calls around it, innermost first, its own span left out;
-    `null` is what made the null that it met."""
+    """Render an error with its hints and stack trace.
+
+    `frames` holds the enclosing calls, innermost first, without the error's own location. `null` is
+    the location that produced the null which caused the error.
+    """
     if isinstance(error, InvalidQuery):
         return "\n\n".join(
             limit_output(render_diagnostic(one, source) for one in error.diagnostics)
@@ -63,7 +71,7 @@ def summary(
         rendered.append(_hint(Hint("Null value created here", null.span), null.source, parent))
     hinted, chars = len(rendered) > 1 or bool(all_hints), 0
 
-    @cache  # recursion comes through the same place a thousand times
+    @cache  # A recursive function can repeat the same frame a thousand times.
     def render_frame(frame: Frame, kind: HintKind) -> str:
         return _hint(Hint("", frame.span, kind=kind), frame.source, parent)
 
@@ -78,7 +86,7 @@ def summary(
 
 
 def limit_output(rendered: Iterable[str]) -> Iterator[str]:
-    """Yield what was drawn until it is more than anybody reads; the message counts them all."""
+    """Yield rendered errors until their total length exceeds `RENDERED_CHARS_MAX`."""
     chars = 0
     for one in rendered:
         yield one
@@ -88,7 +96,7 @@ def limit_output(rendered: Iterable[str]) -> Iterator[str]:
 
 
 def render_diagnostic(diagnostic: Diagnostic, source: SourceText, severity: str = "error") -> str:
-    """Draw one problem with its hints; `severity` is error, warning, info or performance_hint."""
+    """Render a diagnostic and its hints. `severity` is error, warning, info or performance_hint."""
     parent = (source.name, _line_number(source, diagnostic.span))
     rendered = [
         _render_section(
@@ -100,17 +108,17 @@ def render_diagnostic(diagnostic: Diagnostic, source: SourceText, severity: str 
 
 
 def render_hint(hint: Hint, source: SourceText) -> str:
-    """Draw a hint that has a source of its own."""
+    """Render a hint on its own, including its source location."""
     return _hint(hint, source, ("", 0))
 
 
 def log_line(text: str, source: SourceText, span: Span) -> str:
-    """Draw what `log()` says."""
+    """Render the output of a `log()` call."""
     return f"info at {source.name}:{_line_number(source, span)}: {text}"
 
 
 def full_message(error: QueryError) -> str:
-    """Return the message of an error with its constraint failures, if it has any."""
+    """Return an error's message followed by its constraint failures, if it has any."""
     if not error.constraint_failures:
         return error.message
     lines = [error.message, "constraint failures:"]
@@ -166,14 +174,14 @@ def _line_number(source: SourceText, span: Span) -> int:
 
 
 def excerpt(text: str, span: Span, annotation: str = "", mark: str = "^") -> tuple[str, int, int]:
-    """Return the lines that `span` covers, marked, and its line and column, from 1."""
+    """Return the source lines of `span` with markers, and its 1-based line and column."""
     text, start, end = _trim_source(text, span)
     first = text.count("\n", 0, start)
     line_start = text.rfind("\n", 0, start) + 1
     lines = text[line_start:].split("\n")
     indent = _utf16_length(text[line_start:start])
     rows: list[tuple[str, str, str]] = [("| ", "", ""), (f"{first + 1} | ", "", lines[0])]
-    last = line_start + len(lines[0]) + 1  # behind the end of the line
+    last = line_start + len(lines[0]) + 1  # The offset after the line's newline.
     if end <= last or len(lines) == 1:
         note = f" {annotation}" if annotation else ""
         marks = mark * _utf16_length(text[start:end] + " " * (end - max(start, len(text))))
@@ -193,7 +201,7 @@ def excerpt(text: str, span: Span, annotation: str = "", mark: str = "^") -> tup
 
 
 def _trim_source(text: str, span: Span) -> tuple[str, int, int]:
-    """Return the text without its end of blanks, and where the span is in it."""
+    """Return the text as displayed, without trailing whitespace, and the span's offsets in it."""
     text, (start, end) = _replace_placeholders(text, span)
     text = text.rstrip() or " "
     overshoot = max(0, start - len(text.rstrip()))
@@ -201,7 +209,7 @@ def _trim_source(text: str, span: Span) -> tuple[str, int, int]:
 
 
 def _replace_placeholders(text: str, span: Span) -> tuple[str, Span]:
-    """Replace placeholders by what is shown for them; move the span along."""
+    """Replace each placeholder with `<value>` and adjust the span accordingly."""
     if "\x00" not in text:
         return text, span
     moved = list(span)

@@ -1,18 +1,20 @@
-r"""Where are the words? Cuts a text of FQL or of the schema language into tokens (FQL.md §3).
+r"""The lexer for FQL and FSL.
 
-One regular expression finds everything but the three things that nest or need care: comments
-in comments, strings with escapes or `#{}`, and heredocs. White space is dropped; that a line
-ended before a token is remembered, because newlines separate statements.
+One regular expression matches all tokens except three kinds that need their own code: nested
+comments, strings with escapes or `#{}`, and heredocs. Whitespace is dropped. Because newlines
+separate statements, the lexer records which tokens follow one.
 
-A string with `#{}` is several tokens: `template`, then `text`s and expressions between `#{`
-and `#}`, then `template end`; the tokens of the expression stand in the same flat list, so
-nothing here recurses.
+An interpolated string becomes several tokens: `template`, then `text` tokens and expressions
+between `#{` and `#}`, then `template end`. The tokens of the expressions are in the same flat list,
+so the lexer does not recurse.
 
-A value that a request's template inlines is the text NUL, decimal digits, NUL: `\x000\x00` is
-value number 0 (`placeholder_text`). The decoder of templates refuses NUL in all other text.
+A value from a request's query template appears in the text as a placeholder: NUL, decimal digits,
+NUL. For example, `\x000\x00` is value 0 (see `placeholder_text`). The request decoder rejects NUL
+everywhere else.
 
-Traps: a newline inside a block comment ends no line; the end of a line comment does. A value of a
-template ends a line comment too, as whatever no comment may hold, and stands behind it as itself.
+Note: a newline inside a block comment does not count as a line break, but the end of a line comment
+does. A line comment also ends at any character that comments may not contain. A placeholder
+therefore ends the comment and is read as a token.
 """
 
 import re
@@ -24,7 +26,7 @@ KEYWORDS = frozenset(
     ("if", "else", "at", "match", "case", "let", "null", "true", "false", "isa", "join", "on", "of")
 )
 
-_FORBIDDEN = (  # control characters and those that mislead a reader; refused in strings and comments
+_FORBIDDEN = (  # Control and invisible characters, not allowed in strings or comments.
     "\\x00-\\x08\\x0e-\\x1f\\x7f\\u2000-\\u200f\\u2028-\\u202f\\u2060-\\u206f"
     "\\ud800-\\udfff\\ufeff\\ufff0-\\uffff"
 )
@@ -68,12 +70,12 @@ _LONG_MIN, _LONG_MAX = -(2**63), 2**63 - 1
 
 
 def placeholder_text(index: int) -> str:
-    """Return what stands in a query's text for the template's value number `index`."""
+    """Return the text that represents template value number `index` in a query."""
     return f"\x00{index}\x00"
 
 
 def number(text: str) -> int | float:
-    """Return the value of a literal without sign; beyond 64 bits (sign to come) a float."""
+    """Parse an unsigned number literal. An integer above 2**63 becomes a float."""
     digits = text.replace("_", "")
     radix = {"x": 16, "o": 8, "b": 2}.get(digits[1:2].lower(), 10)
     if radix == 10 and (not digits.isdigit() or len(digits) > 19):
@@ -83,13 +85,13 @@ def number(text: str) -> int | float:
 
 
 def signed(value: float, sign: str) -> int | float:
-    """Return a literal with its sign; an integer that leaves 64 bits is a float."""
+    """Apply a sign to a literal. An integer that does not fit in 64 bits becomes a float."""
     value = -value if sign == "-" else value
     return value if isinstance(value, float) or value <= _LONG_MAX else as_float(value)
 
 
 def as_float(value: int) -> float:
-    """Return the nearest float, infinity when there is none."""
+    """Return the nearest float, or infinity if the value is out of range."""
     try:
         return float(value)
     except OverflowError:
@@ -97,19 +99,20 @@ def as_float(value: int) -> float:
 
 
 class Tokens:
-    """The tokens of one text, in columns; the last is of kind `end`.
+    """The tokens of one text, stored as parallel lists. The last token has the kind `end`.
 
-    `kinds` holds operators and keywords as themselves, else one of `identifier`, `number`,
-    `string`, `heredoc`, `placeholder`, `template`, `text`, `#{`, `#}`, `template end`, `end`.
-    `values` has the value of strings, texts, numbers and placeholders by position in the list,
-    and for `template` the position of its end. `newlines` are the positions of tokens before
-    which a line ended.
+    The kind of an operator or keyword is its own text. The other kinds are `identifier`, `number`,
+    `string`, `heredoc`, `placeholder`, `template`, `text`, `#{`, `#}`, `template end` and `end`.
+
+    `values` maps a token's index to the value of a string, text, number or placeholder. For a
+    `template` token it holds the index of the matching `template end`. `newlines` holds the indexes
+    of the tokens that follow a line break.
     """
 
     __slots__ = ("ends", "kinds", "newlines", "starts", "text", "values")
 
     def __init__(self, text: str) -> None:
-        """Cut `text`. Raises `InvalidQuery` for what can be no token, in linear time."""
+        """Tokenize `text` in linear time. Raises `InvalidQuery` at the first invalid token."""
         self.text = text
         self.kinds: list[str] = []
         self.starts: list[int] = []
@@ -129,15 +132,16 @@ class Tokens:
 
 
 class _OpenTemplate:
-    """A string that an expression interrupts: where it began, and how it goes on."""
+    """The state of an interpolated string while the lexer reads an expression inside it."""
 
     __slots__ = ("braces", "delimiter", "opening", "segments")
 
     def __init__(self, opening: int, delimiter: str) -> None:
-        self.opening = opening  # position of the `template` token
-        self.delimiter = delimiter  # '"', or the word that ends a heredoc
-        self.braces = 0  # open braces of the expression
-        self.segments: dict[int, list[tuple[bool, str]]] = {}  # heredoc: text -> (begins line, ..)
+        self.opening = opening  # The index of the `template` token.
+        self.delimiter = delimiter  # A double quote, or the delimiter of a heredoc.
+        self.braces = 0  # The number of unclosed braces in the expression.
+        # For a heredoc: the index of each `text` token -> its (starts a line, text) segments.
+        self.segments: dict[int, list[tuple[bool, str]]] = {}
 
 
 class _Scanner:
@@ -149,7 +153,7 @@ class _Scanner:
         self.open: list[_OpenTemplate] = []
 
     def scan(self) -> None:
-        """Fill the tokens from the text."""
+        """Tokenize the entire text into `tokens`."""
         tokens, text, match = self.tokens, self.text, _TOKEN.match
         kinds, starts, ends = tokens.kinds, tokens.starts, tokens.ends
         position = 0
@@ -255,7 +259,9 @@ class _Scanner:
         return self._heredoc_lines(template, position, at_line_start=False)
 
     def _pieces(self, quote: str, position: int) -> tuple[str, int]:
-        """Read text and escapes up to the quote, `#{`, or what no string may hold."""
+        """Read text and escapes up to the quote, `#{` or a forbidden character. Return (value,
+        end).
+        """
         piece, text = _PIECES[quote], self.text
         parts: list[str] = []
         while True:
@@ -269,7 +275,9 @@ class _Scanner:
             parts.append(part)
 
     def _after_text(self, template: _OpenTemplate, value: str, start: int, end: int) -> int:
-        """Go on behind a piece of a string in double quotes: an expression, or its end."""
+        """Continue after a piece of a double-quoted string, at an interpolation or the closing
+        quote.
+        """
         tokens, text = self.tokens, self.text
         if value:
             tokens.append_value("text", start, end, value)
@@ -303,7 +311,7 @@ class _Scanner:
         return end.end()
 
     def _heredoc_lines(self, template: _OpenTemplate, position: int, *, at_line_start: bool) -> int:
-        """Go on in an interpolated heredoc: up to an expression, or to its end."""
+        """Read an interpolated heredoc up to its next expression or its end."""
         text, tokens = self.text, self.tokens
         ending = _heredoc_end(template.delimiter)
         segments: list[tuple[bool, str]] = []
@@ -342,12 +350,12 @@ class _Scanner:
 
 
 def fail(position: int, expected: str) -> NoReturn:
-    """Raise `InvalidQuery` for one character that cannot stand where it stands."""
+    """Raise `InvalidQuery` for the unexpected character at `position`."""
     raise InvalidQuery(Diagnostic(f"Expected {expected}", (position, position + 1)))
 
 
 def escape(text: str, position: int) -> tuple[str, int]:
-    r"""Read `\n`, `\x41`, `\u0041`, `\u{1F600}`: what it stands for, and where it ends."""
+    r"""Decode an escape such as `\n`, `\x41` or `\u{1F600}`. Return (character, end offset)."""
     found = _ESCAPE.match(text, position)
     if found is None:
         fail(position + 1, "escape code")

@@ -1,26 +1,26 @@
-"""What a text of FQL means before anything is looked up: the tree, with its places in the text.
+"""The syntax tree of FQL expressions and types.
 
-Every node ends in `span`, (start, end) in characters of the concatenated query text, end
-exclusive. Parentheses stay visible as a `Tuple` of one element, because they mean something:
-they end a chain (`(a?.b).c`), and they make a short lambda a value (`(.a)`). For the same
-reason a tree can be written back (`unparse`) without inventing parentheses.
+The last field of every node is `span`: the (start, end) character offsets in the concatenated query
+text, with the end exclusive. Parentheses are kept as a `Tuple` of one element because they affect
+the meaning: they end a chain (`(a?.b).c`) and make a short lambda a value (`(.a)`). This also lets
+`unparse` print a tree without adding parentheses.
 
-`&&`, `||` and `??` hold all operands of a run in one node; every other operator has two.
-A tree is at most `DEPTH_MAX` nodes deep (the parser refuses more), operators included.
+A run of `&&`, `||` or `??` is one node with all its operands. Every other binary operator has two
+operands. The parser rejects trees that are more than `DEPTH_MAX` nodes deep, operators included.
 
-Trap: `This` is what the nearest enclosing `ShortLambda` or `Project` is applied to. A value of
-a projection is *not* wrapped in a `ShortLambda`: `x { a: .b }` holds the bare body of `.b`.
+Note: `This` is the argument of the nearest enclosing `ShortLambda` or `Project`. The values of a
+projection are not wrapped in a `ShortLambda`: `x { a: .b }` holds only the body of `.b`.
 """
 
 import msgspec
 
 Span = tuple[int, int]
 
-DEPTH_MAX = 400  # nodes; deeper than any written query, shallower than Python's own stack
+DEPTH_MAX = 400  # Deeper than any handwritten query, but within Python's recursion limit.
 
 
 class Node(msgspec.Struct, frozen=True, gc=False):
-    """Base of all; only there to be caught by name."""
+    """The base class of all nodes, for use in annotations and `isinstance`."""
 
 
 # ------------------------------------------------------------------------- values and names
@@ -34,7 +34,7 @@ class Literal(Node, frozen=True, gc=False):
 
 
 class Template(Node, frozen=True, gc=False):
-    """A string with `#{}` in it; texts are never empty and never side by side."""
+    """An interpolated string. Its text parts are never empty or adjacent."""
 
     parts: "tuple[str | Expr, ...]"
     span: Span
@@ -46,7 +46,7 @@ class Array(Node, frozen=True, gc=False):
 
 
 class Entry(Node, frozen=True, gc=False):
-    """One `key: value` of an object or projection; `span` is the key's."""
+    """One `key: value` of an object or projection. `span` covers only the key."""
 
     key: str
     value: "Expr"
@@ -59,28 +59,28 @@ class Object(Node, frozen=True, gc=False):
 
 
 class Tuple(Node, frozen=True, gc=False):
-    """`(a)` is `a`; none or several elements make an array."""
+    """Parentheses. With one element it evaluates to that element, otherwise to an array."""
 
     elements: "tuple[Expr, ...]"
     span: Span
 
 
 class Variable(Node, frozen=True, gc=False):
-    """A name: a binding of the query, else a global (collection, function, module)."""
+    """A name: a local binding, or else a global such as a collection, function or module."""
 
     name: str
     span: Span
 
 
 class Placeholder(Node, frozen=True, gc=False):
-    """The value number `index` (from 0) that the request's template brought."""
+    """A value from the request's query template. `index` starts at 0."""
 
     index: int
     span: Span
 
 
 class This(Node, frozen=True, gc=False):
-    """What stands before the first dot of `.a`; only ever the base of a `Chain`."""
+    """The implicit receiver in `.a`. It occurs only as the base of a `Chain`."""
 
     span: Span
 
@@ -97,7 +97,7 @@ class Let(Node, frozen=True, gc=False):
 
 
 class Block(Node, frozen=True, gc=False):
-    """Statements, at least one, the last an expression. A whole query is one."""
+    """One or more statements, of which the last is an expression. A query is a block."""
 
     statements: "tuple[Let | Expr, ...]"
     span: Span
@@ -117,7 +117,7 @@ class At(Node, frozen=True, gc=False):
 
 
 class Parameter(Node, frozen=True, gc=False):
-    """`_` binds nothing."""
+    """A lambda parameter. The name `_` binds nothing."""
 
     name: str
     span: Span
@@ -133,7 +133,7 @@ class Lambda(Node, frozen=True, gc=False):
 
 
 class ShortLambda(Node, frozen=True, gc=False):
-    """`.a == 1`: a function of one argument, which `body` names `This`."""
+    """`.a == 1`: a function of one argument, which appears in `body` as `This`."""
 
     body: "Expr"
     span: Span
@@ -143,7 +143,7 @@ class ShortLambda(Node, frozen=True, gc=False):
 
 
 class Field(Node, frozen=True, gc=False):
-    """`.name` or `?.name`, not followed by a call. `span` is the name, `dot` its start."""
+    """`.name` or `?.name` without a call. `span` covers the name, and `dot` is the dot's offset."""
 
     name: str
     dot: int
@@ -152,7 +152,7 @@ class Field(Node, frozen=True, gc=False):
 
 
 class Method(Node, frozen=True, gc=False):
-    """`.name(arguments)`. `span` is the parentheses, `name_span` the name, `dot` its start."""
+    """`.name(arguments)`. `span` covers the parentheses, and `dot` is the dot's offset."""
 
     name: str
     arguments: "tuple[Expr, ...]"
@@ -164,7 +164,7 @@ class Method(Node, frozen=True, gc=False):
 
 
 class Call(Node, frozen=True, gc=False):
-    """`(arguments)` or `?.(arguments)`. `span` is the parentheses."""
+    """`(arguments)` or `?.(arguments)`. `span` covers the parentheses."""
 
     arguments: "tuple[Expr, ...]"
     optional: bool
@@ -172,7 +172,9 @@ class Call(Node, frozen=True, gc=False):
 
 
 class Index(Node, frozen=True, gc=False):
-    """`[arguments]` or `?.[arguments]`, any number of them. `span` is the brackets."""
+    """`[arguments]` or `?.[arguments]`, with any number of arguments. `span` covers the
+    brackets.
+    """
 
     arguments: "tuple[Expr, ...]"
     optional: bool
@@ -180,7 +182,7 @@ class Index(Node, frozen=True, gc=False):
 
 
 class Bang(Node, frozen=True, gc=False):
-    """`!` behind something. `span` runs from the start of the previous component to the `!`."""
+    """The non-null assertion `!`. `span` runs from the start of the previous link to the `!`."""
 
     span: Span
 
@@ -207,7 +209,7 @@ class Unary(Node, frozen=True, gc=False):
 
 
 class Binary(Node, frozen=True, gc=False):
-    """All operators of two sides but the lazy ones; `isa` is one of them."""
+    """A binary operator that does not short-circuit, including `isa`."""
 
     operator: str
     operator_span: Span
@@ -217,7 +219,9 @@ class Binary(Node, frozen=True, gc=False):
 
 
 class Logical(Node, frozen=True, gc=False):
-    """A run of one of `&&`, `||`, `??` over two or more operands, lazy from left to right."""
+    """A run of `&&`, `||` or `??` with two or more operands. It short-circuits from left to
+    right.
+    """
 
     operator: str
     operands: "tuple[Expr, ...]"
@@ -225,7 +229,7 @@ class Logical(Node, frozen=True, gc=False):
 
 
 class Project(Node, frozen=True, gc=False):
-    """`base { a, b: expr }`; in the values `This` is the element that is projected."""
+    """`base { a, b: expr }`. In the values, `This` is the element being projected."""
 
     base: "Expr"
     entries: tuple[Entry, ...]
@@ -258,14 +262,14 @@ Expr = (
 
 
 class TypeName(Node, frozen=True, gc=False):
-    """`Int`, `Any`, `Never`, a collection's name."""
+    """A named type, such as `Int`, `Any` or the name of a collection."""
 
     name: str
     span: Span
 
 
 class TypeApplication(Node, frozen=True, gc=False):
-    """`Array<Int>`; `span` covers the whole."""
+    """A type with arguments, such as `Array<Int>`. `span` includes the arguments."""
 
     name: str
     arguments: "tuple[Type, ...]"
@@ -273,14 +277,14 @@ class TypeApplication(Node, frozen=True, gc=False):
 
 
 class TypeLiteral(Node, frozen=True, gc=False):
-    """The type of one value: a string, a number, `true`, `false`."""
+    """The type of a single value: a string, a number, `true` or `false`."""
 
     value: bool | int | float | str
     span: Span
 
 
 class TypeField(Node, frozen=True, gc=False):
-    """`key: type [= default]`; `span` is the key's. Only the schema may give a default."""
+    """`key: type [= default]`. `span` covers only the key. Defaults are allowed only in schemas."""
 
     key: str
     type: "Type"
@@ -289,7 +293,7 @@ class TypeField(Node, frozen=True, gc=False):
 
 
 class TypeObject(Node, frozen=True, gc=False):
-    """`{ a: T, *: U }`; `open` for `{ a: T, ... }`, which allows other fields unseen."""
+    """`{ a: T, *: U }`. `open` is true for `{ a: T, ... }`, which allows any other fields."""
 
     fields: tuple[TypeField, ...]
     wildcard: "Type | None"
@@ -348,7 +352,7 @@ Type = (
 
 
 def field_path(expr: Expr) -> tuple[str | int, ...] | None:
-    """Return the path that a short lambda such as `.a["b"][0]` spells, `None` if it is none."""
+    """Return the path of a short lambda such as `.a["b"][0]`, or None if it is not a plain path."""
     if not isinstance(expr, ShortLambda) or not isinstance(expr.body, Chain):
         return None
     if not isinstance(expr.body.base, This):

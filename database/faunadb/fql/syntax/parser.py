@@ -1,19 +1,20 @@
-"""How is a query read? Text to tree, by the grammar in FQL.md §3; docstrings are productions.
+"""The recursive descent parser for FQL. Most method docstrings give a grammar production.
 
-    query   := [stmt (sep stmt)*]                    sep is a newline or ";"; ends in an expr
-    expr    := if | at | match | lambda | operators [projection]
-    operators := term (operator term)*               an explicit stack: no recursion here
-    term    := ("-" | "~" | "!")* primary link*
+    query     := [stmt (sep stmt)*]        sep is a newline or ";"; the last stmt is an expr
+    expr      := if | at | match | lambda | operators [projection]
+    operators := term (operator term)*     parsed with an explicit stack
+    term      := ("-" | "~" | "!")* primary link*
 
-Only expressions in one another recurse, at most `NESTING_MAX` deep; runs of operators, `else
-if`, links and statements are loops. Nothing is read twice, so time is linear in the text.
+Only nested expressions recurse, to a depth of at most `NESTING_MAX`. Runs of operators, `else if`
+branches, links and statements are parsed in loops. The parser never backtracks, so it takes linear
+time.
 
-House rule: a token on a new line goes on only where the grammar says so (`newlines`): a chain
-before `.` and `?.`, operators before `?? || && | ^ &`, and nothing before `(`, `[`, `{`, `!`.
+Invariants: a token on a new line continues the expression only if it is `.`, `?.` or one of the
+operators `?? || && | ^ &`. In particular, `(`, `[`, `{` and `!` never do.
 
-Trap: a short lambda is the *whole* run of operators around `.a`, so an operand that is one
-loses its wrapper and the run gets it; `(.a)` counts as an operand too, but `(.a)` alone, or
-behind `!`, is a lambda of its own.
+Note: a short lambda extends over the entire run of operators around `.a`. An operand that is a
+short lambda is unwrapped, and the run is wrapped instead. That includes the operand `(.a)`, but
+`(.a)` alone or after `!` is a lambda of its own.
 """
 
 from collections.abc import Callable
@@ -64,9 +65,9 @@ _NEVER_FIRST = frozenset((*")]},:;=*/%><?&|^@", "->", "=>", "...", "?.", "end", 
 
 
 def parse_query(text: str, *, placeholders: int = 0) -> Block:
-    """Parse a query. `placeholders`: how many values its template brought.
+    """Parse a query whose template supplied `placeholders` values.
 
-    Raises `InvalidQuery` with every problem found.
+    Raises `InvalidQuery` with every error found.
     """
     parser = Parser(text, placeholders)
     start = parser.starts[0]
@@ -77,7 +78,7 @@ def parse_query(text: str, *, placeholders: int = 0) -> Block:
 
 
 def parse_expression(text: str, *, short: bool = False) -> Expr:
-    """Parse one expression; `short` allows a short lambda. Raises `InvalidQuery`."""
+    """Parse one expression. `short` allows a short lambda. Raises `InvalidQuery`."""
     parser = Parser(text)
     node = parser.expression(short=short)
     parser.end()
@@ -86,14 +87,17 @@ def parse_expression(text: str, *, short: bool = False) -> Expr:
 
 
 def parse_lambda(text: str) -> Lambda | ShortLambda:
-    """Parse the body of a function, predicate or computed field; `(.a)`, `(x => x)` are fine."""
+    """Parse the lambda of a function, predicate or computed field, which may be in parentheses.
+
+    Raises `InvalidQuery`.
+    """
     parser = Parser(text)
     statements = parser.body("end", "query", problems=False)
     node = statements[0] if len(statements) == 1 else None
     if isinstance(node, Tuple) and len(node.elements) == 1:
         inner = node.elements[0]
         node = inner if isinstance(inner, Lambda | ShortLambda) else node
-    elif isinstance(node, ShortLambda):  # has its own report: parentheses are missing
+    elif isinstance(node, ShortLambda):  # The missing parentheses were already reported.
         parser.raise_problems()
     if not isinstance(node, Lambda | ShortLambda):
         end = parser.starts[parser.pos]
@@ -136,12 +140,12 @@ def parse_path(text: str) -> tuple[str | int, ...]:
 
 
 class Parser(MatchParser):
-    """Reads expressions; see the functions above."""
+    """The parser for expressions and statements. Use it through the `parse_*` functions."""
 
     __slots__ = ()
 
     def finish(self, tree: Node) -> None:
-        """Raise what was reported; refuse a tree that is deeper than its readers can go."""
+        """Raise the collected errors, and reject a tree that is deeper than `DEPTH_MAX`."""
         self.raise_problems()
         if len(self.kinds) > DEPTH_MAX:
             self._check_depth(tree)
@@ -244,7 +248,7 @@ class Parser(MatchParser):
         return node
 
     def _if(self) -> Expr:
-        """if := "if" "(" expr ")" expr ["else" expr]; a ladder of `else if` is one loop"""
+        """if := "if" "(" expr ")" expr ["else" expr]; `else if` branches are parsed in a loop"""
         branches: list[tuple[int, Expr, Expr]] = []
         otherwise: Expr | None = None
         while True:
@@ -264,7 +268,7 @@ class Parser(MatchParser):
         for start, condition, then in reversed(branches):
             end = (otherwise or then).span[1]
             otherwise = If(condition, then, otherwise, (start, end))
-        assert otherwise is not None, "there is at least one rung"
+        assert otherwise is not None, "there is at least one branch"
         return otherwise
 
     def _at(self) -> Expr:
@@ -306,7 +310,7 @@ class Parser(MatchParser):
     def _lambda(
         self, names: tuple[Variable, ...], variadic: Parameter | None, start: int
     ) -> Lambda:
-        """The rest of a lambda, from its arrow."""
+        """Parse the rest of a lambda, starting at its arrow."""
         self.pos += 1
         body = self.expression()
         parameters = tuple(Parameter(one.name, one.span) for one in names)
@@ -323,7 +327,8 @@ class Parser(MatchParser):
     def _operators(self, first: Expr) -> Expr:
         """operators := term (operator term)*"""
         if self.pos in self.newlines and self.kinds[self.pos] not in LINE_CONTINUATIONS:
-            return first  # the next line has a sign of its own: `-1`, or `*: Any` in a schema
+            # The operator starts a new statement, such as `-1`, or `*: Any` in a schema.
+            return first
         run = OperatorRun(first)
         while (kind := self.kinds[self.pos]) in PRECEDENCE:
             if self.pos in self.newlines and kind not in LINE_CONTINUATIONS:
@@ -377,7 +382,9 @@ class Parser(MatchParser):
     # ------------------------------------------------------------------- terms
 
     def term(self) -> Expr:
-        """term := ("-" | "~" | "!")* primary link*; a sign before a number belongs to it"""
+        """term := ("-" | "~" | "!")* primary link*; a sign before a number is part of the
+        literal
+        """
         pos = self.pos
         kind = self.kinds[pos]
         if kind == "identifier":
@@ -421,7 +428,7 @@ class Parser(MatchParser):
         return read(self, self.pos)
 
     def variable(self, pos: int) -> Expr:
-        """name := a word that is no keyword"""
+        """name := identifier"""
         self.pos = pos + 1
         return Variable(self.token_text(pos), self.span(pos))
 
@@ -441,7 +448,7 @@ class Parser(MatchParser):
                 self.fail("expression")
         self.pos = last + 1
         value = self.values[last]
-        assert not isinstance(value, str), "the lexer gives numbers numbers"
+        assert not isinstance(value, str), "a number token has a numeric value"
         return Literal(signed(value, kind), (self.starts[pos], self.ends[last]))
 
     def tuple_(self, _: int) -> Expr:
@@ -456,7 +463,7 @@ class Parser(MatchParser):
         return Array(*self.arguments("]", short=False))
 
     def placeholder(self, pos: int) -> Expr:
-        """placeholder := NUL digits NUL, for a value that the template brought"""
+        """placeholder := NUL digits NUL, which refers to a value of the query template"""
         index = int(self.values[pos])
         if index >= self.placeholders:
             self.fail("expression")
@@ -464,7 +471,7 @@ class Parser(MatchParser):
         return Placeholder(index, self.span(pos))
 
     def short_lambda(self, pos: int) -> Expr:
-        """short := "." (name | arguments) link*; here only what stands before the links"""
+        """short := "." (name | arguments) link*; returns only the implicit receiver"""
         start = self.starts[pos]
         kind = self.kinds[pos + 1]
         if kind in ("(", "["):
@@ -486,7 +493,7 @@ class Parser(MatchParser):
                     parts.append(text)
                 self.pos += 1
             else:
-                self.pos += 1  # the lexer puts nothing else here
+                self.pos += 1  # Skip `#{`, the only other token that the lexer emits here.
                 parts.append(self.expression())
                 if self.kinds[self.pos] != "#}":
                     self.fail("`}`")
@@ -565,7 +572,7 @@ class Parser(MatchParser):
         """link := "." name | "?." name | ["?."] arguments | "!" """
         kinds, newlines = self.kinds, self.newlines
         links: list[Link] = []
-        component = base.span[0]  # start of the component before
+        component = base.span[0]  # The start of the previous link, or of the base.
         while True:
             pos = self.pos
             kind = kinds[pos]
@@ -595,7 +602,9 @@ class Parser(MatchParser):
         return ShortLambda(node, node.span) if isinstance(base, This) else node
 
     def _dotted(self, pos: int, *, optional: bool) -> Link:
-        """member := "." name [["?."] "(" .. ")"]; a call right behind the name is a method call"""
+        """member := "." name [["?."] "(" .. ")"]; a call directly after the name is a method
+        call
+        """
         kinds = self.kinds
         name, span, dot = self.token_text(pos + 1), self.span(pos + 1), self.starts[pos]
         self.pos = pos + 2

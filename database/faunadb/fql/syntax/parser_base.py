@@ -1,8 +1,8 @@
-"""What the parts of the parser share: a place in the tokens, and two ways to be unhappy.
+"""The base class of the parsers: the position in the token list, and error reporting.
 
-A text that cannot be read on ends the parse (`fail`, `reject`); one that can is read to the
-end, and all such problems are reported together. As in the original, "Expected ..." is only
-said when nothing better is known.
+An unrecoverable error ends the parse (`fail`, `reject`). After a recoverable error (`report`) the
+parser continues, and all errors are raised together. As in Fauna's responses, a generic "Expected
+..." error appears only if there is no more specific one.
 """
 
 from typing import NoReturn
@@ -11,12 +11,16 @@ from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, InvalidQuery
 from faunadb.fql.syntax.lexer import KEYWORDS, Tokens
 from faunadb.fql.syntax.nodes import DEPTH_MAX, Span
 
-NESTING_MAX = 100  # expressions in one another; each costs at most seven of Python's frames
-NAMES = KEYWORDS | {"identifier"}  # what may stand behind a dot or as a key
+NESTING_MAX = 100  # Nested expressions. Each level uses at most seven Python frames.
+NAMES = KEYWORDS | {"identifier"}  # Token kinds allowed after a dot or as a key.
 
 
 class TokenReader:
-    """A position in the tokens of one text. `placeholders`: values that its template brought."""
+    """A reader over the tokens of one text.
+
+    `pos` is the index of the current token. `placeholders` is the number of values that the query
+    template supplied.
+    """
 
     __slots__ = (
         "depth",
@@ -45,18 +49,20 @@ class TokenReader:
         self.pos = 0
 
     def token_text(self, pos: int) -> str:
-        """Return the text of the token at position `pos`."""
+        """Return the source text of the token at index `pos`."""
         return self.text[self.starts[pos] : self.ends[pos]]
 
     def span(self, pos: int) -> Span:
         return (self.starts[pos], self.ends[pos])
 
     def peek_same_line(self, kind: str) -> bool:
-        """Return whether the current token is `kind` and on the same line as the one before."""
+        """Return whether the current token is a `kind` on the same line as the previous token."""
         return self.kinds[self.pos] == kind and self.pos not in self.newlines
 
     def expect(self, kind: str, *alternatives: str) -> int:
-        """Step over a token of `kind`; return where it starts."""
+        """Consume a token of `kind` and return its offset. `alternatives` are listed in the
+        error.
+        """
         pos = self.pos
         if self.kinds[pos] != kind:
             self.fail(f"`{kind}`", *alternatives)
@@ -64,7 +70,7 @@ class TokenReader:
         return self.starts[pos]
 
     def identifier(self) -> str:
-        """Step over a name that is no keyword."""
+        """Consume and return an identifier. A keyword is rejected."""
         pos = self.pos
         if self.kinds[pos] != "identifier":
             self.expected_identifier(pos)
@@ -81,13 +87,15 @@ class TokenReader:
         self.reject("Invalid identifier", self.span(pos), f"`{self.token_text(pos)}` is a keyword")
 
     def enter(self) -> None:
-        """Go one level down. Every caller leaves by `depth -= 1`, unless the parse ends."""
+        """Enter a nesting level. The caller decrements `depth` again, unless the parse fails."""
         self.depth += 1
         if self.depth > NESTING_MAX:
             self.reject(f"Nesting exceeds the limit of {NESTING_MAX} levels", self.current_span())
 
     def check_height(self, height: int) -> None:
-        """Refuse a run that makes the tree this high, while it is still being read."""
+        """Reject a run that would make the tree deeper than `DEPTH_MAX`, before the tree is
+        built.
+        """
         if height > DEPTH_MAX:
             self.reject(f"Nesting exceeds the limit of {DEPTH_MAX} levels", self.current_span())
 
@@ -96,7 +104,7 @@ class TokenReader:
             self.fail("end-of-input")
 
     def fail(self, *alternatives: str) -> NoReturn:
-        """Raise `InvalidQuery`: the current token is none of these."""
+        """Raise `InvalidQuery` with the errors so far, or else with "Expected <alternatives>"."""
         names = sorted(alternatives)
         last = names.pop()
         if len(names) > 1:
@@ -109,14 +117,14 @@ class TokenReader:
     def reject(
         self, message: str, span: Span, annotation: str = "", hints: tuple[Hint, ...] = ()
     ) -> NoReturn:
-        """Raise `InvalidQuery` for something that cannot be read on."""
+        """Record an unrecoverable error and raise `InvalidQuery` with all errors so far."""
         self.report(message, span, annotation, hints)
         raise InvalidQuery(*self.problems)
 
     def report(
         self, message: str, span: Span, annotation: str = "", hints: tuple[Hint, ...] = ()
     ) -> None:
-        """Keep a problem and read on."""
+        """Record a recoverable error, so that parsing can continue."""
         self.problems.append(Diagnostic(message, span, annotation, hints))
 
     def raise_problems(self) -> None:
@@ -124,5 +132,6 @@ class TokenReader:
             raise InvalidQuery(*self.problems)
 
     def current_span(self) -> Span:
+        """Return the span of the current token's first character."""
         start = self.starts[self.pos]
         return (start, start + 1)

@@ -1,11 +1,13 @@
-"""`match` is read whole and refused: the original parses it and can run it no more than we do.
+"""The parser for `match` expressions, which are parsed in full and then reported as unsupported.
 
-match   := "match" term "{" (case sep)* "}"
-case    := "case" pattern "=>" expr
-pattern := "_" [suffix] | literal | "{" field,.. "}" | "(" pattern,.. ")"
-         | "[" [pattern,..] ["..." pattern] "]" | name [suffix]
-suffix  := ":" type | "@" pattern
-field   := string ":" pattern | name [":" pattern]
+Fauna also accepts the syntax but cannot evaluate it.
+
+    match   := "match" term "{" (case sep)* "}"
+    case    := "case" pattern "=>" expr
+    pattern := "_" [suffix] | literal | "{" field,.. "}" | "(" pattern,.. ")"
+             | "[" [pattern,..] ["..." pattern] "]" | name [suffix]
+    suffix  := ":" type | "@" pattern
+    field   := string ":" pattern | name [":" pattern]
 """
 
 from faunadb.fql.syntax.nodes import Expr, Literal
@@ -16,7 +18,7 @@ class MatchParser(TypeParser):
     __slots__ = ()
 
     def term(self) -> Expr:
-        """Read an operand: what is matched. The parser of expressions is below."""
+        """Parse the operand to match on. The subclass `Parser` implements this."""
         raise NotImplementedError
 
     def match_(self) -> Expr:

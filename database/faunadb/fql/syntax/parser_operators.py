@@ -1,11 +1,11 @@
-"""Which operator binds tighter? A run of operands and operators to a tree, without recursion.
+"""Operator precedence parsing with the shunting-yard algorithm, without recursion.
 
-Two stacks (shunting yard): an operator waits until one that binds no tighter, or the end,
-arrives. `&&`, `||` and `??` collect all their operands in one node, so a condition of ten
-thousand alternatives is not deep; every other operator makes the tree one higher.
+An operator stays on the stack until the run ends or an operator arrives that binds no tighter.
+`&&`, `||` and `??` collect all their operands in one node, so a condition with ten thousand
+alternatives is still shallow. Every other operator adds one level to the tree.
 
-Trap: an operand that is a short lambda loses its wrapper here, also in parentheses of its own,
-and the whole run gets it: `.a == 1` is one function, `(.a) + 1` too.
+Note: an operand that is a short lambda is unwrapped, even in parentheses, and the entire run is
+wrapped instead. Both `.a == 1` and `(.a) + 1` are one function.
 """
 
 from faunadb.fql.syntax.nodes import Binary, Expr, Logical, ShortLambda, Span, Tuple
@@ -25,7 +25,7 @@ PRECEDENCE = {
             ("&",),
             ("+", "-"),
             ("*", "/", "%"),
-            ("**",),  # the only one that groups to the right
+            ("**",),  # The only right-associative operator.
         )
     )
     for operator in operators
@@ -35,11 +35,11 @@ LINE_CONTINUATIONS = _SHORT_CIRCUIT | {
     "|",
     "^",
     "&",
-}  # may begin a line and go on with the one before
+}  # At the start of a line, these operators continue the previous line.
 
 
 class _LogicalOperands(list[Expr]):
-    """Operands of one lazy operator."""
+    """The operands collected so far for one short-circuit operator."""
 
     __slots__ = ("operator",)
 
@@ -49,20 +49,20 @@ class _LogicalOperands(list[Expr]):
 
 
 class OperatorRun:
-    """Takes operand, operator, operand, ... in the order of the text, and makes a tree."""
+    """Builds a tree from alternating operands and operators, supplied in source order."""
 
     __slots__ = ("_heights", "_operands", "_operators", "_short")
 
     def __init__(self, first: Expr) -> None:
         self._operands: list[Expr | _LogicalOperands] = []
-        self._heights: list[int] = []  # of binary nodes above each operand
+        self._heights: list[int] = []  # The height of each operand's tree, in binary nodes.
         self._operators: list[tuple[int, str, Span]] = []
         self._short = False
         self.operand(first)
 
     @property
     def height(self) -> int:
-        """Return how deep the tree would be at least, in nodes."""
+        """Return a lower bound on the depth of the finished tree, in nodes."""
         return max(self._heights[-1], len(self._operators))
 
     def operator(self, operator: str, span: Span) -> None:
@@ -79,7 +79,7 @@ class OperatorRun:
         self._heights.append(0)
 
     def close(self) -> Expr:
-        """Return the tree; the run must not be used again."""
+        """Return the finished tree. The run must not be used afterwards."""
         while self._operators:
             self._reduce()
         found = _to_expr(self._operands[0])
@@ -102,7 +102,7 @@ class OperatorRun:
 
 
 def _unwrap_short_lambda(operand: Expr) -> Expr:
-    """Take the wrapper off a short lambda, also in parentheses."""
+    """Return the body of a short lambda, even in parentheses. Other operands are unchanged."""
     if isinstance(operand, ShortLambda):
         return operand.body
     if isinstance(operand, Tuple) and len(operand.elements) == 1:

@@ -1,12 +1,13 @@
-"""How are types written? The part of the parser for `let x: T`, fields and functions.
+"""The parser for type expressions in `let x: T`, field definitions and function signatures.
 
     type    := operand (("|" | "&" | "=>") operand)*       on one line; => binds loosest
     operand := base "?"*
     base    := name ["<" type,.. ">"] | literal | object | "[" type,.. "]"
              | "(" [[name ":"] ["..."] type],.. ")"
 
-Defaults (`{ a: Int = 3 }`) are read everywhere and refused where none may stand.
-Trap: `>=` and `??` are one token in expressions and two here.
+Default values (`{ a: Int = 3 }`) are parsed everywhere, then reported where they are not allowed.
+
+Note: the lexer emits `>=` and `??` as single tokens, but in a type each of them counts as two.
 """
 
 from collections.abc import Sequence
@@ -35,7 +36,7 @@ from faunadb.fql.syntax.parser_base import NAMES, TokenReader
 
 
 class _Parameters:
-    """What only an arrow may follow: `(a: A, rest: ...B)`."""
+    """A parameter list such as `(a: A, rest: ...B)`, which is valid only before `=>`."""
 
     __slots__ = ("named", "span", "variadic")
 
@@ -51,17 +52,17 @@ class TypeParser(TokenReader):
     __slots__ = ()
 
     def expression(self, *, short: bool = False) -> Expr:
-        """Read an expression: the default of a field. The parser of expressions is below."""
+        """Parse a field's default value. The subclass `Parser` implements this."""
         raise NotImplementedError
 
     def annotation(self) -> Type:
-        """type, without defaults"""
+        """Parse a type in which default values are not allowed."""
         found = self.type_()
         self._forbid_defaults(found, None)
         return found
 
     def schema_type(self) -> Type:
-        """type, where objects may give defaults to their fields"""
+        """Parse the type of a collection's field, in which object types may have default values."""
         found = self.type_()
         self._check_defaults(found)
         return found
@@ -79,12 +80,13 @@ class TypeParser(TokenReader):
             operands.append(self._type_operand())
         self.depth -= 1
         found = self._type_fold(operands, operators)
-        if isinstance(found, TypeFunction):  # a type in parentheses has forgotten them
+        # The span of a parenthesized operand omits the parentheses, so extend it to the start.
+        if isinstance(found, TypeFunction):
             return msgspec.structs.replace(found, span=(start, found.span[1]))
         return found
 
     def _type_fold(self, operands: list[Type | _Parameters], operators: list[str]) -> Type:
-        sides: list[Type | _Parameters] = []  # of the arrows
+        sides: list[Type | _Parameters] = []  # The types between the arrows.
         first = 0
         for i, operator in enumerate([*operators, "=>"]):
             if operator == "=>":
@@ -128,7 +130,7 @@ class TypeParser(TokenReader):
         )
 
     def _type_plain(self, operand: Type | _Parameters) -> Type:
-        """Return a type; report what may only stand left of an arrow."""
+        """Return an operand as a type, and report any syntax that is valid only before `=>`."""
         if not isinstance(operand, _Parameters):
             return operand
         for parameter in operand.named:
@@ -175,7 +177,7 @@ class TypeParser(TokenReader):
         return self._type_parameters(self.starts[pos])
 
     def _type_name(self, pos: int) -> Type:
-        """name := word ("." word)* ["<" type,.. ">"]"""
+        """name := identifier ("." identifier)* ["<" type,.. ">"]"""
         while self.kinds[self.pos] == "." and self.kinds[self.pos + 1] in NAMES:
             self.pos += 2
         name = self.text[self.starts[pos] : self.ends[self.pos - 1]]
@@ -201,7 +203,7 @@ class TypeParser(TokenReader):
         return TypeLiteral(int(value), (self.starts[pos], self.ends[self.pos - 1]))
 
     def _type_list(self, close: str) -> tuple[tuple[Type, ...], int]:
-        """[type ("," type)* [","]] close; also return where the close ends"""
+        """[type ("," type)* [","]] close; returns the types and the offset after `close`"""
         found: list[Type] = []
         while (kind := self.kinds[self.pos]) != close and not (kind == ">=" and close == ">"):
             found.append(self.type_())
@@ -212,7 +214,7 @@ class TypeParser(TokenReader):
         end = self.starts[self.pos] + 1
         if kind == close:
             self.pos += 1
-        else:  # `Array<Int>= 3`: what is left is the `=`
+        else:  # In `Array<Int>= 3`, consume the `>` and leave the `=`.
             self.kinds[self.pos] = "="
             self.starts[self.pos] = end
         return tuple(found), end
@@ -258,7 +260,7 @@ class TypeParser(TokenReader):
         seen: dict[str, Span] = {}
         wildcard: Type | None = None
         is_open = False
-        last: tuple[str, Span] | None = None  # of the wildcard or `...`, which end the object
+        last: tuple[str, Span] | None = None  # The wildcard or `...`, which must come last.
         while self.kinds[self.pos] != "}":
             field_start = self.starts[self.pos]
             ends: tuple[str, Span] | None = None
@@ -308,7 +310,9 @@ class TypeParser(TokenReader):
         return TypeField(key, found, default, span)
 
     def _check_defaults(self, found: Type) -> None:
-        """Report defaults that a schema may not give: only plain objects have them."""
+        """Report misplaced defaults. Only the fields of directly nested object types may have
+        one.
+        """
         if not isinstance(found, TypeObject) or found.open:
             self._forbid_defaults(found, _no_default_hint(found))
             return
@@ -335,7 +339,7 @@ class TypeParser(TokenReader):
 
 
 def inner_types(found: Type) -> Sequence[Type]:
-    """Return the types that a type is made of, one level down."""
+    """Return the direct children of a type."""
     match found:
         case TypeApplication(arguments=inner) | TypeTuple(elements=inner):
             return inner

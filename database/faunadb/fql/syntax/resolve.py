@@ -1,13 +1,10 @@
-"""Does every name mean something? A pass over a parsed tree, before it is run.
+"""Scope analysis and traversal of a syntax tree: free variables and child nodes.
 
-Everything else that can be refused by looking at the text alone is refused by the parser.
-An unknown name is an error of the check only when the client asked for type checking; without
-it the program runs and fails with `unbound_variable` if it ever gets there (FQL.md §0).
+An unbound name is not a syntax error. The type checker reports it if the client requested type
+checking. Otherwise the query runs, and fails with `unbound_variable` if it reaches the name.
 
-`free_variables` answers what a closure needs: the names that its surroundings must bind.
-
-Trap: a `let` is in scope only behind its statement, so `let f = (n) => f(n - 1)` does not call
-itself.
+Note: a `let` binding is in scope only after its statement, so `let f = (n) => f(n - 1)` is not
+recursive.
 """
 
 from collections.abc import Iterator
@@ -18,11 +15,12 @@ Scope = frozenset[str]
 
 
 def free_variables(tree: Expr) -> frozenset[str]:
-    """Return the names that `tree` uses and does not bind itself; globals are among them."""
+    """Return the names that `tree` uses but does not bind, including globals."""
     return frozenset(name.name for name in free_references(tree))
 
 
 def free_references(tree: Expr) -> Iterator[Variable]:
+    """Yield every use of a name that `tree` does not bind, in no particular order."""
     pending: list[tuple[Node, Scope]] = [(tree, frozenset())]
     while pending:
         node, bound = pending.pop()
@@ -48,7 +46,7 @@ def _statements(block: Block, bound: Scope) -> Iterator[tuple[Node, Scope]]:
 
 
 def children(node: Node) -> Iterator[Node]:
-    """Yield the nodes that a node is made of, one level down."""
+    """Yield the direct children of a node."""
     for name in node.__struct_fields__:
         part = getattr(node, name)
         if isinstance(part, Node):

@@ -1,10 +1,11 @@
-"""How is a tree written back? Text that parses to an equal tree, spans apart, on one line.
+"""Printing of a syntax tree as one line of FQL that parses to an equal tree, apart from spans.
 
-Cursors and event tokens carry closures this way. The parentheses of the source are in the
-tree, so none are added here: a tree that was put together by hand may need its own `Tuple`s.
+Cursors and event source tokens store closures in this form. The tree already contains the source's
+parentheses, so none are added to expressions. A tree that is built by hand may need its own `Tuple`
+nodes.
 
-Trap: recursion is bounded only by `syntax.DEPTH_MAX`; the stack below is explicit, because a
-Python frame per node would not fit beside the caller's.
+Note: the printer uses an explicit stack. A tree can be `DEPTH_MAX` nodes deep, and recursing that
+far on top of the caller's frames could overflow Python's stack.
 """
 
 import re
@@ -64,7 +65,7 @@ _SHORT_ESCAPES = {"\\": "\\\\", '"': '\\"', "#": "\\#", "\n": "\\n", "\r": "\\r"
 
 
 def unparse(node: Node, placeholder: Callable[[int], str] = placeholder_text) -> str:
-    """Write any node. `placeholder` gives the text for a template's value by its number."""
+    """Print any node. `placeholder` returns the text for a template value, given its index."""
     written: list[str] = []
     pending: _Parts = [node]
     while pending:
@@ -79,7 +80,7 @@ def unparse(node: Node, placeholder: Callable[[int], str] = placeholder_text) ->
 
 
 def quote(text: str) -> str:
-    """Write a string literal in double quotes."""
+    """Return `text` as a double-quoted string literal."""
     return f'"{_escape(text)}"'
 
 
@@ -109,8 +110,9 @@ def _literal(node: Literal | TypeLiteral) -> _Parts:
     if value is None or isinstance(value, bool):
         return [{None: "null", True: "true", False: "false"}[value]]
     if isinstance(value, float) and value in (float("inf"), float("-inf")):
-        return ["1e999" if value > 0 else "-1e999"]  # beyond the largest double, as it was written
-    return [str(Decimal(repr(value)))]  # with `1E+20` as the original writes it
+        # An out-of-range literal parses back to infinity.
+        return ["1e999" if value > 0 else "-1e999"]
+    return [str(Decimal(repr(value)))]  # Gives `1E+20`, as in Fauna's output.
 
 
 def _template(node: Template) -> _Parts:
@@ -156,7 +158,7 @@ def _call(node: Call | Index) -> _Parts:
 
 
 def _chain(node: Chain) -> _Parts:
-    """A chain on `This` begins with one dot, which a field brings along."""
+    """Print a chain. One that starts at `This` needs a dot, unless its first link prints one."""
     dot = isinstance(node.base, This) and isinstance(node.links[0], Call | Index)
     return [node.base, "." if dot else "", *node.links]
 
@@ -180,7 +182,7 @@ def _type_parameter(node: TypeParameter) -> _Parts:
 
 
 def _type_function(node: TypeFunction) -> _Parts:
-    """The dots stand before the type, not before its name: `(a: A, b: ...B) => C`."""
+    """Print a function type. The `...` precedes the type, not the name: `(a: A, b: ...B) => C`."""
     parameters = _joined(node.parameters)
     if node.variadic:
         name = f"{node.variadic.name}: " if node.variadic.name else ""
@@ -191,7 +193,7 @@ def _type_function(node: TypeFunction) -> _Parts:
 
 
 def _nested_type(node: Type, loose: tuple[type, ...]) -> _Parts:
-    """A member that binds looser than its surroundings is in parentheses."""
+    """Parenthesize a type if it is one of the `loose` kinds, which bind looser than its parent."""
     return ["(", node, ")"] if isinstance(node, loose) else [node]
 
 

@@ -1,4 +1,4 @@
-"""How a result reads as text of the language: what the command line shows.
+"""The `decorated` response format: a result as FQL text, which Fauna's CLI displays.
 
     {
       id: "101",
@@ -7,10 +7,10 @@
       name: "Ada"
     }
 
-Text comes in pieces; a `None` piece stands for the time of the transaction, not known yet.
-A string of several lines is a heredoc, so that people can read it.
+The text is produced in pieces. A piece that is None represents the transaction time, which is not
+known yet. A multi-line string is printed as a heredoc for readability.
 
-Trap: doubles are written as Java writes them (`1.0E10`), here and in the tagged format.
+Note: doubles are formatted as in Java (`1.0E10`), both here and in the tagged format.
 """
 
 import base64
@@ -61,17 +61,19 @@ _ESCAPES = str.maketrans(
 
 
 def quote(text: str) -> str:
-    """Write a string literal with double quotes."""
+    """Return `text` as a double-quoted string literal."""
     return f'"{text.translate(_ESCAPES)}"'
 
 
 def format_key(name: str) -> str:
-    """Write the key of an object, in quotes unless it is a letter, then letters, digits and _."""
+    """Format an object key. It is quoted unless it is a letter followed by letters, digits or
+    `_`.
+    """
     return name if name[:1].isalpha() and name.replace("_", "a").isalnum() else quote(name)
 
 
 def decorate(value: Result, indent: str = "") -> Iterator[str | None]:
-    """Yield the text of a result in pieces; raises RecursionError when it nests too deep."""
+    """Yield the text of a result in pieces. Raises `RecursionError` if it is nested too deeply."""
     match value:
         case list():
             yield from _block("[", [("", element) for element in value], "]", indent)

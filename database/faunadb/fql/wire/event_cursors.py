@@ -1,6 +1,7 @@
-"""Where a reader of events stands, as text for clients: base64 of CBOR [time, ordinal].
+"""Cursors for event feeds and streams: the Base64 encoding of the CBOR array [time, ordinal].
 
-Trap: a position opens nothing by itself; rights come with the secret, the source with its token.
+Note: a cursor is only a position and grants no access, so it is not authenticated. Privileges come
+from the secret, and the event source from its token.
 """
 
 import base64
@@ -8,19 +9,19 @@ import binascii
 
 from faunadb.errors import Malformed
 
-_UINT64 = 0x1B  # CBOR: an unsigned integer in the next eight bytes
+_UINT64 = 0x1B  # The CBOR header for an unsigned integer in the next eight bytes.
 _SMALL_MAX = 23
 _WIDTHS = {0x18: 1, 0x19: 2, 0x1A: 4, _UINT64: 8}
 _CHARS_MAX = 64
 
 
 def encode_position(ts: int, ordinal: int) -> str:
-    """Return the cursor behind event `ordinal` of the transaction at `ts` microseconds."""
+    """Return the cursor after event `ordinal` of the transaction at `ts` (microseconds)."""
     return base64.b64encode(b"\x82" + _integer(ts) + _integer(ordinal)).decode()
 
 
 def decode_position(text: str) -> tuple[int, int]:
-    """Return (ts, ordinal); raises `Malformed`."""
+    """Return (timestamp in microseconds, ordinal). Raises `Malformed`."""
     if len(text) > _CHARS_MAX:
         raise Malformed(f"the event cursor is longer than {_CHARS_MAX} characters")
     try:

@@ -1,20 +1,20 @@
-"""What did the client ask: the body of `/query/1`, as one text, its values and its arguments.
+"""Decoding of a `/query/1` request body into query text, template values and arguments.
 
-    body    := {"query": Q, "arguments": {name: value, ...}}
-    Q       := text | {"fql": [Q, ...]} | {"value": tagged} | {"array": [Q, ...]}
-             | {"object": {key: Q, ...}}
+    body := {"query": Q, "arguments": {name: value, ...}}
+    Q    := text | {"fql": [Q, ...]} | {"value": tagged} | {"array": [Q, ...]}
+          | {"object": {key: Q, ...}}
 
-Fragments are concatenated *as text*, as users rely on (`${base}.map(...)`, `"n #{${v}}"`);
-directly inside an array or object they stand in parentheses. A value becomes a placeholder
-(`lexer.placeholder_text`); an array or object of nothing but values is one value.
+Fragments are concatenated as text, which clients rely on (`${base}.map(...)`, `"n #{${v}}"`). A
+fragment directly inside an array or object is put in parentheses. A value becomes a placeholder
+(`lexer.placeholder_text`), and an array or object that contains only values becomes one value.
+Template values are always tagged. `arguments` are tagged unless the `x-format` header is `simple`.
 
-Values of the query are always tagged, `arguments` too unless the header x-format is simple.
+Drivers nearly always send a flat list of fragments and values without arguments.
+`_decode_fast_path` handles that shape. All other bodies, including invalid ones, take the general
+path.
 
-What drivers send nearly always is fragments with values between them, and no arguments: that is
-decoded by its shape (`_plain`), and all else, refusals too, by the general way.
-
-Trap: msgspec keeps the last of two equal keys; where `{"object": ...}` may hold some, the body
-is parsed again by the standard library, which shows them all.
+Note: msgspec keeps only the last of two duplicate keys. A body that may contain `{"object": ...}`
+is therefore parsed again with the standard library, which exposes the duplicates.
 """
 
 import itertools
@@ -39,8 +39,10 @@ from faunadb.fql.wire.tagged import (
     decode_tagged,
 )
 
-PLAIN_TEXTS_CACHED_MAX = 256  # a text has 64 KiB at most where it matters: the event loop
-_RECURSION_LIMIT = 1000  # Python's own; a deep stack is for programs, and costs 20 ms to climb
+PLAIN_TEXTS_CACHED_MAX = 256  # Bounds the cache. On the event loop, each text is at most 64 KiB.
+# Python's default. The higher limit that is set for query evaluation would let deeply nested JSON
+# waste 20 ms before it fails.
+_RECURSION_LIMIT = 1000
 _NESTING_CHECK_BYTES = 8 * 1024
 _TOO_DEEP = "JSON exceeds nesting limit"
 _KINDS = ("fql", "value", "array", "object")
@@ -55,7 +57,7 @@ _LABELS: dict[type, str] = {
 
 
 class DecodedQuery(msgspec.Struct, frozen=True):
-    """A request, decoded: placeholder n of `text` stands for `values[n]`."""
+    """A decoded request. Placeholder n in `text` refers to `values[n]`."""
 
     text: str
     values: tuple[RequestValue, ...]
@@ -63,7 +65,7 @@ class DecodedQuery(msgspec.Struct, frozen=True):
 
 
 class InvalidTemplateValue(InvalidQuery):
-    """A value of the template cannot be decoded; `text` is what the spans count in."""
+    """A value in the query template cannot be decoded. The diagnostics' spans refer to `text`."""
 
     def __init__(self, text: str, *diagnostics: Diagnostic) -> None:
         super().__init__(*diagnostics)
@@ -73,7 +75,7 @@ class InvalidTemplateValue(InvalidQuery):
 def decode_request(body: bytes | memoryview, form: Format) -> DecodedQuery:
     """Decode the body of `/query/1`.
 
-    Raises `InvalidRequest` when it is no request, `ValueInQueryRefused` when a value is wrong.
+    Raises `InvalidRequest` for a malformed body, or `InvalidTemplateValue` for an invalid value.
     """
     plain = _decode_fast_path(body)
     if plain is not None:
@@ -106,7 +108,7 @@ _plain_decoder = msgspec.json.Decoder(_PlainRequest)
 
 
 def _decode_fast_path(body: bytes | memoryview) -> DecodedQuery | None:
-    """Decode fragments and values; None for every other shape and whatever is wrong."""
+    """Decode a flat list of fragments and values. Return None for any other or invalid body."""
     try:
         request = _plain_decoder.decode(body)
         if request.arguments:
@@ -127,7 +129,7 @@ def _decode_fast_path(body: bytes | memoryview) -> DecodedQuery | None:
 
 @lru_cache(PLAIN_TEXTS_CACHED_MAX)
 def _plain_text(pieces: tuple[str | None, ...]) -> str | None:
-    """Join fragments, with a placeholder for each None; None when one of them is refused."""
+    """Join the fragments, with a placeholder for each None. Return None if one contains NUL."""
     if any(piece is not None and "\0" in piece for piece in pieces):
         return None
     count = itertools.count()
@@ -142,22 +144,22 @@ def bad_body(detail: str) -> InvalidRequest:
 
 
 class _Object(dict[str, Any]):
-    """A JSON object that remembers a key that stood in it twice."""
+    """A JSON object that records a key that occurred more than once."""
 
     duplicate: str | None = None
 
 
 def check_nesting(body: bytes) -> None:
-    """Refuse a large body that nests too deep where it begins, before it is sent to anybody.
+    """Reject a large body whose first bytes are nested too deeply, before it is forwarded.
 
-    Raises `InvalidRequest`. What is wrong behind that is found when all of it is decoded.
+    Raises `InvalidRequest`. Errors later in the body are found when it is fully decoded.
     """
     try:
         msgspec.json.decode(memoryview(body)[:_NESTING_CHECK_BYTES])
     except RecursionError:
         raise bad_body(_TOO_DEEP) from None
     except (msgspec.MsgspecError, ValueError):
-        return  # it is cut, if nothing else
+        return  # Expected, because the prefix is truncated JSON.
 
 
 def _parse(body: bytes | memoryview) -> Any:
@@ -194,18 +196,18 @@ def _unexpected(found: object, expected: str) -> NoReturn:
 
 
 class _Constant(msgspec.Struct, frozen=True):
-    """A value, or why it is none: that is told with its place, once the text is known."""
+    """A template value, or its decoding `error`, which is reported once its span is known."""
 
     value: RequestValue
     error: str = ""
 
 
 _Folded = _Constant | list["str | _Constant"]
-"""One value, or pieces of text with values between them."""
+"""A decoded template: either one value, or a list of text fragments and values."""
 
 
 def _fold(query: Any, depth: int) -> _Folded:
-    """Decode one Q; what nests deeper than JSON may is refused here, before Python's stack ends."""
+    """Decode one Q of the grammar. Excessive nesting is rejected before it overflows the stack."""
     if isinstance(query, str):
         if "\0" in query:
             raise bad_body("FQL strings cannot contain NUL characters")
@@ -283,7 +285,7 @@ def _parenthesised(part: _Folded) -> list[str | _Constant]:
 
 
 class _Template:
-    """The text as it grows, with its values."""
+    """A builder for the query text and its list of values."""
 
     def __init__(self) -> None:
         self._pieces: list[str] = []

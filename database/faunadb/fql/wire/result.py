@@ -1,8 +1,8 @@
-"""What a query returns, materialised: a tree that an encoder can write without asking anybody.
+"""The materialized result of a query: a tree that can be encoded without further reads.
 
-Plain values of `faunadb.model.values` may stand anywhere in it; the structs below stand for what
-only the language knows. Documents are expanded once; documents inside documents stay
-references; sets are pages or, where they would nest too deep, tokens (FQL.md §2).
+The tree contains plain values from `faunadb.model.values`, and the structs in this module for
+values that exist only in FQL. Documents are expanded one level deep, so a document inside a
+document stays a reference. A set is a page, or a cursor if it is nested too deeply.
 """
 
 import msgspec
@@ -11,18 +11,18 @@ from faunadb.model.values import Time
 
 
 class DocumentResult(msgspec.Struct, frozen=True):
-    """A document with its fields; user documents have `id`, definitions have `name`."""
+    """A document with its fields. Named definitions have `name`, and all others have `id`."""
 
     coll: str
     id: int | None
     name: str | None
-    ts: int | None  # microseconds; None is the time of this transaction
+    ts: int | None  # Microseconds. None means the time of the current transaction.
     ttl: Time | None
-    fields: "dict[str, Result]"  # as shown: clashing fields under "data"
+    fields: "dict[str, Result]"  # Fields that clash with reserved names are nested under "data".
 
 
 class ReferenceResult(msgspec.Struct, frozen=True):
-    """A reference; `cause` is "" when the document exists or was not looked at."""
+    """A reference to a document. `cause` is "" if the document exists or was not read."""
 
     coll: str
     id: int | None
@@ -35,14 +35,16 @@ class ModuleResult(msgspec.Struct, frozen=True):
 
 
 class IdResult(msgspec.Struct, frozen=True):
-    """An ID value: encoded as its digits in a string."""
+    """An ID value, which is encoded as a string of digits."""
 
     id: int
 
 
 class TokenResult(msgspec.Struct, frozen=True):
-    """A cursor, or the token of an event source. `begins_now`: it needs the time of the
-    transaction that is running, which is written behind it when it is known."""
+    """A pagination cursor or an event source token.
+
+    If `begins_now` is true, the time of the current transaction is appended once it is known.
+    """
 
     text: str
     begins_now: bool = False
@@ -62,16 +64,16 @@ class SetTokenResult(msgspec.Struct, frozen=True):
 
 
 class EventSourceResult(msgspec.Struct, frozen=True):
-    """A source of events: {"@stream": "<token>"}."""
+    """An event source: {"@stream": "<token>"}."""
 
     token: TokenResult
 
 
 class OpaqueResult(msgspec.Struct, frozen=True):
-    """What has no encoding of its own, as its display text: "[function <lambda>]"."""
+    """The display text of a value that has no encoding, such as "[function <lambda>]"."""
 
     text: str
 
 
 Result = object
-"""Any of the above, a plain value, or a list or dict of results (checked by the encoder)."""
+"""One of the structs above, a plain value, or a list or dict of results. The encoder checks it."""

@@ -1,16 +1,16 @@
-"""How values look on the wire: decode what a request brings, encode what a query returns.
+"""Decoding of request values and encoding of results in the three wire formats.
 
-    tagged      {"@int": "42"}: every type has its tag; what all drivers speak
-    simple      plain JSON, types are lost
-    decorated   one JSON string that holds the value as text of the language
+    tagged      JSON with type tags, such as {"@int": "42"}. All drivers use it.
+    simple      Plain JSON, which loses type information.
+    decorated   One JSON string that contains the value as FQL text.
 
-Decoding gives values of `faunadb.model.values` and, for what only the schema can judge (modules,
-documents), the structs `ModuleArgument` and `DocumentArgument`: the evaluator looks them up.
-The texts of refusals are those of Fauna v10 (group value_error of its errors).
+Decoding returns values from `faunadb.model.values`. Modules and documents depend on the schema, so
+they are returned as `ModuleArgument` and `DocumentArgument` for the evaluator to resolve. The error
+messages are those of Fauna v10.
 
-Trap: the time of the transaction is not known yet when an answer is encoded. It stands in the
-bytes as `TIME_SENTINEL`, raw NULs that no JSON string of a user can contain, because those are
-always escaped; `fill_transaction_time` puts the text in when the entry is appended.
+Note: the transaction time is not known when a response is encoded, so `TIME_SENTINEL` is written in
+its place. The sentinel contains raw NUL bytes, which cannot occur in user data because JSON strings
+always escape them. `fill_transaction_time` substitutes the time when the log entry is appended.
 """
 
 import base64
@@ -52,14 +52,14 @@ from faunadb.model.values import (
     replace_surrogates,
 )
 
-NESTING_LEVELS_MAX = 250  # of JSON; below Python's own stack, and Fauna's drivers send < 20
+NESTING_LEVELS_MAX = 250  # Within Python's recursion limit. Drivers send fewer than 20 levels.
 TIME_SENTINEL = b"\x00ts\x00"
 _RAW_TIME = msgspec.Raw(b'"' + TIME_SENTINEL + b'"')
 _DIGITS = re.compile(r"[+-]?\d{1,20}", re.ASCII)
 
 
 class Format(StrEnum):
-    """The header x-format."""
+    """The values of the `x-format` header."""
 
     SIMPLE = "simple"
     TAGGED = "tagged"
@@ -67,28 +67,29 @@ class Format(StrEnum):
 
 
 class ModuleArgument(msgspec.Struct, frozen=True):
-    """A module or collection by name; unknown ones are "no such module '{name}'"."""
+    """An unresolved reference to a module or collection by name."""
 
     name: str
 
 
 class DocumentArgument(msgspec.Struct, frozen=True):
-    """A document by collection and id, or a definition by collection and name.
+    """An unresolved reference to a document by ID, or to a definition by name.
 
-    `text` is what stood behind the colon of the old form "Coll:id"; then both are None. `extra_values`:
-    what else came with it and is thrown away, but only once its modules are known.
+    For the legacy form "Coll:id", `text` holds the part after the colon, and `id` and `name` are
+    None. `extra_values` holds other fields that were sent with the reference. They are discarded
+    after the modules in them have been checked.
     """
 
     coll: str
     id: int | None
     name: str | None
-    tag: str = "@ref"  # for refusals: "{tag} field 'coll' requires a module value"
+    tag: str = "@ref"  # For errors such as "{tag} field 'coll' requires a module value".
     text: str | None = None
     extra_values: tuple["RequestValue", ...] = ()
 
 
 class InvalidValue(Exception):
-    """A value of a request cannot be decoded; the text is the value_error of Fauna v10."""
+    """A request value cannot be decoded. The message is that of Fauna v10."""
 
 
 RequestValue = object
@@ -99,12 +100,12 @@ RequestValue = object
 
 
 def decode_tagged(json: object) -> RequestValue:
-    """Turn parsed JSON in tagged format into a value; raises `ValueRefused`."""
+    """Decode parsed JSON in the tagged format. Raises `InvalidValue`."""
     return _decode_tagged(json, 0)
 
 
 def decode_simple(json: object) -> RequestValue:
-    """Turn parsed plain JSON into a value; integers beyond 64 bits become doubles."""
+    """Decode parsed JSON in the simple format. Integers beyond 64 bits become doubles."""
     return _decode_simple(json, 0)
 
 
@@ -201,7 +202,7 @@ def _decode_date(text: str) -> Date:
 
 
 def _decode_bytes(text: str) -> bytes:
-    """Padding is optional, the URL alphabet and blanks are not accepted."""
+    """Decode Base64. Padding is optional. The URL-safe alphabet and whitespace are rejected."""
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
     except (binascii.Error, ValueError):
@@ -221,11 +222,13 @@ _SCALARS: dict[str, Callable[[str], RequestValue]] = {
 
 _NEEDS_RESOLUTION = frozenset(
     {ModuleArgument, DocumentArgument, list, dict}
-)  # may hold what is unknown
+)  # Values of these types may contain a module name that must be checked against the schema.
 
 
 def _decode_document(tag: str, content: RequestValue) -> DocumentArgument:
-    """A document as drivers send it back; fields beside coll, id and name need only be values."""
+    """Decode a `@doc` or `@ref`. Fields other than `coll`, `id` and `name` may be any valid
+    value.
+    """
     if isinstance(content, str):
         coll, *texts = content.split(":")
         if len(texts) != 1:
@@ -242,7 +245,7 @@ def _decode_document(tag: str, content: RequestValue) -> DocumentArgument:
     extra_values = tuple(value for value in content.values() if type(value) in _NEEDS_RESOLUTION)
     extra_values = (
         extra_values if len(extra_values) > 1 else ()
-    )  # the collection is judged in any case
+    )  # `coll` is always resolved anyway.
     for field in ("id", "name"):
         if field in content:
             text = content[field]
@@ -263,9 +266,9 @@ _encoder = msgspec.json.Encoder()
 
 
 def encode_result(result: Result, form: Format) -> bytes:
-    """Return the JSON of a result tree; `QueryError` value_too_large when it nests too deep.
+    """Encode a result tree as JSON, with `TIME_SENTINEL` in place of the transaction time.
 
-    Holds `TIME_SENTINEL` for every time of the transaction that is running.
+    Raises `value_too_large` if the tree is nested too deeply.
     """
     try:
         match form:
@@ -281,7 +284,7 @@ def encode_result(result: Result, form: Format) -> bytes:
 
 
 def encode_error(error: QueryError, form: Format) -> bytes:
-    """Return the object that stands under "error" in the answer, `abort` encoded like results."""
+    """Encode the `error` object of a response. An `abort` value is encoded like a result."""
     body: dict[str, Any] = {"code": error.code, "message": error.message}
     if error.constraint_failures:
         body["constraint_failures"] = [
@@ -315,19 +318,19 @@ def _replace_surrogates_in_tree(tree: Any) -> Any:
 
 
 def fill_transaction_time(response: bytes, ts: int) -> bytes:
-    """Replace each `TIME_SENTINEL` by the text of `ts` (microseconds)."""
+    """Replace each `TIME_SENTINEL` with the formatted time `ts` (microseconds)."""
     if TIME_SENTINEL not in response:
         return response
     return response.replace(TIME_SENTINEL, format_time(Time.from_micros(ts)).encode())
 
 
 def _unqualified(name: str) -> str:
-    """Return what a module is called inside of its parent, `Deleted` for `Collection.Deleted`."""
+    """Return a module name without its parent, such as `Deleted` for `Collection.Deleted`."""
     return name.rpartition(".")[2]
 
 
 def _tagged(value: Any) -> Any:
-    """Build the JSON tree; scalars first, because most values are."""
+    """Build the tagged JSON tree. Scalars are tested first because they are the most common."""
     kind = type(value)
     if value is None or kind is str or kind is bool:
         return value
@@ -444,7 +447,7 @@ def _simple_reference(ref: ReferenceResult) -> dict[str, Any] | None:
 
 
 def _simple_double(value: float) -> Any:
-    """JSON has no NaN and no infinity: these stay words."""
+    """Return a double for JSON. NaN and the infinities become strings, because JSON lacks them."""
     text = java_double(value)
     return text if text in NON_FINITE_DOUBLES else value
 
@@ -470,6 +473,6 @@ _SIMPLE: dict[type, Callable[[Any], Any]] = {
 
 
 def _encode_decorated(result: Result) -> bytes:
-    """Join the pieces; a None among them is the time of the transaction."""
+    """Join the decorated pieces into one JSON string, with `TIME_SENTINEL` for each None."""
     pieces = [TIME_SENTINEL if piece is None else _json(piece)[1:-1] for piece in decorate(result)]
     return b'"' + b"".join(pieces) + b'"'
