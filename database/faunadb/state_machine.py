@@ -1,13 +1,14 @@
-"""What does a committed entry do to the state? Exactly the same on every member.
+"""The replicated state machine, which applies committed log entries to the key-value store.
 
-`apply` takes consecutive entries in one write transaction, the applied index inside it. It
-gets no clock and no chance, evaluates nothing and skips nothing: bytes that it does not
-understand, and a request that was applied before, are a crash (SAFETY 5, 12).
+Applying is deterministic, so the same log produces the same bytes on every member. It uses no clock
+or randomness and evaluates no queries. A batch of entries is applied in one write transaction,
+together with the new applied index. No entry is ever skipped: an undecodable entry or a request
+that was already applied crashes the member (safety rules 5 and 12 in `docs/internals/safety.md`).
 
-The state hash is the sum, modulo 2^128, of the BLAKE2b of every live pair outside the
-bookkeeping; members compare it where a HashPoint stands in the log.
+The state hash is the sum, modulo 2^128, of the BLAKE2b hashes of all key-value pairs except the
+metadata record. Members compare it at each `HashPoint` entry to detect divergence.
 
-Trap: batches differ between members. Nothing may depend on where one ends.
+Note: members split the log into different batches, so no result may depend on batch boundaries.
 """
 
 import struct
@@ -44,14 +45,14 @@ from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
 from faunadb.store.metadata import StateMetadata, lease_worker, metadata_pair, read_metadata
 from faunadb.store.mvcc_gc import removed_pairs
 
-NOOP, DATA, CONFIGURATION = 0, 1, 2  # kinds of entries, as consensus numbers them
+NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
 _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
 _pack_length = struct.Struct(">H").pack
 
 
 class LogEntry(Protocol):
-    """What the machine needs of an entry of the log."""
+    """The fields of a Raft log entry that the state machine reads."""
 
     @property
     def term(self) -> int: ...
@@ -64,14 +65,14 @@ class LogEntry(Protocol):
 
 
 class Applied(msgspec.Struct, frozen=True):
-    """A transaction is in the state."""
+    """The outcome of applying a transaction."""
 
     index: int
     transaction: Transaction
 
 
 class ConfigurationApplied(msgspec.Struct, frozen=True):
-    """A configuration is applied; `payload` is its encoding."""
+    """The outcome of applying a Raft configuration. `payload` is its encoding."""
 
     index: int
     term: int
@@ -79,14 +80,14 @@ class ConfigurationApplied(msgspec.Struct, frozen=True):
 
 
 class Hashed(msgspec.Struct, frozen=True):
-    """The state at this entry hashes to this."""
+    """The outcome of a `HashPoint`: the state hash at that entry."""
 
     index: int
     state_hash: bytes
 
 
 class WorkerLeased(msgspec.Struct, frozen=True):
-    """(member, process) draws ids with `worker`."""
+    """The outcome of a `LeaseWorker`: the process generates document IDs as `worker`."""
 
     index: int
     member: int
@@ -95,36 +96,40 @@ class WorkerLeased(msgspec.Struct, frozen=True):
 
 
 class CeilingRaised(msgspec.Struct, frozen=True):
+    """The outcome of a `RaiseCeiling`: the resulting timestamp ceiling, in microseconds."""
+
     index: int
     ceiling: int
 
 
 class VersionsRemoved(msgspec.Struct, frozen=True):
+    """The outcome of a `RemoveVersions`: the number of key-value pairs that were deleted."""
+
     index: int
     pairs: int
 
 
 class WritesEnabled(msgspec.Struct, frozen=True):
-    """Clients may write from here on."""
+    """The outcome of an `EnableWrites`."""
 
     index: int
 
 
 class WritesDisabled(msgspec.Struct, frozen=True):
-    """Clients may not write until they are let in again."""
+    """The outcome of a `DisableWrites`."""
 
     index: int
 
 
 class FeatureLevelRaised(msgspec.Struct, frozen=True):
-    """All members understand this feature level."""
+    """The outcome of a `RaiseFeatureLevel`: the resulting feature level of the cluster."""
 
     index: int
     level: int
 
 
 class NoopApplied(msgspec.Struct, frozen=True):
-    """The first entry of a term."""
+    """The outcome of the empty entry that starts a term."""
 
     index: int
 
@@ -144,10 +149,10 @@ Outcome = (
 
 
 class StateMachine:
-    """The replicated state. One at a time per `KeyValue`.
+    """Applies log entries to `kv`. Only one instance may use a given store at a time.
 
-    `supported_level` is the feature level of the program around it. Raises `Corrupt` ("too-new") for
-    a state that is beyond it.
+    `supported_level` is the highest feature level that this program supports. Raises `Corrupt`
+    ("too-new") if the stored state requires a higher one.
     """
 
     def __init__(self, kv: KeyValue, supported_level: int = FEATURE_LEVEL) -> None:
@@ -159,14 +164,14 @@ class StateMachine:
 
     @property
     def record(self) -> StateMetadata:
-        """Return the bookkeeping as of the last entry applied."""
+        """The state metadata as of the last applied entry."""
         return self._record
 
     def apply(self, entries: Sequence[LogEntry]) -> tuple[Outcome, ...]:
-        """Apply consecutive entries in one write transaction; return an outcome for each.
+        """Apply consecutive entries in one write transaction and return an outcome for each.
 
-        Raises `Malformed` for what it does not understand, `Corrupt` when the cluster has gone
-        beyond this program; nothing of the batch is applied then, and the caller must crash.
+        Raises `Malformed` for an invalid entry, and `Corrupt` if the batch raises the feature level
+        beyond the supported one. In both cases nothing is applied and the caller must crash.
         """
         if not entries:
             return ()
@@ -179,27 +184,30 @@ class StateMachine:
         return outcomes
 
     def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
-        """Return how a request was answered, as far as it is applied."""
+        """Return the stored outcome of an applied request, or None if there is none."""
         return find_request(reader, request)
 
 
 def describe(reader: Reader) -> StateMetadata:
-    """Return what a state says of itself: applied id, configuration, ceiling, state hash."""
+    """Return the metadata of a state: applied entry, configuration, ceiling and state hash."""
     return read_metadata(reader)
 
 
 def check_feature_level(level: int, supported_level: int) -> None:
-    """Raise `Corrupt` when data need a later version of the program than this one."""
+    """Raise `Corrupt` ("too-new") if data at `level` requires a later version of this program."""
     if level > supported_level:
         raise Corrupt(
             "too-new",
-            f"the data are of feature level {level}, this version understands {supported_level}: "
-            "start the later version again",
+            f"the data requires feature level {level}, but this version supports only "
+            f"{supported_level}: start the later version again",
         )
 
 
 class StateHash:
-    """The state hash of pairs that come piece by piece, in any order; without the bookkeeping."""
+    """An incremental state hash. Pairs may be added in any order.
+
+    The caller must leave out the metadata record.
+    """
 
     def __init__(self) -> None:
         self._total = 0
@@ -208,12 +216,12 @@ class StateHash:
         self._total += _sum_hashes(pairs)
 
     def digest(self) -> bytes:
-        """Return the hash of all that was added, as the bookkeeping would hold it."""
+        """Return the hash of all added pairs, in the format of `StateMetadata.state_hash`."""
         return (self._total % _HASH_MODULUS).to_bytes(16, "big")
 
 
 def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
-    """Return what these pairs add to the state hash."""
+    """Return the contribution of `pairs` to the state hash."""
     total, digest, to_int = 0, keys.digest, int.from_bytes
     for key, raw in pairs:
         total += to_int(digest(_pack_length(len(key)) + key + raw))
@@ -221,7 +229,7 @@ def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
 
 
 class _Batch:
-    """One write transaction. Puts wait until pairs or hash are asked for, deletes are at once."""
+    """One write transaction. Puts are buffered until a read or a hash needs them."""
 
     def __init__(self, writer: Writer, record: StateMetadata, oldest_request: int | None) -> None:
         self._writer = writer
@@ -235,7 +243,7 @@ class _Batch:
         self._ceiling = record.ceiling
 
     def record(self) -> StateMetadata:
-        """Return the bookkeeping as of the last entry."""
+        """Return the state metadata as of the last entry applied so far."""
         return msgspec.structs.replace(
             self._record,
             applied=self._applied,
@@ -250,8 +258,8 @@ class _Batch:
 
     def apply(self, entry: LogEntry) -> Outcome:
         term, index = self._applied
-        assert entry.index == index + 1, "entries are applied in order"
-        assert entry.term >= term, "terms never fall"
+        assert entry.index == index + 1, "entries must be applied in order"
+        assert entry.term >= term, "the term must not decrease"
         self._applied = (entry.term, entry.index)
         if entry.kind == DATA:
             return self._apply_data(entry)
@@ -292,7 +300,7 @@ class _Batch:
     def _apply_setting(
         self, index: int, payload: EnableWrites | DisableWrites | RaiseFeatureLevel
     ) -> Outcome:
-        """Note what clients, or leaders, may do from here on."""
+        """Enable or disable client writes, or raise the feature level."""
         if isinstance(payload, RaiseFeatureLevel):
             level = max(payload.level, self._record.feature_level)
             self._record = msgspec.structs.replace(self._record, feature_level=level)
@@ -302,7 +310,7 @@ class _Batch:
         return WritesEnabled(index) if enabled else WritesDisabled(index)
 
     def _apply_transaction(self, transaction: Transaction) -> None:
-        assert transaction.ts > self._last_ts, "the order of the log is the order of timestamps"
+        assert transaction.ts > self._last_ts, "timestamps must increase in log order"
         self._last_ts = transaction.ts
         self._ceiling = max(self._ceiling, transaction.ceiling, transaction.ts)
         suffix = keys.suffix(transaction.ts)
@@ -311,7 +319,7 @@ class _Batch:
                 self._delete_key(key)
                 continue
             if key[-keys.SUFFIX_BYTES :] != suffix or key[0] not in _VERSIONED:
-                raise Malformed("a transaction writes versions of its own time")
+                raise Malformed("a written key is not a version with the transaction's timestamp")
             self._puts.append((key, raw))
         if transaction.request is not None:
             self._record_request(transaction.request, transaction)

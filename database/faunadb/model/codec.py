@@ -1,17 +1,21 @@
-"""Bytes that stay: stored values, and what a DATA entry of the log holds.
+"""The persistent encoding of values and of the payloads of DATA log entries.
 
-Values are MessagePack with extensions (table below); field order is kept, so equal values
-written in the same order are equal bytes. Decoders are total: a value or `Malformed`.
+Values are MessagePack with the extensions below. Field order is preserved, so equal values with the
+same field order have the same bytes. Decoders raise only `Malformed` for invalid input.
 
-    ext 1  Time      i64 seconds + u32 nanoseconds, little endian
-    ext 2  Date      i64 days
-    ext 3  Uuid      16 bytes
-    ext 4  Ref       u32 collection, i64 id
-    ext 5  TransactionTime  empty; read back as the Time of the version that holds it
+    ext 1  Time             i64 seconds + u32 nanoseconds, little endian
+    ext 2  Date             i64 days
+    ext 3  Uuid             16 bytes
+    ext 4  Ref              u32 collection, i64 id
+    ext 5  TransactionTime  empty, and read back as the timestamp of the enclosing version
 
-Trap: a new kind of payload is a new struct in `Payload` and a higher `FEATURE_LEVEL`; a leader may
-write it only once the state's own `feature_level` is that high, because somebody else could not
-read it before.
+Payloads are encoded as tagged arrays, so their tags and field order must not change.
+
+Note: a new kind of payload needs a new struct in `Payload` and a higher `FEATURE_LEVEL`. A leader
+may write it only once the cluster's feature level is that high, because older members cannot decode
+it.
+
+The numbered safety rules are in `docs/internals/safety.md`.
 """
 
 import struct
@@ -23,7 +27,7 @@ from faunadb.errors import Malformed
 from faunadb.model.values import Date, Fields, Long, Ref, Time, TransactionTime, Uuid, Value
 
 FORMAT_VERSION = 1
-FEATURE_LEVEL = 1  # that this program understands
+FEATURE_LEVEL = 1  # The highest feature level that this program supports.
 _TIME, _DATE, _REF = struct.Struct("<qI"), struct.Struct("<q"), struct.Struct("<Iq")
 _NANOS = 1_000_000_000
 
@@ -60,8 +64,8 @@ def _from_ext(code: int, data: memoryview) -> Any:
             case 5 if not data:
                 return TransactionTime()
     except struct.error as error:
-        raise Malformed(f"extension {code} has {len(data)} bytes") from error
-    raise Malformed(f"extension {code} of {len(data)} bytes")
+        raise Malformed(f"extension {code} has an invalid length of {len(data)} bytes") from error
+    raise Malformed(f"extension {code} of {len(data)} bytes is unknown or has an invalid length")
 
 
 _value_encoder = msgspec.msgpack.Encoder(enc_hook=_to_ext)
@@ -69,21 +73,21 @@ _value_decoder: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(ext_hook=
 
 
 def encode_value(value: Value) -> bytes:
-    """Return the bytes of a storable value."""
+    """Encode a storable value."""
     return _value_encoder.encode(value)
 
 
 def decode_value(data: bytes | memoryview) -> Value:
-    """Undo `encode_value`; raises `Malformed`, also for nesting too deep to be ours."""
+    """Decode a value. Raises `Malformed` if the data is invalid or nested too deeply."""
     try:
         value: Value = _value_decoder.decode(data)
     except (msgspec.DecodeError, RecursionError, ValueError, TypeError) as error:
-        raise Malformed(f"not a value: {error}") from error
+        raise Malformed(f"cannot decode value: {error}") from error
     return value
 
 
 def decode_fields(data: bytes | memoryview) -> Fields:
-    """Decode an object; raises `Malformed` for other values."""
+    """Decode an object. Raises `Malformed` for invalid data or any other type of value."""
     value = decode_value(data)
     if not isinstance(value, dict) or not all(isinstance(key, str) for key in value):
         raise Malformed("not an object")
@@ -94,11 +98,12 @@ def decode_fields(data: bytes | memoryview) -> Fields:
 
 
 class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """What a client is told: fragments of the response body, already JSON.
+    """The response to a query, as fragments of the HTTP response body.
 
-    `data` is the value under "data" (or, with `http_status` other than 200, the whole "error"
-    object). `txn_ts` and `schema_version` are microseconds. `stats` is a JSON object,
-    `static_type` what type checking found, "" without.
+    - `data` is the JSON of the "data" field, or of the "error" field if `http_status` is not 200.
+    - `txn_ts` and `schema_version` are in microseconds.
+    - `stats` is a JSON object.
+    - `static_type` is the type of the query, or "" if it was not type checked.
     """
 
     http_status: int
@@ -111,16 +116,23 @@ class QueryResponse(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class RequestId(msgspec.Struct, frozen=True, array_like=True, order=True):
-    """A client's name for one write, with the time it was drawn (SAFETY 5)."""
+    """The client-chosen identifier that makes a write idempotent (safety rule 5).
+
+    `created_us` is the time at which the client generated it.
+    """
 
     created_us: int
     nonce: bytes  # 16 bytes
 
 
 class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
-    """One committed query: physical pairs to put (or, with None, to delete), all versioned.
+    """The writes of one query, committed at `ts` microseconds.
 
-    `response` is the whole answer up to 4 KiB, else None with its SHA-256 in `response_digest`.
+    - `ceiling` raises the timestamp ceiling, like `RaiseCeiling`.
+    - `writes` are versioned key-value pairs. A value of None removes the key.
+    - `request` is set if the write must be recorded in the idempotency table.
+    - `response` is the response to return for a retry. It is None if it exceeds 4 KiB or contains a
+      secret, and `response_digest` then holds its SHA-256.
     """
 
     ts: int
@@ -132,15 +144,16 @@ class Transaction(msgspec.Struct, frozen=True, tag=1, array_like=True):
 
 
 class RaiseCeiling(msgspec.Struct, frozen=True, tag=2, array_like=True):
-    """Timestamps of reads may be issued up to `ceiling` (SAFETY 9)."""
+    """A command that allows the leader to issue read timestamps up to `ceiling` (safety rule 9)."""
 
     ceiling: int
 
 
 class RemoveVersions(msgspec.Struct, frozen=True, tag=3, array_like=True):
-    """History before `horizon_us` within [start, end) goes; looks at `keys_max` keys at most.
+    """A command to garbage collect the history before `horizon_us` in the keys [start, end).
 
-    `everything`: what is in force at the horizon goes too, because its collection is dropped.
+    It visits at most `keys_max` keys. With `everything`, the versions that are current at the
+    horizon are removed too, because their collection, index or database was dropped.
     """
 
     start: bytes
@@ -151,26 +164,31 @@ class RemoveVersions(msgspec.Struct, frozen=True, tag=3, array_like=True):
 
 
 class HashPoint(msgspec.Struct, frozen=True, tag=4, array_like=True):
-    """Compare the state hash here: every member reports what it has at this entry."""
+    """A command that makes every member report its state hash at this entry, for comparison."""
 
 
 class EnableWrites(msgspec.Struct, frozen=True, tag=5, array_like=True):
-    """Client writes are welcome from here on (SAFETY 26): all voters are there."""
+    """A command that enables client writes, once the cluster has all its voters (safety rule
+    26).
+    """
 
 
 class LeaseWorker(msgspec.Struct, frozen=True, tag=6, array_like=True):
-    """Worker number (< 1024) for document ids goes to (member, process) (SAFETY 27)."""
+    """A command that assigns a process a worker number for document IDs (safety rule 27)."""
 
     member: int
     process: bytes
 
 
 class DisableWrites(msgspec.Struct, frozen=True, tag=7, array_like=True):
-    """Client writes wait for the next `EnableWrites`: one disk holds everything again."""
+    """A command that disables client writes until the next `EnableWrites`.
+
+    It is used when a recovery leaves a single member with the only copy of the data.
+    """
 
 
 class RaiseFeatureLevel(msgspec.Struct, frozen=True, tag=8, array_like=True):
-    """Every member understands `level`: what it brought may be written from here on."""
+    """A command that enables the features of `level`, once every member supports it."""
 
     level: int
 
@@ -191,15 +209,15 @@ _payload_decoder: msgspec.msgpack.Decoder[Payload] = msgspec.msgpack.Decoder(Pay
 
 
 def encode_payload(payload: Payload) -> bytes:
-    """Return the bytes of a DATA entry: a format version, then MessagePack."""
+    """Encode the payload of a DATA entry as a format version byte followed by MessagePack."""
     return _VERSION_BYTE + _payload_encoder.encode(payload)
 
 
 def decode_payload(data: bytes | memoryview) -> Payload:
-    """Undo `encode_payload`; raises `Malformed`, for later format versions too."""
+    """Decode a payload. Raises `Malformed` if it is invalid or has an unknown format version."""
     if not data or data[0] != FORMAT_VERSION:
-        raise Malformed("payload of an unknown format version")
+        raise Malformed("the payload has an unknown format version")
     try:
         return _payload_decoder.decode(data[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not a payload: {error}") from error
+        raise Malformed(f"cannot decode payload: {error}") from error

@@ -10,7 +10,7 @@ _HEX_DOUBLE = re.compile(
 
 
 def java_double(value: float) -> str:
-    """Write a double as Java's `Double.toString`, with the shortest digits that read back.
+    """Format a double like Java's `Double.toString`, with the fewest digits that round-trip.
 
     >>> java_double(2.0), java_double(1e10), java_double(1.5e-5), java_double(1234567.5)
     ('2.0', '1.0E10', '1.5E-5', '1234567.5')
@@ -21,7 +21,7 @@ def java_double(value: float) -> str:
         return "Infinity" if value > 0 else "-Infinity"
     magnitude = abs(value)
     if value == 0 or 1e-3 <= magnitude < 1e7:
-        return repr(value)  # Python changes to exponents only outside of this range
+        return repr(value)  # Python uses no exponent in this range either.
     mantissa, _, exponent = repr(magnitude).partition("e")
     integer_part, _, fraction = mantissa.partition(".")
     digits = integer_part + ("" if fraction == "0" else fraction)
@@ -34,7 +34,7 @@ def java_double(value: float) -> str:
 
 
 def parse_double(text: str) -> float | None:
-    """Read a double as Java does."""
+    """Parse a double like Java's `Double.parseDouble`. Return None if `text` is invalid."""
     text = text.strip("".join(map(chr, range(33))))
     if _HEX_DOUBLE.match(text):
         try:

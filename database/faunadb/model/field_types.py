@@ -1,9 +1,10 @@
-"""Which stored values does a type admit, and which types does it contain?
+"""Field types as data, with checks for conformance of a value and for subtyping.
 
-A `FieldType` is a type as data: collections stand in it with their numbers, because it is kept with
-the migrations that it decides about, long after names have changed.
+A `FieldType` is stored with the migration steps that use it, and may outlive the names in the
+schema. It therefore refers to collections by ID. The tags and field names of these structs are part
+of the stored format.
 
-Trap: a missing field is null, and null fields of objects are never stored.
+Note: a missing field is equivalent to null, and null fields of objects are never stored.
 """
 
 from collections.abc import Callable, Mapping
@@ -51,17 +52,19 @@ _SUPERTYPES: Mapping[str, frozenset[str]] = {
 
 
 class Scalar(msgspec.Struct, frozen=True, tag="scalar"):
-    """One of `SCALARS`."""
+    """A built-in type. `name` is a key of `SCALARS`."""
 
     name: str
 
 
 class Exactly(msgspec.Struct, frozen=True, tag="exactly"):
+    """A literal type, which has a single value."""
+
     value: bool | int | float | str
 
 
 class ReferenceTo(msgspec.Struct, frozen=True, tag="reference"):
-    """A reference to a document of collection number `coll`; 0 is one that nothing refers to."""
+    """A reference to a document in the collection with the ID `coll`. No reference has ID 0."""
 
     coll: int
 
@@ -75,17 +78,21 @@ class TupleOf(msgspec.Struct, frozen=True, tag="tuple"):
 
 
 class ObjectOf(msgspec.Struct, frozen=True, tag="object"):
-    """Fields by name; `rest` is what others may be, None when there are none."""
+    """An object type. `rest` is the type of all other fields, or None if none are allowed."""
 
     fields: "dict[str, FieldType]"
     rest: "FieldType | None" = None
 
 
 class OneOf(msgspec.Struct, frozen=True, tag="one"):
+    """A union type."""
+
     members: "tuple[FieldType, ...]"
 
 
 class AllOf(msgspec.Struct, frozen=True, tag="all"):
+    """An intersection type."""
+
     members: "tuple[FieldType, ...]"
 
 
@@ -94,7 +101,7 @@ ANY, NULL = Scalar("Any"), Scalar("Null")
 
 
 def admits(field_type: FieldType, value: Value) -> bool:
-    """Return whether a stored value, None for a missing one, is of that type."""
+    """Return True if a stored value conforms to `field_type`. Pass None for a missing field."""
     match field_type:
         case Scalar(name=name):
             return SCALARS[name](value)
@@ -121,7 +128,7 @@ def admits(field_type: FieldType, value: Value) -> bool:
 
 
 def contains(supertype: FieldType, subtype: FieldType) -> bool:
-    """Return whether every value of `subtype` is surely one of `supertype`."""
+    """Return True if every value of `subtype` conforms to `supertype`, and False if unsure."""
     if supertype in (subtype, ANY):
         return True
     match supertype, subtype:
@@ -162,5 +169,5 @@ def _contains_object(supertype: ObjectOf, subtype: ObjectOf) -> bool:
 
 
 def _wildcard_accepts(rest: FieldType | None, field: FieldType) -> bool:
-    """Return whether a wildcard takes what a field holds; its null is no value at all."""
+    """Return True if the wildcard type `rest` covers `field`. A null field counts as absent."""
     return contains(NULL if rest is None else OneOf((rest, NULL)), field)

@@ -1,13 +1,15 @@
-"""What does a document look like after the fields of its collection have changed?
+"""Schema migration steps and their application to documents.
 
-A migration is a list of steps. They are kept with the collection and done whenever a version
-from before them is read; nothing rewrites the versions themselves. So a step is data only: its
-values were computed when the schema was written, and it cannot fail.
+A migration is a list of steps that is stored with the collection. The steps are applied each time
+an older version is read, and stored versions are never rewritten. A step is therefore plain data
+and cannot fail. Its default values were computed when the schema was written.
 
-What a wildcard had let in where a step puts a value of its own is never lost: `Add` keeps it
-for the next `MoveConflicts`, the others give it another name, with `_` before it.
+A step never overwrites a value that a wildcard had allowed. `Add` holds such a value for the next
+`MoveConflicts`, and the other steps rename its field by prefixing `_`.
 
-Trap: `Split` fills the place that it leaves, also when there was nothing to move.
+Note: `Split` fills in its default values even if the field was missing.
+
+Note: the class names and the field order of the steps are part of the stored format.
 """
 
 from collections.abc import Iterable, Sequence
@@ -22,7 +24,7 @@ FieldPath = tuple[str, ...]
 
 
 class Add(msgspec.Struct, frozen=True):
-    """Put `value` where there is none, or none of `field_type`; None leaves it empty."""
+    """Set `path` to `value` if it is missing or not of `field_type`. None leaves it unset."""
 
     path: FieldPath
     field_type: FieldType
@@ -30,16 +32,23 @@ class Add(msgspec.Struct, frozen=True):
 
 
 class Drop(msgspec.Struct, frozen=True):
+    """Remove the field at `path`."""
+
     path: FieldPath
 
 
 class Move(msgspec.Struct, frozen=True):
+    """Move the field at `source` to `target`."""
+
     source: FieldPath
     target: FieldPath
 
 
 class Split(msgspec.Struct, frozen=True):
-    """Leave what is of `field_type` at `path` and take the rest to `spill`; the values fill the gaps."""
+    """Keep a value of `field_type` at `path`, and move any other value to `spill`.
+
+    `value` is the default for `path` and `spilled` is the default for `spill`.
+    """
 
     path: FieldPath
     spill: FieldPath
@@ -49,13 +58,13 @@ class Split(msgspec.Struct, frozen=True):
 
 
 class MoveConflicts(msgspec.Struct, frozen=True):
-    """Put what earlier `Add`s found in their way into the object at `into`."""
+    """Move the values that earlier `Add` steps displaced into the object at `into`."""
 
     into: FieldPath
 
 
 class MoveWildcard(msgspec.Struct, frozen=True):
-    """Put every field at the top that is not in `keep` into the object at `into`."""
+    """Move every top-level field that is not in `keep` into the object at `into`."""
 
     into: FieldPath
     keep: tuple[str, ...]
@@ -68,14 +77,14 @@ _STEPS: dict[str, type[Step]] = {
 
 
 class StoredMigration(msgspec.Struct, frozen=True):
-    """Steps for every version that was written before `before_us` (microseconds)."""
+    """The steps to apply to every version written before `before_us` microseconds."""
 
     before_us: int
     steps: tuple[Step, ...]
 
 
 def apply_steps(data: Fields, steps: Iterable[Step]) -> Fields:
-    """Return a document's fields after the steps."""
+    """Return the fields of a document after the steps. `data` is not modified."""
     conflicts: Fields = {}
     for step in steps:
         match step:
@@ -123,7 +132,7 @@ def _split(data: Fields, step: Split) -> Fields:
 
 
 def _merge_into(data: Fields, into: FieldPath, extra: Fields) -> Fields:
-    """Put fields into an object; a name that is taken gets `_` before it."""
+    """Add fields to the object at `into`, prefixing `_` to any name that is already taken."""
     if not extra:
         return data
     found = _get(data, into)
@@ -143,7 +152,7 @@ def _unused_name(name: str, taken: Fields) -> str:
 
 
 def _put(data: Fields, path: FieldPath, value: Value) -> Fields:
-    """Put a value; what a wildcard had let in there steps aside."""
+    """Set `path` to `value`, renaming an existing field there by prefixing `_`."""
     before = _get(data, path)
     if before is not None:
         parent = _get(data, path[:-1])
@@ -178,11 +187,11 @@ def _without(data: Fields, path: FieldPath) -> Fields:
     return {**data, name: _without(inner, rest)} if isinstance(inner, dict) else data
 
 
-# ---------------------------------------------------------------- what an index asks
+# ---------------------------------------------------------------- index reuse
 
 
 def source_path(path: Sequence[str | int], steps: Sequence[Step]) -> tuple[str | int, ...] | None:
-    """Return where the value at `path` stood before the steps; None when they may change it."""
+    """Return the path that the value at `path` had before the steps, or None if it may change."""
     current = tuple(path)
     for step in reversed(steps):
         if isinstance(step, Move) and current[: len(step.target)] == step.target:
@@ -206,7 +215,7 @@ def _affected_paths(step: Step) -> tuple[FieldPath, ...]:
 
 
 def _overlaps(one: Sequence[str | int], other: FieldPath) -> bool:
-    """Return whether one place is in the other, or is where its former value steps aside."""
+    """Return True if one path contains the other, or if `one` may be `other` renamed with `_`."""
     displaced = len(one) >= len(other) and str(one[len(other) - 1]).lstrip("_") == other[-1]
     shorter = min(len(one), len(other))
     return tuple(one[:shorter]) == other[:shorter] or (
@@ -214,11 +223,11 @@ def _overlaps(one: Sequence[str | int], other: FieldPath) -> bool:
     )
 
 
-# ---------------------------------------------------------------- as a stored value
+# ---------------------------------------------------------------- encoding
 
 
 def encode_steps(steps: Iterable[Step]) -> list[Value]:
-    """Return steps as a value that can be kept."""
+    """Convert steps to a storable value."""
     return [
         [type(step).__name__, [_to_value(item) for item in _field_values(step)]] for step in steps
     ]
@@ -238,7 +247,7 @@ def _to_value(item: Any) -> Value:
 
 
 def decode_steps(stored: Value) -> tuple[Step, ...]:
-    """Return the steps that `encode_steps` wrote."""
+    """Convert the result of `encode_steps` back to steps."""
     assert isinstance(stored, list)
     return tuple([_decode_step(*one) for one in stored if isinstance(one, list)])
 
@@ -255,7 +264,7 @@ def _decode_step(name: Any, items: Any) -> Step:
 
 
 def equal_except_defaults(one: Sequence[Step], other: Sequence[Step]) -> bool:
-    """Return whether the steps differ at most in the values that fill gaps."""
+    """Return True if two lists of steps differ at most in their default values."""
     return [_without_defaults(step) for step in one] == [_without_defaults(step) for step in other]
 
 

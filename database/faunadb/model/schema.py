@@ -1,10 +1,10 @@
-"""What a database's schema says, parsed once per schema version, shared by language and store.
+"""The parsed schema of a database, and the document types shared by FQL and the store.
 
-A definition is kept as an ordinary document of a system collection; `store/schema.py` turns the
-documents into these frozen values. Texts (bodies, defaults, signatures) stay text here: only
-`fql` compiles them, through a compiler that its caller passes in.
+A definition is stored as an ordinary document in a system collection. `store/schema.py` parses
+these documents into the immutable values here, once per schema version. Source text, such as
+function bodies, defaults and signatures, stays text. Only the `fql` package compiles it.
 
-Trap: names and aliases of collections and functions share one namespace (schema.md §1).
+Note: the names and aliases of collections and functions share one namespace.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ from faunadb.model.values import Fields, Time, Value
 
 
 class SystemCollection(IntEnum):
-    """Numbers of the collections that hold definitions and secrets; users' begin at 1024."""
+    """The IDs of the collections that hold definitions and secrets. User IDs start at 1024."""
 
     COLLECTION = 1
     FUNCTION = 2
@@ -27,23 +27,25 @@ class SystemCollection(IntEnum):
     KEY = 6
     TOKEN = 7
     CREDENTIAL = 8
-    SCHEMA_SOURCE = 9  # files of the schema language: no query sees them
+    SCHEMA_SOURCE = 9  # FSL source files, which queries cannot access.
 
 
-ROOT = 0  # the number of the database that holds all others
+ROOT = 0  # The number of the root database.
 USER_COLLECTION_MIN = 1024
 USER_COLLECTION_MAX = 32767
 INDEX_MIN = 32768
 
 
 class Path(msgspec.Struct, frozen=True):
-    """A field path as written in a definition, split: `.a["b c"][0]` is ("a", "b c", 0)."""
+    """A parsed field path: `.a["b c"][0]` has the parts ("a", "b c", 0)."""
 
     parts: tuple[str | int, ...]
-    mva: bool = False  # multi-value: an array gives one entry an element
+    mva: bool = False  # Multi-value attribute: each array element gets its own index entry.
 
 
 class IndexValue(msgspec.Struct, frozen=True):
+    """A field that an index covers and sorts by."""
+
     path: Path
     descending: bool = False
 
@@ -55,28 +57,28 @@ class IndexStatus(StrEnum):
 
 
 class IndexDefinition(msgspec.Struct, frozen=True):
-    """One index; `id` is its number (>= INDEX_MIN), equal shapes may share it."""
+    """One index. `id` identifies its backing index, which indexes of the same shape share."""
 
     id: int
-    name: str  # "" for the backing index of a unique constraint
+    name: str  # Empty for the index of a unique constraint.
     terms: tuple[Path, ...]
     values: tuple[IndexValue, ...]
     status: IndexStatus
     queryable: bool
-    collation: int  # version of the order of strings inside its keys (SAFETY 13)
-    unique: bool = False  # backs a unique constraint: `terms` are its paths
-    since_us: int = 0  # when it was complete: it does not know what was before
+    collation: int  # The version of the string collation in its keys.
+    unique: bool = False  # True if the index enforces a unique constraint on `terms`.
+    since_us: int = 0  # When its build finished. Its entries are incomplete before that.
 
 
 class CheckDefinition(msgspec.Struct, frozen=True):
     name: str
-    body: str  # text of a lambda of one parameter
+    body: str  # The source of a function with one parameter.
 
 
 class FieldDefinition(msgspec.Struct, frozen=True):
     name: str
-    signature: str  # text of a type
-    default: str | None = None  # text of an expression
+    signature: str  # The source of a type.
+    default: str | None = None  # The source of an expression.
 
 
 class ComputedField(msgspec.Struct, frozen=True):
@@ -86,8 +88,10 @@ class ComputedField(msgspec.Struct, frozen=True):
 
 
 class CollectionDefinition(msgspec.Struct, frozen=True):
-    """One collection. `staged` is what a staged schema makes of it; its `indexes` are those that
-    exist for that alone, its last reshaping is the one that is still to come.
+    """One user or system collection.
+
+    `staged` is its definition in the staged schema, if any. That definition lists only the indexes
+    that the active one lacks, and its last migration may be the pending one.
     """
 
     id: int
@@ -95,17 +99,17 @@ class CollectionDefinition(msgspec.Struct, frozen=True):
     alias: str | None = None
     fields: tuple[FieldDefinition, ...] = ()
     computed_fields: tuple[ComputedField, ...] = ()
-    wildcard: str | None = None  # None with no fields means "everything is allowed"
-    indexes: tuple[IndexDefinition, ...] = ()  # unique constraints' backing ones included
+    wildcard: str | None = None  # If this is None and `fields` is empty, any field is allowed.
+    indexes: tuple[IndexDefinition, ...] = ()  # Includes the indexes of unique constraints.
     checks: tuple[CheckDefinition, ...] = ()
-    history_days: int | None = 0  # None keeps for ever
+    history_days: int | None = 0  # None keeps the history forever.
     ttl_days: int | None = None
-    history_floor_us: int = 0  # versions before it are gone, however many days are kept
-    migrations: tuple[StoredMigration, ...] = ()  # how older versions are read, oldest first
+    history_floor_us: int = 0  # History before this time is gone, despite `history_days`.
+    migrations: tuple[StoredMigration, ...] = ()  # Applied to older versions on read, oldest first.
     staged: "CollectionDefinition | None" = None
 
     def index(self, name: str) -> IndexDefinition | None:
-        """Return the index that users call `name`, `None` when there is none."""
+        """Return the index named `name`, or None if there is none."""
         for index in self.indexes:
             if index.name == name and name:
                 return index
@@ -115,9 +119,9 @@ class CollectionDefinition(msgspec.Struct, frozen=True):
 def _indexed_system_collection(
     field: str, coll: SystemCollection, name: str, *, unique: bool
 ) -> CollectionDefinition:
-    """Return a system collection whose documents are found by one of their fields."""
+    """Return the definition of a system collection with an index on `field`."""
     index = IndexDefinition(
-        id=coll,  # numbers below INDEX_MIN are never given to an index of users
+        id=coll,  # User indexes never have an ID below INDEX_MIN.
         name=f"by{field.capitalize()}",
         terms=(Path((field,)),),
         values=(),
@@ -136,7 +140,7 @@ CREDENTIALS = _indexed_system_collection(
 DATABASES = _indexed_system_collection("name", SystemCollection.DATABASE, "Database", unique=True)
 KEYS = _indexed_system_collection(
     "database", SystemCollection.KEY, "Key", unique=False
-)  # those for a child
+)  # Indexed by the child database that a key is for.
 SYSTEM_INDEXED: Mapping[int, CollectionDefinition] = {
     coll.id: coll for coll in (TOKENS, CREDENTIALS, DATABASES, KEYS)
 }
@@ -152,13 +156,13 @@ class FunctionDefinition(msgspec.Struct, frozen=True):
 
 
 class Schema(msgspec.Struct, frozen=True):
-    """One database's definitions at one schema version.
+    """The definitions of one database at one schema version.
 
-    `version` is the transaction time (microseconds) of the last schema write, 0 before any.
-    `names` maps every name and alias to the collection or function that has it.
+    `version` is the timestamp of the last schema change in microseconds, or 0 if there is none.
+    `names` maps every name and alias to its collection or function.
     """
 
-    scope: int  # number of the database
+    scope: int  # The number of the database.
     version: int
     collections: Mapping[int, CollectionDefinition]
     functions: Mapping[int, FunctionDefinition]
@@ -169,33 +173,36 @@ class Schema(msgspec.Struct, frozen=True):
 EMPTY_SCHEMA = Schema(ROOT, 0, {}, {}, {})
 
 
-# ---------------------------------------------------------------- what a query reads
+# ---------------------------------------------------------------- documents and index entries
 
 
 class Document(msgspec.Struct, frozen=True):
-    """One live version. `ts` in microseconds, `None` for a version this query wrote itself."""
+    """A live document version. `ts` is in microseconds, or None if the current query wrote it."""
 
     coll: int
     id: int
     ts: int | None
-    data: Fields  # data fields as stored; "ttl" apart
+    data: Fields  # The user's fields. The TTL is kept separately.
     ttl: Time | None = None
 
 
 class IndexEntry(msgspec.Struct, frozen=True):
-    """One position in an index: covered values (mva flattened), document, and its version."""
+    """One index entry: the covered values and the document that they belong to.
+
+    For a multi-value attribute, `values` holds a single element of the array.
+    """
 
     values: tuple[Value, ...]
     coll: int
     id: int
-    ts: int | None  # of the write that made the entry
+    ts: int | None  # The timestamp of the write that created the entry.
 
 
 class Bound(msgspec.Struct, frozen=True):
-    """One end of a range, inclusive, in index direction: a prefix of the index's values.
+    """One end of a range in index order, given as a prefix of the index's values.
 
-    `id` bounds the document id behind a full prefix (or alone, for an index without values);
-    `exclusive` is for cursors: begin right behind that position.
+    `id` additionally bounds the document ID, and applies only if all values are given. A bound is
+    inclusive unless `exclusive` is set, which a cursor uses to resume after its last position.
     """
 
     values: tuple[Value, ...] = ()

@@ -1,10 +1,12 @@
-"""How points in time and calendar days are written and read: ISO 8601, proleptic Gregorian.
+"""ISO 8601 parsing and formatting of times and dates in the proleptic Gregorian calendar.
 
-Shared by the wire encoding and the functions `Time` and `Date`. Years reach from -999,999,999
-to +999,999,999, which `datetime` cannot do, so the calendar is computed here: days are counted
-in cycles of 400 years (146,097 days) from 0000-03-01, so that the leap day ends a year.
+The wire encoding and the FQL modules `Time` and `Date` share this code. Years range from
+-999,999,999 to +999,999,999, which `datetime` does not support, so the calendar arithmetic is
+implemented here. Days are counted in 400-year cycles (146,097 days) from 0000-03-01, which puts the
+leap day at the end of a year.
 
-Trap: `Time("2023-02-30T00:00:00Z")` is the last of February, `Date("2023-02-30")` is nothing.
+Note: `Time("2023-02-30T00:00:00Z")` is the last day of February, but `Date("2023-02-30")` is
+invalid.
 """
 
 import re
@@ -27,7 +29,7 @@ _TIME = re.compile(
 
 
 def date_to_days(year: int, month: int, day: int) -> int:
-    """Return the days from 1970-01-01 to a date; the day of the month is not checked.
+    """Return the number of days from 1970-01-01 to a date. `day` is not validated.
 
     >>> date_to_days(1970, 1, 2), date_to_days(2000, 2, 29), date_to_days(-1, 12, 31)
     (1, 11016, -719529)
@@ -39,7 +41,7 @@ def date_to_days(year: int, month: int, day: int) -> int:
 
 
 def days_to_date(days: int) -> tuple[int, int, int]:
-    """Undo `date_to_days`: (year, month, day).
+    """Return the (year, month, day) that is `days` days after 1970-01-01.
 
     >>> days_to_date(0), days_to_date(11016), days_to_date(-719529)
     ((1970, 1, 1), (2000, 2, 29), (-1, 12, 31))
@@ -54,7 +56,7 @@ def days_to_date(days: int) -> tuple[int, int, int]:
 
 
 def month_days(year: int, month: int) -> int:
-    """Return how many days the month has."""
+    """Return the number of days in a month."""
     if month == 2:
         return 29 if year % 4 == 0 and (year % 100 != 0 or year % 400 == 0) else 28
     return 30 if month in {4, 6, 9, 11} else 31
@@ -67,7 +69,7 @@ DATE_MAX = Date(date_to_days(YEAR_MAX, 12, 31))
 
 
 def format_date(date: Date) -> str:
-    """Write yyyy-mm-dd; years beyond four digits get a sign.
+    """Format a date as yyyy-mm-dd. A year outside 0 to 9999 gets a sign.
 
     >>> format_date(Date(0)), format_date(DATE_MIN)
     ('1970-01-01', '-999999999-01-01')
@@ -76,7 +78,7 @@ def format_date(date: Date) -> str:
 
 
 def format_time(time: Time) -> str:
-    """Write UTC with seconds and no, 3, 6 or 9 digits of fraction, whichever is exact.
+    """Format a time in UTC with 0, 3, 6 or 9 fractional digits, the fewest that are exact.
 
     >>> format_time(Time(1_500_000_000)), format_time(Time(0))
     ('1970-01-01T00:00:01.500Z', '1970-01-01T00:00:00Z')
@@ -95,7 +97,7 @@ def format_time(time: Time) -> str:
 
 
 def parse_date(text: str) -> Date | None:
-    """Read yyyy-mm-dd strictly; None for anything else."""
+    """Parse yyyy-mm-dd strictly. Return None if `text` is not a valid date."""
     match = _DATE.fullmatch(text)
     if match is None:
         return None
@@ -107,9 +109,10 @@ def parse_date(text: str) -> Date | None:
 
 
 def parse_time(text: str) -> Time | None:
-    """Read a date, T, a time and an offset; None for anything else.
+    """Parse an ISO 8601 time with a UTC offset. Return None if `text` is invalid.
 
-    Days 29 to 31 that the month lacks become its last one; 24:00 is the next day's 00:00.
+    A day from 29 to 31 that the month does not have becomes the month's last day. 24:00 is 00:00 on
+    the next day.
     """
     match = _TIME.fullmatch(text)
     if match is None:
@@ -137,7 +140,7 @@ def _format_days(days: int) -> str:
 
 
 def _year(text: str) -> int | None:
-    """A sign is needed beyond four digits, and a plus only there."""
+    """Parse a year. More than four digits require a sign, and only then is a plus sign allowed."""
     signed = text[0] in "+-"
     if len(text) - signed > 4:
         return int(text) if signed else None

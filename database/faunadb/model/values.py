@@ -1,16 +1,18 @@
-"""What a document is made of: the storable values, without clock or chance.
+"""The values that a document can store, and their Python representations.
 
     Null Boolean Int Long Double String Bytes   None bool int int/Long float str bytes
-    Array Object                                list dict          (never changed in place)
+    Array Object                                list dict (never modified in place)
     Time Date UUID                              Time Date Uuid
     a reference to a document                   Ref
 
-An `int` is Int when it fits 32 bits, else Long. A `Long` is a number held as 64 bits although
-it would fit (`"1".parseLong()`); stored, it becomes an `int` again.
-`TransactionTime` stands for the time of the transaction that is running, and is filled in when
-its entry is appended (SAFETY 12).
+An `int` is an Int if it fits in 32 bits, and a Long otherwise. The class `Long` marks a small
+number that has the type Long, such as the result of `"1".parseLong()`. It is stored as a plain
+`int`.
 
-Trap: `True == 1` and `1 == 1.0` in Python; compare values with the language's own functions.
+`TransactionTime` is a placeholder for the timestamp of the running transaction, which the leader
+assigns when it appends the log entry.
+
+Note: in Python, `True == 1` and `1 == 1.0`. Compare values with FQL's comparison functions.
 """
 
 import re
@@ -22,23 +24,24 @@ _SURROGATES = re.compile("[\ud800-\udfff]")
 
 
 def replace_surrogates(text: str) -> str:
-    """Return a text that has bytes: half a surrogate pair becomes `?`, as in the original.
+    """Replace each unpaired surrogate with `?`, as Fauna does, so that `text` can be encoded.
 
-    Such halves come from `split("")`; they may live in a query, but not leave it.
+    `split("")` can produce surrogates. They may exist within a query but must not leave it.
     """
     return text if text.isascii() else _SURROGATES.sub("?", text)
 
 
 class Long(int):
-    """A 64-bit number that stays one although 32 bits would do."""
+    """An integer that has the FQL type Long even if it fits in 32 bits."""
 
     __slots__ = ()
 
 
 class _Scalar:
-    """One comparable payload under a type of its own; equal only to its own type.
+    """The base of immutable, ordered wrapper types that are equal only within the same type.
 
-    Not a msgspec struct: the codec would write those as maps without asking.
+    These are not msgspec structs, because msgspec would encode a struct as a map without calling
+    the codec's extension hook.
     """
 
     __slots__ = ("_key",)
@@ -61,7 +64,7 @@ class _Scalar:
 
 
 class Time(_Scalar):
-    """A point in time: nanoseconds since 1970 UTC, any size (the text form bounds it)."""
+    """A point in time, in nanoseconds since 1970 UTC. Only the text format limits its range."""
 
     __slots__ = ()
 
@@ -78,7 +81,7 @@ class Time(_Scalar):
 
     @property
     def micros(self) -> int:
-        """Return whole microseconds, rounded down."""
+        """The time in microseconds, rounded down."""
         return int(self._key // 1000)
 
 
@@ -96,7 +99,7 @@ class Date(_Scalar):
 
 
 class Uuid(_Scalar):
-    """Sixteen bytes."""
+    """A 16-byte UUID."""
 
     __slots__ = ()
 
@@ -116,7 +119,7 @@ class Uuid(_Scalar):
 
 
 class Ref(_Scalar):
-    """Points at a document of a user collection by the collection's number; may dangle."""
+    """A reference to a document by collection ID and document ID. The document may not exist."""
 
     __slots__ = ()
 
@@ -133,7 +136,7 @@ class Ref(_Scalar):
 
 
 class TransactionTime(_Scalar):
-    """The time of this transaction, unknown until its entry is appended."""
+    """A placeholder for the timestamp of the running transaction."""
 
     __slots__ = ()
 
@@ -162,7 +165,7 @@ Fields = dict[str, Value]
 
 
 def resolved(value: Value, time: Time) -> Value:
-    """Return `value` with `time` in the place of every TransactionTime."""
+    """Return `value` with every `TransactionTime` replaced by `time`."""
     if isinstance(value, TransactionTime):
         return time
     if isinstance(value, dict):

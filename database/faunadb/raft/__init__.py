@@ -1,6 +1,8 @@
-"""Pure consensus: `Core.step(event) -> Update`. Standard library and msgspec only.
+"""The Raft consensus algorithm as a pure state machine: `Core.step(event) -> Update`.
 
-Begin with `core`: its docstring says in which order to read the rest.
+The package performs no I/O and uses no clock or random number generator. The docstring of `core.py`
+gives a reading order. Section numbers throughout the package refer to Diego Ongaro's dissertation,
+"Consensus: Bridging Theory and Practice" (2014).
 """
 
 from faunadb.raft.core import Core, bootstrap_cluster, restore

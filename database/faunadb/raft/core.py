@@ -1,17 +1,22 @@
-"""The consensus of one member: `Core.step(event) -> Update`.
+"""The entry point of the Raft implementation: event dispatch, bootstrap and restart.
 
-Read it in this order: `entries` (what the log is made of), `messages` and `events` (what goes
-in and comes out), this module (how an event finds its handler), then `follower`, `election`
-and `leader`, which read like the paper, and at last what they stand on: `state`, `log`,
-`progress`, `membership`, `reads`, `quorum`.
+`Core.step` takes one event and returns an `Update` that lists the effects for the caller to
+perform. Each message is routed through `HANDLERS`, which has one handler per role and message type.
 
-House rules: no clock, no chance, no I/O, no exceptions but assertions. Time comes in as `Tick`,
-chance as a number in it. One handler per (role, message), found in `HANDLERS`.
+Suggested reading order:
+1. `entries`, `messages` and `events` define the log, the peer protocol and the interface.
+2. This module routes each event to its handler.
+3. `follower`, `election` and `leader` contain the algorithm.
+4. `state`, `log`, `progress`, `membership`, `reads` and `quorum` contain its data structures.
 
-Trap: the caller does what an `Update` says in the order of its fields, before the next `step`.
-It may hand the write to another thread, but reports `Persisted` only after the sync.
+Invariants: the core has no clock, randomness or I/O, and raises only assertion errors. Time arrives
+as `Tick` events, which also carry a random number.
 
-Sources: Ongaro and Ousterhout's paper ("Raft 5.3") and Ongaro's dissertation.
+Note: the caller must perform the effects of an `Update` in field order before the next `step`. It
+may pass the write to another thread, but must report `Persisted` only after the fsync.
+
+Sources: the Raft paper by Ongaro and Ousterhout, and Ongaro's dissertation. The numbered safety
+rules are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Callable, Sequence
@@ -91,7 +96,8 @@ HANDLERS: dict[Role, dict[type[Message], Handler]] = {
     Role.CANDIDATE: _FOLLOWER_HANDLERS | {VoteResponse: election.on_vote_response},
     Role.LEADER: _COMMON_HANDLERS
     | {
-        AppendEntries: follower.on_append_entries,  # these two assert that nobody else leads
+        # These two handlers assert that the term has no second leader.
+        AppendEntries: follower.on_append_entries,
         Heartbeat: follower.on_heartbeat,
         AppendResponse: leader.on_append_response,
         HeartbeatResponse: leader.on_heartbeat_response,
@@ -104,7 +110,10 @@ _REGARDLESS_OF_TERM = (PreVoteRequest, PreVoteResponse, InstallSnapshot)
 
 
 class Core:
-    """One member. `nonce` is that of its data directory; `restored` comes from `restore`."""
+    """The Raft state machine of one member.
+
+    `nonce` identifies the member's data directory. `restored` is the result of `restore`.
+    """
 
     def __init__(
         self, config: CoreConfig, member: MemberId, nonce: bytes, restored: Restored
@@ -114,7 +123,7 @@ class Core:
         self._s = State(config, member, nonce, restored)
 
     def step(self, event: Event) -> Update:
-        """Take in what happened and return what is to be done about it."""
+        """Process one event and return the effects that the caller must perform."""
         s = self._s
         match event:
             case Tick():
@@ -139,7 +148,7 @@ class Core:
                 _on_rare_event(s, event)
         return s.take_update()
 
-    # ------------------------------------------------------------ what the shell may ask
+    # ------------------------------------------------------------ read-only status
 
     @property
     def member(self) -> MemberId:
@@ -159,12 +168,12 @@ class Core:
 
     @property
     def leader(self) -> MemberId:
-        """Who leads as far as we know, 0 if nobody."""
+        """The leader known to this member, or `NO_MEMBER`."""
         return self._s.leader
 
     @property
     def leader_silent_ticks(self) -> int:
-        """For how long no leader was heard, since the start at most; 0 while we lead."""
+        """Ticks since the last contact with a leader, or since startup. 0 on the leader."""
         return 0 if self._s.role is Role.LEADER else self._s.now - self._s.contact_at
 
     @property
@@ -173,7 +182,7 @@ class Core:
 
     @property
     def base(self) -> EntryId:
-        """The newest entry that was cut from memory."""
+        """The last entry that was compacted from the in-memory log."""
         return self._s.log.base
 
     @property
@@ -182,7 +191,7 @@ class Core:
 
     @property
     def synced(self) -> Index:
-        """How far our own disk has the log."""
+        """The last index that is durable on this member's disk."""
         return self._s.log.synced
 
     @property
@@ -191,12 +200,12 @@ class Core:
 
     @property
     def own_term_committed(self) -> bool:
-        """Whether we lead and have committed an entry of our own term (SAFETY 4, 7)."""
+        """True on a leader that has committed an entry of its term (safety rules 4 and 7)."""
         return self._s.role is Role.LEADER and self._s.own_term_committed
 
     @property
     def configuration(self) -> tuple[EntryId, Configuration]:
-        """The configuration in force, committed or not."""
+        """The entry ID and value of the latest configuration, which may be uncommitted."""
         return self._s.membership.id, self._s.membership.current
 
     @property
@@ -205,25 +214,26 @@ class Core:
 
     @property
     def joined(self) -> bool:
-        """Whether this directory has synced anything of the log (SAFETY 23)."""
+        """True once this data directory holds a durable entry or snapshot (safety rule 23)."""
         return self._s.joined
 
     @property
     def installing(self) -> SnapshotMeta | None:
+        """The snapshot that is being installed, if any."""
         return self._s.installing
 
     @property
     def transferring_to(self) -> MemberId:
-        """Who is to lead next, 0 if we are not handing over."""
+        """The target of the leadership transfer in progress, or `NO_MEMBER`."""
         return self._s.transfer_to
 
     @property
     def uncommitted_bytes(self) -> int:
-        """Bytes of a leader's entries that have not committed; 0 elsewhere."""
+        """The size of the leader's uncommitted entries. 0 on other members."""
         return self._s.uncommitted_bytes
 
     def progress(self) -> tuple[ProgressView, ...]:
-        """Return what a leader knows of the others, in order of id; () elsewhere."""
+        """Return the replication progress of each peer, ordered by ID. Empty unless leader."""
         s = self._s
         last, ticks = s.log.last.index, s.config.election_ticks
         return tuple(s.peers[member].view(last, s.now, ticks) for member in sorted(s.peers))
@@ -231,9 +241,10 @@ class Core:
     def committed_after(
         self, index: Index, through: Index, *, entries_max: int, bytes_max: int
     ) -> tuple[Entry, ...]:
-        """Return committed entries in (index, through], bounded, but at least one if there is one.
+        """Return committed entries in (index, through], up to `entries_max` and `bytes_max`.
 
-        Assertion: `index` was not cut.
+        The first entry is returned even if it exceeds `bytes_max`. The entry after `index` must not
+        have been compacted.
         """
         log = self._s.log
         end = min(through, log.commit, index + entries_max)
@@ -242,17 +253,17 @@ class Core:
         return tuple(log.between(index, min(end, log.batch_end(index + 1, bytes_max))))
 
     def entries_after(self, index: Index) -> tuple[Entry, ...]:
-        """Return the tail of the log behind `index` (assertion: not cut)."""
+        """Return all entries after `index`, none of which may have been compacted."""
         return tuple(self._s.log.between(index, self._s.log.last.index))
 
     def check(self) -> None:
-        """Assert what holds after every step."""
+        """Assert the invariants that hold between steps."""
         s = self._s
         s.log.check()
         assert s.applied <= s.log.emitted
         assert s.membership.id.index <= s.log.last.index
         assert s.membership.committed[0].index <= s.log.commit
-        assert not s.messages, "the outbox was emptied"
+        assert not s.messages, "the outbox must be empty between steps"
         assert not s.messages_synced
         if s.role is Role.LEADER:
             _check_leader(s)
@@ -267,14 +278,14 @@ class Core:
 
 def _check_leader(s: State) -> None:
     assert s.leader == s.me == s.vote
-    assert s.durable, "nobody leads in a term that it could forget"
+    assert s.durable, "a leader's term and vote must be durable"
     assert s.peers.keys() == s.membership.member_ids - {s.me}
     uncommitted_bytes = changes_count = 0
     for entry in s.log.between(s.log.commit, s.log.last.index):
         uncommitted_bytes += len(entry.raw)
         changes_count += entry.kind is EntryKind.CONFIGURATION and entry.term == s.term
     assert s.uncommitted_bytes == uncommitted_bytes
-    assert changes_count <= 1, "two changes of membership at once"
+    assert changes_count <= 1, "more than one membership change is uncommitted"
     for peer in s.peers.values():
         assert peer.match < peer.next
         assert peer.match <= s.log.last.index
@@ -292,7 +303,7 @@ def _on_tick(s: State, random: float) -> None:
 
 
 def _on_synced(s: State) -> None:
-    """Count our own disk, as a leader's or as a candidate's."""
+    """React to a completed fsync, which may advance the commit index or decide an election."""
     if s.role is Role.LEADER:
         leader.maybe_commit(s)
     elif s.role is Role.CANDIDATE:
@@ -326,7 +337,8 @@ def _on_rare_event(
             if s.role is Role.LEADER:
                 leader.request_transfer(s, event.to)
         case DiskState():
-            s.stall_ticks = event.stall_ticks  # space is the shell's to ration (SAFETY 21)
+            # Only the stall matters here. The caller handles free space (safety rule 21).
+            s.stall_ticks = event.stall_ticks
             if s.role is Role.LEADER:
                 leader.disk_stalled(s)
         case PeerLost():
@@ -347,16 +359,16 @@ def _on_change_requested(s: State, event: ChangeRequested) -> None:
     if s.role is Role.LEADER:
         leader.request_change(s, event)
     elif s.leader == NO_MEMBER:
-        s.complete_change(event.token, "nobody is known to lead: ask again")
+        s.complete_change(event.token, "no leader is known; retry after the election")
     else:
-        s.complete_change(event.token, f"member {s.leader} leads: ask there")
+        s.complete_change(event.token, f"member {s.leader} is the leader; send the request to it")
 
 
 # ---------------------------------------------------------------- messages
 
 
 def _on_message(s: State, m: Message, nonce: bytes) -> None:
-    """Settle whose message it is and which term, then call the handler of (role, message)."""
+    """Verify the sender, apply the term rules (dissertation 3.3) and call the message's handler."""
     if not _verify_nonce(s, m.sender, nonce):
         return
     if m.term > s.term and not isinstance(m, PreVoteRequest):
@@ -372,7 +384,10 @@ def _on_message(s: State, m: Message, nonce: bytes) -> None:
 
 
 def _verify_nonce(s: State, sender: MemberId, nonce: bytes) -> bool:
-    """Refuse who speaks from another directory than the configuration names (SAFETY 22)."""
+    """Check that the sender uses the data directory in the configuration (safety rule 22).
+
+    Senders outside the configuration, and learners added without a nonce, are accepted.
+    """
     expected = s.membership.nonces.get(sender)
     if sender == s.me:
         return False
@@ -383,10 +398,10 @@ def _verify_nonce(s: State, sender: MemberId, nonce: bytes) -> bool:
 
 
 def _ignores_higher_term(s: State, m: Message) -> bool:
-    """Say whether a higher term is no reason to leave ours.
+    """Return True if the higher term in `m` must not advance this member's term.
 
-    A vote that is asked for while the leader is heard (dissertation 4.2.3), and what a member
-    that is no longer in the configuration still answers.
+    This applies to a vote request while the leader is still in contact (dissertation 4.2.3), and to
+    a response from a member that this member is not replicating to, such as a removed one.
     """
     if isinstance(m, VoteRequest):
         return not m.forced and s.lease_holds()
@@ -394,7 +409,7 @@ def _ignores_higher_term(s: State, m: Message) -> bool:
 
 
 def _reject_stale_term(s: State, m: Message) -> None:
-    """Tell a leader or candidate of an earlier term that its time is over."""
+    """Reply to a request from an earlier term, so that its sender learns the current term."""
     match m:
         case AppendEntries() | Heartbeat():
             s.send(m.sender, HeartbeatResponse(s.me, s.term, 0, s.stall_ticks))
@@ -403,14 +418,17 @@ def _reject_stale_term(s: State, m: Message) -> None:
         case ReadRequest():
             s.send(m.sender, ReadResponse(s.me, s.term, m.round, None))
         case _:
-            pass  # an answer to a question that nobody asks any more
+            pass  # Other stale messages need no reply.
 
 
-# ---------------------------------------------------------------- beginnings
+# ---------------------------------------------------------------- bootstrap and restart
 
 
 def bootstrap_cluster(peer: Peer) -> tuple[HardState, tuple[Entry, ...]]:
-    """Return what `init` writes: a cluster of one voter, committed by definition."""
+    """Return the hard state and log of a new cluster whose only voter is `peer`.
+
+    The log consists of one configuration entry, which is already committed.
+    """
     assert len(peer.nonce) == NONCE_BYTES
     configuration = Configuration(voters=(peer,), highest_member_id=peer.id)
     payload = encode_configuration(configuration)
@@ -425,12 +443,14 @@ def force_new_cluster(
     highest_member_id: MemberId,
     payloads: Sequence[bytes],
 ) -> tuple[HardState, tuple[Entry, ...]]:
-    """Return what a lone survivor appends to its log up to `last`: it is the only voter now.
+    """Return the hard state and the entries that make a surviving member the only voter.
 
-    All of its log is committed by that, the tail too. What was acknowledged to a client is on a
-    majority, but a member hears of the commitment later: whoever cut the tail at the commit
-    index that it knows would lose acknowledged writes. An entry of the tail that never committed
-    was answered "outcome unknown" and may become true.
+    This is used for recovery after the loss of a majority. The entries follow index `last`: a
+    configuration, then one DATA entry for each of `payloads`.
+
+    The survivor's entire log becomes committed. A follower learns the commit index late, so
+    truncating at the commit index it knows could lose acknowledged writes. An entry that really was
+    uncommitted had an unknown outcome for its client, so committing it is safe.
     """
     assert len(peer.nonce) == NONCE_BYTES
     highest = max(highest_member_id, peer.id)
@@ -453,14 +473,15 @@ def restore(
     applied: Index,
     joined: bool = False,
 ) -> Restored:
-    """Put together what recovery found; all of it is durable (SAFETY 14).
+    """Build the initial state of a `Core` from the results of disk recovery.
 
-    `entries` are consecutive; they may begin before the snapshot, and are void if they
-    contradict it (a crash between its installation and the truncation of the log). The oldest
-    may be `Entry.as_stub`: memory begins behind them.
+    All arguments must already be durable (safety rule 14). `entries` are consecutive and may begin
+    before the snapshot. They are discarded if they conflict with it, which happens after a crash
+    between a snapshot installation and the truncation of the log. The oldest entries may be stubs
+    (`Entry.as_stub`), in which case the in-memory log begins after the last stub.
     """
     if snapshot is None:
-        assert not entries or entries[0].index == 1, "the log has no beginning"
+        assert not entries or entries[0].index == 1, "the log has no beginning and no snapshot"
         base, kept, configurations = _split_stubs(NO_ENTRY, tuple(entries))
         return Restored(
             hard_state=hard_state,
@@ -470,7 +491,7 @@ def restore(
             applied=applied,
             joined=joined,
         )
-    assert snapshot.configuration_id.index > 0, "a snapshot names the entry of its configuration"
+    assert snapshot.configuration_id.index > 0, "the snapshot has no configuration_id"
     base, kept = _entries_after_snapshot(snapshot.id, entries)
     stale = entries and not kept and entries[-1].index > snapshot.id.index
     assert applied >= base.index, "the state is older than the log"
@@ -492,7 +513,7 @@ def restore(
 def _split_stubs(
     base: EntryId, entries: tuple[Entry, ...]
 ) -> tuple[EntryId, tuple[Entry, ...], tuple[Entry, ...]]:
-    """Return the base and the entries behind the last hollow one, and configurations before it."""
+    """Return the new base, the entries after the last stub, and the configurations before it."""
     count = len(entries)
     while count and not entries[count - 1].is_stub:
         count -= 1
@@ -506,7 +527,7 @@ def _split_stubs(
 def _entries_after_snapshot(
     snapshot: EntryId, entries: Sequence[Entry]
 ) -> tuple[EntryId, tuple[Entry, ...]]:
-    """Return the base and the entries after it that agree with the snapshot."""
+    """Return the base of the log and the entries after it, dropping a log that conflicts."""
     if not entries or entries[-1].index < snapshot.index:
         return snapshot, ()
     first = entries[0]

@@ -1,10 +1,13 @@
-"""How a leader is chosen: pre-vote, vote, and who may ask for either.
+"""Leader election: pre-vote, vote and the conditions for campaigning.
 
-Raft 5.2 and 5.4.1, dissertation 9.6 (pre-vote) and 4.2.3 (a leader that is heard protects
-its followers from votes). Votes are granted by term and log alone, whatever role we believe
-anybody has, ourselves included; only an empty directory grants none (SAFETY 23).
+See dissertation sections 3.4 (elections), 3.6.1 (the election restriction), 9.6 (pre-vote) and
+4.2.3 (a member in contact with its leader ignores vote requests).
 
-Trap: our own vote counts only when it is on disk, as everybody else's.
+A member grants a vote based on term and log, regardless of the role that its configuration assigns
+to itself or to the candidate. The exception is a member with an empty data directory, which never
+votes (safety rule 23 in `docs/internals/safety.md`).
+
+Note: a candidate's own vote, like any other, counts only once it is durable.
 """
 
 from faunadb.raft.entries import MemberId, Term
@@ -21,9 +24,10 @@ from faunadb.raft.state import NO_MEMBER, State
 
 
 def may_campaign(s: State) -> bool:
-    """Say whether this member could lead: a voter with a log and a disk that works.
+    """Return True if this member is a voter with a log and a responsive disk.
 
-    Who has much to apply applies it first: a leader answers from its state.
+    A member that is installing a snapshot or has a large apply backlog does not campaign, because a
+    leader serves queries from its applied state.
     """
     return (
         s.membership.may_lead(s.me)
@@ -37,7 +41,7 @@ def may_campaign(s: State) -> bool:
 
 
 def pre_campaign(s: State) -> None:
-    """Ask whether an election could be won, without disturbing anybody's term."""
+    """Start a pre-vote, which tests whether an election could be won without changing any term."""
     s.drop_reads()
     s.role, s.leader = Role.PRE_CANDIDATE, NO_MEMBER
     s.votes = {s.me: True}
@@ -48,7 +52,7 @@ def pre_campaign(s: State) -> None:
 
 
 def campaign(s: State, *, forced: bool = False) -> None:
-    """Ask for votes in the next term; `forced` when the leader itself wants it."""
+    """Start an election in the next term. `forced` marks a leadership transfer."""
     s.enter_term(Term(s.term + 1))
     s.role, s.leader, s.vote = Role.CANDIDATE, NO_MEMBER, s.me
     s.votes = {}
@@ -58,20 +62,22 @@ def campaign(s: State, *, forced: bool = False) -> None:
 
 
 def own_vote_synced(s: State) -> None:
-    """Count our own vote, now that it cannot be forgotten."""
+    """Count the candidate's own vote once it is durable."""
     if s.me not in s.votes and s.durable:
         s.votes[s.me] = True
         _count_votes(s)
 
 
 def on_pre_vote_request(s: State, m: PreVoteRequest) -> None:
-    """Answer what we would do; a refusal tells our term, so that a late member catches up.
+    """Report whether this member would vote for the sender.
 
-    Who asks has stopped protecting the leader. If it may have refused us before, and we have
-    the newer log, we ask it again at once: nobody else could win now.
+    The response carries this member's term, so that a sender with a stale term catches up. Two
+    rules speed up the election when this member is a pre-candidate too:
 
-    Of two with equal logs who ask at once the higher id gives way, or each would vote for itself.
-    It does so once in a term: the other one may reach no majority, and ask for ever.
+    - If the sender's log is older, request its pre-vote again immediately. It may have rejected the
+      first request while it was still in contact with the leader, and it cannot win itself.
+    - If the logs are equal, the member with the higher ID yields, which prevents a split vote. It
+      yields only once per term, because the sender may be unable to reach a majority.
     """
     granted = s.joined and m.term >= s.term and m.last >= s.log.last and not s.lease_holds()
     s.send(m.sender, PreVoteResponse(s.me, s.term, m.term, granted))
@@ -91,7 +97,7 @@ def on_pre_vote_response(s: State, m: PreVoteResponse) -> None:
 
 
 def on_vote_request(s: State, m: VoteRequest) -> None:
-    """Vote at most once a term, for a log at least as new as ours."""
+    """Grant at most one vote per term, and only to a candidate whose log is at least as recent."""
     can_vote = s.vote == m.sender or (s.vote == NO_MEMBER and s.leader == NO_MEMBER)
     granted = can_vote and s.joined and m.last >= s.log.last
     if granted:

@@ -1,9 +1,10 @@
-"""What the log is made of: ids, entries, configurations, hard state.
+"""The data types of the Raft log: entries, configurations, hard state and snapshot metadata.
 
-An entry exists once as bytes, `raw`, and these bytes are used three times: as payload of the
-write-ahead log, on the wire, and as input of the machine. Followers never encode one again.
+An entry is encoded once, by the leader. The same bytes (`Entry.raw`) are written to the write-ahead
+log, sent to peers and passed to the state machine.
 
-Trap: an `Index` belongs to a `Term`; compare entries by `EntryId`, never by index alone.
+Note: an index alone does not identify an entry, because different terms can write the same index.
+Compare entries by `EntryId`.
 """
 
 import struct
@@ -20,22 +21,25 @@ Index = NewType("Index", int)
 MemberId = NewType("MemberId", int)
 
 ENTRY_HEADER = struct.Struct("<IBQQ")  # payload bytes, kind, term, index
-ENTRY_BYTES_MAX = 17 * 1024 * 1024  # a transaction of 16 MiB and its answer
+ENTRY_BYTES_MAX = 17 * 1024 * 1024  # A 16 MiB transaction plus its response.
 
 
 class EntryKind(IntEnum):
-    """What an entry means to the machine; a new kind needs a higher feature level."""
+    """The type of an entry's payload. Adding a kind requires a new feature level."""
 
-    NOOP = 0  # the first entry of a term
-    DATA = 1  # bytes of `faunadb.model.codec.Transaction` and its like: the machine decodes them
-    CONFIGURATION = 2  # msgpack of `Configuration`
+    NOOP = 0  # Appended by a new leader as the first entry of its term.
+    DATA = 1  # A `faunadb.model.codec.Payload`, which is opaque to Raft.
+    CONFIGURATION = 2  # A `Configuration`, encoded as MessagePack.
 
 
 KINDS = {int(kind): kind for kind in EntryKind}
 
 
 class EntryId(msgspec.Struct, frozen=True, gc=False, order=True, array_like=True):
-    """Names one entry of one history: (term, index), ordered as "at least as new" (Raft 5.4.1)."""
+    """The term and index that together identify an entry.
+
+    Comparing the IDs of two last entries shows which log is more up to date (dissertation 3.6.1).
+    """
 
     term: Annotated[Term, msgspec.Meta(ge=0, le=2**63 - 1)]
     index: Annotated[Index, msgspec.Meta(ge=0, le=2**63 - 1)]
@@ -45,7 +49,7 @@ NO_ENTRY = EntryId(Term(0), Index(0))
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
-    """One log entry; `raw` is header and payload together, made once by `Entry.make`."""
+    """One log entry. `raw` is its encoded header and payload, or empty for a stub."""
 
     term: Term
     index: Index
@@ -54,8 +58,8 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def make(cls, term: Term, index: Index, kind: EntryKind, payload: bytes) -> "Entry":
-        """Encode an entry. Refuses (assertion) payloads over `ENTRY_BYTES_MAX`."""
-        assert len(payload) <= ENTRY_BYTES_MAX, "admission bounds a transaction"
+        """Encode a new entry. The payload must not exceed `ENTRY_BYTES_MAX`."""
+        assert len(payload) <= ENTRY_BYTES_MAX, "the payload exceeds ENTRY_BYTES_MAX"
         return cls(term, index, kind, ENTRY_HEADER.pack(len(payload), kind, term, index) + payload)
 
     @property
@@ -64,59 +68,68 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_stub(self) -> bool:
-        """Say whether this only names an entry whose bytes are on disk."""
+        """True if this is only a placeholder for an entry whose bytes are on disk."""
         return not self.raw
 
     def as_stub(self) -> "Entry":
-        """Return the entry without its bytes."""
+        """Return a copy without the encoded bytes, to save memory."""
         return Entry(self.term, self.index, self.kind, b"")
 
     @property
     def payload(self) -> memoryview:
-        """The bytes after the header, without a copy."""
+        """The bytes after the header, without copying them."""
         return memoryview(self.raw)[ENTRY_HEADER.size :]
 
 
 def join_entries(entries: Iterable[Entry]) -> bytes:
-    """Return the bytes that a disk and a peer get."""
+    """Concatenate entries into the block format of the WAL and of `AppendEntries`."""
     return b"".join([entry.raw for entry in entries])
 
 
 def split_entries(block: bytes | memoryview) -> tuple[Entry, ...]:
-    """Undo `join_entries`. Raises `Malformed` for anything else; indexes must be consecutive."""
+    """Decode a block. Raises `Malformed` if it is invalid or its indexes are not consecutive."""
     view = memoryview(block)
     entries: list[Entry] = []
     offset, size, header_bytes, previous_index = 0, len(view), ENTRY_HEADER.size, None
     while offset < size:
         if offset + header_bytes > size:
-            raise Malformed("entry header is cut off")
+            raise Malformed("entry header is truncated")
         length, kind, term, index = ENTRY_HEADER.unpack_from(view, offset)
         end = offset + header_bytes + length
         if length > ENTRY_BYTES_MAX or end > size:
-            raise Malformed(f"entry {index} is cut off or too long")
+            raise Malformed(f"entry {index} is truncated or too long")
         entry_kind = KINDS.get(kind)
         if entry_kind is None:
             raise Malformed(f"entry {index} is of unknown kind {kind}")
         if previous_index is not None and index != previous_index + 1:
-            raise Malformed(f"entry {index} follows {previous_index}")
+            raise Malformed(f"entry {index} cannot follow entry {previous_index}")
         entries.append(Entry(term, index, entry_kind, bytes(view[offset:end])))
         offset, previous_index = end, index
     return tuple(entries)
 
 
 class Peer(msgspec.Struct, frozen=True, order=True, array_like=True):
-    """A member as the configuration names it: id, DNS name, nonce of its data directory."""
+    """A member as listed in a configuration.
+
+    - `id` is the member ID, which is never reused.
+    - `name` is the member's DNS name, never an IP address.
+    - `nonce` is the 16-byte identifier of the member's data directory. It is empty only for a
+      learner that was added before its nonce was known.
+    """
 
     id: MemberId
-    name: str  # a DNS name, never an IP
-    nonce: bytes  # 16 bytes; b"" only for a learner whose directory has not said it yet
+    name: str
+    nonce: bytes
 
 
 class Configuration(msgspec.Struct, frozen=True, array_like=True):
-    """Who counts. Joint from the first commit: `voters_outgoing` is empty outside a joint change.
+    """The membership of the cluster.
 
-    Quorums need a majority of `voters` and, if not empty, one of `voters_outgoing`
-    (Ongaro's dissertation, section 4.3). `highest_member_id` never falls: ids are not reused.
+    - `voters` are the members that elect the leader and commit entries.
+    - `voters_outgoing` are the previous voters during a joint change, and empty otherwise. A joint
+      quorum needs a majority of both groups (dissertation 4.3).
+    - `learners` receive the log but do not count towards a quorum.
+    - `highest_member_id` is the highest ID ever added. It never decreases, so IDs are not reused.
     """
 
     voters: tuple[Peer, ...]
@@ -126,12 +139,12 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
 
     def __post_init__(self) -> None:
         for group in (self.voters, self.voters_outgoing, self.learners):
-            assert len({peer.id for peer in group}) == len(group), "an id stands twice"
+            assert len({peer.id for peer in group}) == len(group), "duplicate member id"
         learner_ids = {peer.id for peer in self.learners}
-        assert not learner_ids & {peer.id for peer in self.voters}, "voter and learner at once"
+        assert not learner_ids & {peer.id for peer in self.voters}, "a voter is also a learner"
 
     def peer(self, member: MemberId) -> Peer | None:
-        """Return how the configuration names `member`, `None` when it does not."""
+        """Return the peer with the ID `member`, or None if it is not in the configuration."""
         for group in (self.voters, self.learners, self.voters_outgoing):
             for peer in group:
                 if peer.id == member:
@@ -139,10 +152,11 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return None
 
     def is_voter(self, member: MemberId) -> bool:
+        """Return True if `member` is a voter or an outgoing voter."""
         return any(p.id == member for p in self.voters + self.voters_outgoing)
 
     def all_peers(self) -> tuple[Peer, ...]:
-        """Return all peers once, in order of id."""
+        """Return all voters and learners, each once, ordered by ID."""
         by_id = {p.id: p for p in self.voters_outgoing + self.learners + self.voters}
         return tuple(by_id[i] for i in sorted(by_id))
 
@@ -153,29 +167,37 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(payload: bytes | memoryview) -> Configuration:
-    """Undo `encode_configuration`. Raises `Malformed` for anything else."""
+    """Decode the payload of a CONFIGURATION entry. Raises `Malformed` if it is invalid."""
     try:
         return msgspec.msgpack.decode(payload, type=Configuration)
     except (msgspec.MsgspecError, AssertionError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not a configuration: {error}") from error
+        raise Malformed(f"cannot decode configuration: {error}") from error
 
 
 class HardState(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """What a member must not forget: written with entries in one frame (Raft, figure 2)."""
+    """The state that must survive a restart (dissertation 3.8), stored in the WAL with the entries.
+
+    - `term` is the latest term that this member has seen.
+    - `vote` is the member that it voted for in that term, or 0.
+    - `commit` is the commit index at the time of the write, so it may lag behind.
+    """
 
     term: Term = Term(0)
-    vote: MemberId = MemberId(0)  # 0: nobody
+    vote: MemberId = MemberId(0)
     commit: Index = Index(0)
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
-    """What a snapshot stands for: the entry it includes up to, and the configuration there.
+    """The position and membership that a snapshot represents (dissertation 5.1).
 
-    `configuration_id` is the entry that brought `configuration`: compare-and-set needs it, so
-    the machine keeps it beside the configuration, in the transaction of that entry.
+    - `id` is the last entry that the snapshot includes.
+    - `configuration` is the configuration at that entry.
+    - `digest` is the SHA-256 of the snapshot's manifest and identifies a transfer.
+    - `configuration_id` is the entry that introduced `configuration`. Membership changes use it for
+      compare-and-set, so the state machine stores both together. The core asserts that it is set.
     """
 
     id: EntryId
     configuration: Configuration
-    digest: bytes  # SHA-256 of the manifest; names the transfer
-    configuration_id: EntryId = NO_ENTRY  # the core refuses (assertion) a snapshot without it
+    digest: bytes
+    configuration_id: EntryId = NO_ENTRY

@@ -1,10 +1,13 @@
-"""What can happen to the core, and what it decides: `step(event) -> Update`.
+"""The inputs (`Event`) and the output (`Update`) of `Core.step`.
 
-Everything that can happen is the union `Event`, matched with `assert_never`.
-`Update` lists effects in the order in which they must be done; `node/effects.py` does them.
+An `Update` lists effects in the order in which they must be performed, and `node/effects.py`
+performs them. The core has no clock, randomness or I/O of its own: time arrives as `Tick` events
+and randomness as `Tick.random`.
 
-House rules: no clock, no chance, no I/O. Time is `Tick`; chance comes in as `Tick.random`.
-Trap: a `Persisted` may report a token of a superseded append; tokens carry the term (ABA).
+Note: `Persisted` may report a write whose entries have since been replaced. Tokens include the term
+so that such a report cannot be mistaken for a later write (the ABA problem).
+
+The numbered safety rules are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Sequence
@@ -29,56 +32,56 @@ from faunadb.raft.messages import Message
 
 
 class Token(msgspec.Struct, frozen=True, gc=False, order=True, array_like=True):
-    """Names one write to disk; `sequence` never repeats within a process."""
+    """The identifier of one WAL write. `sequence` never repeats within a process."""
 
     term: Term
     sequence: int
 
 
 class Tick(msgspec.Struct, frozen=True, gc=False):
-    """One tick passed. `random` in [0, 1) is used when an election timeout must be drawn anew."""
+    """One tick of time has passed. `random`, in [0, 1), is used to randomize timeouts."""
 
     random: float
 
 
 class Received(msgspec.Struct, frozen=True, gc=False):
-    """A message came from a peer whose id and nonce were verified by the transport's hello."""
+    """A message has arrived from a peer whose identity the transport verified in its handshake."""
 
     message: Message
-    nonce: bytes  # of the sender's directory, from the hello
+    nonce: bytes  # The nonce of the sender's data directory, from the handshake.
 
 
 class Proposed(msgspec.Struct, frozen=True, gc=False):
-    """The machine's payloads to append, in order, all of kind DATA. Only a leader accepts them.
+    """A request to append `payloads` as DATA entries, in order.
 
-    The caller has evaluated them at the tip of exactly this log in this turn: indexes are
-    `last + 1 ..`. A core that is not leader (or is transferring) drops them and says so in
-    `Update.proposal_dropped`.
+    The caller evaluated them against the current end of this log, so they must get the next
+    indexes. A member that is not the leader, is transferring leadership or has too many uncommitted
+    bytes drops all of them and sets `Update.proposal_dropped`.
     """
 
     payloads: Sequence[bytes]
 
 
 class Persisted(msgspec.Struct, frozen=True, gc=False):
-    """The write named by `token` (and all before it) is synced."""
+    """The write with this token, and every earlier write, is durable."""
 
     token: Token
 
 
 class SnapshotPersisted(msgspec.Struct, frozen=True):
-    """The snapshot that `Update.install_snapshot` asked for is durable and swapped in.
+    """The snapshot from `Update.install_snapshot` is durable and has replaced the state.
 
-    Until then the core neither appends nor commits; it still votes.
+    While it waits for this event, the core neither appends nor commits, but it still votes.
     """
 
     meta: SnapshotMeta
 
 
 class SnapshotSent(msgspec.Struct, frozen=True, gc=False):
-    """A transfer that `Update.send_snapshot` asked for ended, also when it could not begin.
+    """A transfer from `Update.send_snapshot` has ended, or has failed to start.
 
-    Every request is answered, or the peer gets no entries any more. Not ok: it is asked for
-    again after the peer's next heartbeat.
+    The caller must report every transfer, or replication to the peer stops. After a failure, the
+    core requests the transfer again on the peer's next heartbeat response.
     """
 
     to: MemberId
@@ -86,22 +89,23 @@ class SnapshotSent(msgspec.Struct, frozen=True, gc=False):
 
 
 class Applied(msgspec.Struct, frozen=True, gc=False):
-    """The machine holds everything up to `index`."""
+    """The state machine has applied all entries up to `index`."""
 
     index: Index
 
 
 class LogCompacted(msgspec.Struct, frozen=True, gc=False):
-    """Entries up to `index` may leave memory; who needs them gets them from the disk."""
+    """Entries up to `index` may be dropped from memory. Later reads of them go to the WAL."""
 
     index: Index
 
 
 class LogRead(msgspec.Struct, frozen=True, gc=False):
-    """What `Update.read_log` asked for: committed entries behind `after`, at least one.
+    """The result of a `ReadLog`. The caller must answer every one, or replication stalls.
 
-    `prev` is the entry at `after`. None, and no entries: the log on disk does not lead on from
-    there. Every request is answered, or the peer gets no entries any more.
+    - `to` and `after` repeat the request.
+    - `prev` is the ID of the entry at `after`, or None if the WAL cannot continue from there.
+    - `entries` holds at least one committed entry after `after`, and none if `prev` is None.
     """
 
     to: MemberId
@@ -111,50 +115,59 @@ class LogRead(msgspec.Struct, frozen=True, gc=False):
 
 
 class ReadRequested(msgspec.Struct, frozen=True, gc=False):
-    """Somebody wants a linearizable read (dissertation 6.4). Answered by `Update.reads_ready`.
+    """A request for a linearizable read index (ReadIndex, dissertation 6.4).
 
-    Tokens are the caller's; each gets exactly one answer while the process lives. Without a
-    known leader the answer is None, at once: wait for the next `RoleChange` before asking again.
+    The caller chooses `token` and gets exactly one result for it in `Update.reads_ready`. If no
+    leader is known, the result is None immediately, and the caller should wait for the next
+    `RoleChange` before it retries.
     """
 
     token: int
 
 
 class ChangeOp(Enum):
-    """The four changes of membership that an operator asks for, one a time."""
+    """The supported membership changes. Only one change can be in progress at a time."""
 
     ADD_LEARNER = "add_learner"
     PROMOTE = "promote"
     REMOVE = "remove"
-    SWAP = "swap"  # `member` (a learner) in, `outgoing` out, in one joint change
+    SWAP = "swap"  # Promote `member` and remove `outgoing` in one joint change.
 
 
 class ChangeRequested(msgspec.Struct, frozen=True):
-    """Change the membership if the committed configuration is still the one at `expected`."""
+    """A request for a membership change, with compare-and-set on the committed configuration.
+
+    - `token` is chosen by the caller and returned in the `ChangeResult`.
+    - `op` is the change to make, and `member` is the member that it applies to.
+    - `expected` must be the entry ID of the committed configuration, or the change is rejected.
+    - `outgoing` is the voter that a `SWAP` removes.
+    """
 
     token: int
     op: ChangeOp
     member: Peer
-    expected: EntryId  # of the committed configuration entry
+    expected: EntryId
     outgoing: MemberId = MemberId(0)
 
 
 class TransferRequested(msgspec.Struct, frozen=True, gc=False):
-    """Hand leadership to `to`, or to the most caught-up voter when 0.
+    """A request to transfer leadership to `to`, or to the most up-to-date voter if it is 0.
 
-    Only a leader does, and only to a voter; then proposals are refused until it is deposed, or
-    for an election timeout if that does not come. There is no answer but the `RoleChange`.
+    The request is ignored unless this member is the leader and the target is a voter. The leader
+    then drops proposals until it is deposed or an election timeout has passed. Success is reported
+    only by the resulting `RoleChange`. See dissertation 3.10.
     """
 
     to: MemberId = MemberId(0)
 
 
 class DiskState(msgspec.Struct, frozen=True, gc=False):
-    """How the disk does: free bytes, and the age in ticks of the oldest fsync that is running.
+    """A report on the health of the local disk.
 
-    Tell it at least once a heartbeat while a sync runs long, and 0 when it is over: a member
-    whose disk hangs for an election timeout stops leading and does not campaign. The bytes are
-    not looked at: what may still be written is the caller's decision (SAFETY 21).
+    - `free_bytes` is ignored by the core. Admission control is up to the caller (safety rule 21).
+    - `stall_ticks` is the age of the oldest pending fsync. Report it at least once per heartbeat
+      interval during a slow fsync, and report 0 afterwards. A member whose disk stalls for an
+      election timeout steps down and does not campaign.
     """
 
     free_bytes: int
@@ -162,7 +175,7 @@ class DiskState(msgspec.Struct, frozen=True, gc=False):
 
 
 class PeerLost(msgspec.Struct, frozen=True, gc=False):
-    """The connection to `member` was reset and a new one refused. `random` as in `Tick`."""
+    """The connection to `member` was reset and a reconnect was refused. `random` is in [0, 1)."""
 
     member: MemberId
     random: float
@@ -185,11 +198,11 @@ Event = (
     | PeerLost
 )
 
-# ---------------------------------------------------------------- decisions
+# ---------------------------------------------------------------- effects
 
 
 class Role(StrEnum):
-    """What a member is. Handlers are found by it at every message: it hashes as an object does."""
+    """The Raft role of a member. It hashes by identity to keep the handler lookup fast."""
 
     __hash__ = object.__hash__
 
@@ -201,7 +214,7 @@ class Role(StrEnum):
 
 
 class RoleChange(msgspec.Struct, frozen=True, gc=False):
-    """Who leads as far as this member knows (0: nobody), and as what it stands itself."""
+    """This member's new role, term and known leader (0 if there is none)."""
 
     role: Role
     term: Term
@@ -209,16 +222,21 @@ class RoleChange(msgspec.Struct, frozen=True, gc=False):
 
 
 class ReadReady(msgspec.Struct, frozen=True, gc=False):
-    """A confirmed read point, or `index` None: this member cannot say, ask again."""
+    """The result of a `ReadRequested`.
+
+    The read may proceed once `index` is applied. None means that it failed and should be retried.
+    """
 
     token: int
     index: Index | None
 
 
 class ChangeResult(msgspec.Struct, frozen=True):
-    """What became of a `ChangeRequested`: `error` is "" once its entry has committed.
+    """The result of a `ChangeRequested`.
 
-    Else a sentence that says why. `at` and `configuration` are the committed ones now.
+    - `token` is the token of the request.
+    - `error` is "" if the change has committed, and otherwise a message for the administrator.
+    - `at` and `configuration` are the entry ID and value of the currently committed configuration.
     """
 
     token: int
@@ -228,25 +246,33 @@ class ChangeResult(msgspec.Struct, frozen=True):
 
 
 class Write(msgspec.Struct, frozen=True):
-    """One durable write: done in this order, then `Persisted(token)`."""
+    """One write to the WAL. The caller reports `Persisted(token)` after the fsync.
+
+    - `token` identifies the write.
+    - `hard_state` is the new hard state, or None if it has not changed.
+    - `truncate_from`, if set, invalidates the existing entries from that index on. The WAL appends
+      a truncation record and does not modify earlier data.
+    - `entries` are appended after the truncation.
+    """
 
     token: Token
     hard_state: HardState | None
-    truncate_from: Index | None  # a conflict: entries from here on are void (a record, no seek)
+    truncate_from: Index | None
     entries: tuple[Entry, ...]
 
 
 class Outgoing(msgspec.Struct, frozen=True):
-    """A message to a peer."""
+    """A message to send to the peer `to`."""
 
     to: MemberId
     message: Message
 
 
 class ReadLog(msgspec.Struct, frozen=True, gc=False):
-    """Read what follows `after` from the log on disk, for `to`; report `LogRead`.
+    """A request to read the entries after `after` from the WAL and to report `LogRead`.
 
-    `to` is a peer, or this member itself when its own machine lacks what has left memory.
+    `to` is the peer that needs them, or this member if its own state machine needs entries that are
+    no longer in memory.
     """
 
     to: MemberId
@@ -254,32 +280,42 @@ class ReadLog(msgspec.Struct, frozen=True, gc=False):
 
 
 class SendSnapshot(msgspec.Struct, frozen=True, gc=False):
-    """Send a snapshot whose index is at least `index_min` to `to`; report `SnapshotSent`."""
+    """A request to send `to` a snapshot at `index_min` or later and to report `SnapshotSent`."""
 
     to: MemberId
     index_min: Index
 
 
 class Update(msgspec.Struct, frozen=True):
-    """What to do, in the order of the fields. `EMPTY` when nothing.
+    """The effects of one step, to be performed in field order. `EMPTY` if there are none.
 
-    `messages` may leave at once, `messages_after_sync` only after `write` (and every earlier
-    write) is synced. Votes, append acknowledgements and whatever carries a term or vote that
-    is not durable are always in the second list (SAFETY 20).
+    - `write` must be appended to the WAL and synced.
+    - `messages` may be sent immediately.
+    - `messages_after_sync` may be sent only after `write` and all earlier writes are durable.
+      Votes, append acknowledgements and any message that reveals a term or vote that is not yet
+      durable are always in this list (safety rule 20).
+    - `committed` must be applied in order. These entries are committed and locally durable.
+    - `reads_ready` holds the results of read requests.
+    - `install_snapshot` is a received snapshot that must replace the local state.
+    - `send_snapshot` and `read_log` request snapshot transfers and reads from the WAL.
+    - `role` is set if the role, term or leader has changed.
+    - `configuration` is set if the latest configuration has changed. It may be uncommitted.
+    - `changes` holds the results of membership change requests.
+    - `proposal_dropped` is True if a `Proposed` was rejected. None of its payloads was appended.
     """
 
     write: Write | None = None
     messages: tuple[Outgoing, ...] = ()
     messages_after_sync: tuple[Outgoing, ...] = ()
-    committed: tuple[Entry, ...] = ()  # to apply, in order; only up to min(commit, own synced)
+    committed: tuple[Entry, ...] = ()
     reads_ready: tuple[ReadReady, ...] = ()
     install_snapshot: SnapshotMeta | None = None
     send_snapshot: tuple[SendSnapshot, ...] = ()
     read_log: tuple[ReadLog, ...] = ()
     role: RoleChange | None = None
-    configuration: tuple[EntryId, Configuration] | None = None  # in force, committed or not
+    configuration: tuple[EntryId, Configuration] | None = None
     changes: tuple[ChangeResult, ...] = ()
-    proposal_dropped: bool = False  # a `Proposed` was dropped; nothing of it was appended
+    proposal_dropped: bool = False
 
 
 EMPTY = Update()

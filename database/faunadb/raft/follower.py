@@ -1,11 +1,11 @@
-"""What everybody else does: follow a leader's log, notice that it is gone, ask it for reads.
+"""The follower side of Raft: log replication, the election timer, snapshots and forwarded reads.
 
-Raft 5.3; the handlers serve followers, learners and candidates alike, since a candidate that
-hears the leader of its term becomes its follower.
+See dissertation section 3.5. Followers, learners and candidates share these handlers, because a
+candidate that receives a message from the leader of its term becomes a follower.
 
-Trap: an append that is late, doubled or out of order proves no conflict. The log is shortened
-only where an entry of another term stands in its way, and never at or below the commit index
-(PySyncObj shortened it to fit every message, and lost what had been applied).
+Note: a delayed, duplicated or reordered append is not evidence of a conflict. The log is truncated
+only at an entry whose term differs from the leader's, and never at or below the commit index.
+Truncating to match every message can lose applied entries, as it did in PySyncObj.
 """
 
 from faunadb.raft import election
@@ -26,7 +26,7 @@ from faunadb.raft.state import CAMPAIGNING_ROLES, NO_MEMBER, PASSIVE_ROLES, Stat
 
 
 def tick(s: State, random: float) -> None:
-    """Campaign when no leader was heard for a whole timeout; repeat unanswered questions."""
+    """Start a pre-vote if the election timeout has passed, and expire or resend read requests."""
     if s.now == 1:
         s.reads.randomize_round(random)
     if s.timeout == 0:
@@ -43,7 +43,11 @@ def tick(s: State, random: float) -> None:
 
 
 def _random_timeout(s: State, random: float) -> int:
-    """Return election_ticks .. 2 * election_ticks - 1; a sole voter waits for its disk only."""
+    """Return a timeout in [election_ticks, 2 * election_ticks).
+
+    A sole voter campaigns after one tick. As a candidate it gets the full timeout, because it must
+    wait for the fsync of its own vote.
+    """
     sole = s.membership.voters == {s.me} and not s.membership.outgoing
     if sole and s.role is not Role.CANDIDATE:
         return 1
@@ -51,19 +55,19 @@ def _random_timeout(s: State, random: float) -> int:
 
 
 def _forget_leader(s: State) -> None:
-    """Stop believing in a leader that is silent, without a right to succeed it."""
+    """Clear the leader after a timeout, on a member that may not campaign."""
     s.become_follower(s.term, NO_MEMBER)
 
 
 def peer_lost(s: State, member: MemberId, random: float) -> None:
-    """End the lease of a leader whose host refuses connections; ask for votes soon (SAFETY 5)."""
+    """Campaign early if the lost peer is the leader, without waiting for the election timeout."""
     if member == s.leader:
         s.become_follower(s.term, NO_MEMBER)
         s.timeout = 1 + int(random * s.config.peer_lost_ticks)
 
 
 def _follow(s: State, leader: MemberId) -> None:
-    """Note that the leader of our term was heard."""
+    """Record contact with the leader of the current term and reset the election timer."""
     if s.leader != leader or s.role not in PASSIVE_ROLES:
         assert s.role is not Role.LEADER, f"{leader} and {s.me} both lead term {s.term}"
         s.become_follower(s.term, leader)
@@ -71,12 +75,17 @@ def _follow(s: State, leader: MemberId) -> None:
 
 
 def on_heartbeat(s: State, m: Heartbeat) -> None:
-    """Answer; a leader whose disk hangs does not count as heard (etcd #13527)."""
+    """Advance the commit index and respond to the heartbeat.
+
+    A heartbeat from a leader whose disk is stalled does not reset the election timer, so that such
+    a leader gets replaced (the failure reported in etcd issue 13527).
+    """
     assert s.role is not Role.LEADER, f"{m.sender} and {s.me} both lead term {s.term}"
     if m.stall_ticks < s.config.election_ticks:
         _follow(s, m.sender)
+    # An empty data directory ignores the commit index, which was meant for the one it replaced.
     if m.commit > s.log.commit and s.joined and s.installing is None:
-        s.commit_to(m.commit)  # an empty directory is not meant: it replaced one that had this
+        s.commit_to(m.commit)
     if m.round:
         s.send(m.sender, HeartbeatResponse(s.me, s.term, m.round, s.stall_ticks))
 
@@ -85,10 +94,10 @@ def on_heartbeat(s: State, m: Heartbeat) -> None:
 
 
 def on_append_entries(s: State, m: AppendEntries) -> None:
-    """Take over what follows an entry that we have, and acknowledge it when it is on disk."""
+    """Append the entries if the log contains `m.prev`, and acknowledge them after the fsync."""
     _follow(s, m.sender)
     if s.installing is not None:
-        return  # the log is about to be replaced; the leader will ask again
+        return  # The snapshot will replace the log, and the leader will retry.
     entries = split_entries(m.block)
     if m.prev.index < s.log.commit:
         _skip_committed(s, m, entries)
@@ -100,12 +109,12 @@ def on_append_entries(s: State, m: AppendEntries) -> None:
 
 
 def _skip_committed(s: State, m: AppendEntries, entries: tuple[Entry, ...]) -> None:
-    """Look only at what lies behind the commit index: up to there the logs are equal."""
+    """Accept only the entries after the commit index, up to which the logs are known to match."""
     _accept(s, m, tuple(entry for entry in entries if entry.index > s.log.commit))
 
 
 def _accept(s: State, m: AppendEntries, entries: tuple[Entry, ...]) -> None:
-    """Append what is new. `entries` follow an entry that we share with the leader."""
+    """Append the new ones among `entries`, which follow an entry that matches the leader's log."""
     through = entries[-1].index if entries else max(m.prev.index, s.log.commit)
     new_entries = _skip_existing(s, entries)
     if new_entries:
@@ -128,13 +137,14 @@ def _skip_existing(s: State, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
 
 
 def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
-    """Ask for a snapshot to be installed if it holds something that we do not know committed.
+    """Request the installation of a snapshot if it is ahead of the commit index.
 
-    A snapshot of an earlier term is as good: what it holds was committed. It took long to
-    come, so it says nothing about who leads now.
+    If the log already contains the snapshot's last entry, advancing the commit index is enough. A
+    snapshot from an earlier term is still valid, because it holds only committed entries. A
+    transfer can take long, so the message does not count as contact with the leader.
     """
     snapshot_id = m.meta.id
-    assert m.meta.configuration_id.index > 0, "a snapshot names the entry of its configuration"
+    assert m.meta.configuration_id.index > 0, "the snapshot has no configuration_id"
     if s.installing is not None:
         return
     if s.log.has(snapshot_id):
@@ -148,8 +158,8 @@ def on_install_snapshot(s: State, m: InstallSnapshot) -> None:
 
 
 def snapshot_persisted(s: State, meta: SnapshotMeta) -> None:
-    """Go on from a snapshot that is durable and swapped in."""
-    assert s.installing == meta, "only what was asked for is installed"
+    """Restart the log from an installed snapshot and report the new position to the leader."""
+    assert s.installing == meta, "the installed snapshot is not the requested one"
     s.installing = None
     s.reset_to_snapshot(meta)
     if s.leader != NO_MEMBER:
@@ -160,7 +170,7 @@ def snapshot_persisted(s: State, meta: SnapshotMeta) -> None:
 
 
 def request_read(s: State, token: int) -> None:
-    """Ask the leader for a read index, or say at once that nobody is known to lead."""
+    """Request a read index from the leader, or fail the read immediately if no leader is known."""
     read = QueuedRead(NO_MEMBER, token, s.now)
     if s.leader == NO_MEMBER:
         s.complete_read(read, None)
@@ -176,6 +186,7 @@ def _send_read_request(s: State) -> None:
 
 
 def on_read_request(s: State, m: ReadRequest) -> None:
+    """Reject a forwarded read, because this member is not the leader."""
     s.send(m.sender, ReadResponse(s.me, s.term, m.round, None))
 
 
@@ -189,7 +200,7 @@ def on_read_response(s: State, m: ReadResponse) -> None:
 
 
 def on_timeout_now(s: State, m: TimeoutNow) -> None:
-    """Campaign without a pre-vote: the leader itself hands over."""
+    """Campaign immediately, without a pre-vote, as the target of a leadership transfer."""
     del m
     if election.may_campaign(s):
         election.campaign(s, forced=True)

@@ -1,10 +1,14 @@
-"""What a leader does: replicate, commit, confirm reads, change the membership, hand over.
+"""The leader side of Raft: replication, commit, ReadIndex, membership changes and transfer.
 
-Raft sections 5.3, 5.4.2 and 6, dissertation 3.10, 4 and 6.4. Every function takes the state
-that it works on first; those named `on_...` are entries of the table in `core.py`.
+See dissertation sections 3.5 and 3.6 (replication and commit), 3.10 (leadership transfer), 4
+(membership) and 6.4 (reads). The functions take the `State` as their first argument. Those named
+`on_...` are message handlers, registered in `core.py`.
 
-Trap: a leader may stand outside its own configuration (it is removing itself). It then counts
-nobody's disk as its own: quorums are always asked of the configuration, never of "us and n".
+Note: a leader that is removing itself is not in its own configuration, and its own disk then does
+not count. Always compute a quorum from the configuration and never assume that it includes the
+leader.
+
+The numbered safety rules are in `docs/internals/safety.md`.
 """
 
 from collections.abc import Sequence
@@ -36,11 +40,13 @@ from faunadb.raft.quorum import joint_value
 from faunadb.raft.reads import QueuedRead
 from faunadb.raft.state import NO_MEMBER, State
 
-# ---------------------------------------------------------------- taking office
+# ---------------------------------------------------------------- leadership
 
 
 def become_leader(s: State) -> None:
-    """Begin to lead; the NOOP lets entries of earlier terms commit (Raft 5.4.2, 8)."""
+    """Become leader and append a NOOP to commit the entries of earlier terms (dissertation
+    3.6.2).
+    """
     s.drop_reads()
     s.role, s.leader, s.votes = Role.LEADER, s.me, {}
     s.peers = {}
@@ -53,7 +59,7 @@ def become_leader(s: State) -> None:
 
 
 def tick(s: State) -> None:
-    """Send heartbeats when they are due, and see whether a majority still answers."""
+    """Send heartbeats when they are due, or step down if contact with a quorum is lost."""
     if s.now - s.heartbeat_at < s.config.heartbeat_ticks:
         return
     s.heartbeat_at = s.now
@@ -68,7 +74,7 @@ def tick(s: State) -> None:
 
 
 def _last_quorum_contact(s: State) -> int:
-    """Return the tick since when a quorum has not been heard."""
+    """Return the latest tick since which a quorum has been in contact."""
     contact_at = {member: peer.last_contact_at for member, peer in s.peers.items()}
     contact_at[s.me] = s.now
     return joint_value(s.membership.voters, s.membership.outgoing, contact_at)
@@ -84,7 +90,7 @@ def _send_heartbeats(s: State, round_: int, to: Sequence[MemberId]) -> None:
 
 
 def _update_peers(s: State) -> None:
-    """Keep progress for exactly the others in the configuration, each with its directory."""
+    """Align `s.peers` with the configuration, resetting any peer whose nonce has changed."""
     peers: dict[MemberId, Progress] = {}
     for peer in s.membership.current.all_peers():
         if peer.id == s.me:
@@ -97,9 +103,9 @@ def _update_peers(s: State) -> None:
 
 
 def bind_nonce(s: State, member: MemberId, nonce: bytes) -> None:
-    """Key the progress of a learner to the directory that it speaks from (SAFETY 22).
+    """Bind a learner's progress to the data directory that it connects from (safety rule 22).
 
-    Only a learner that was added without a nonce may come with a new one; it starts at zero.
+    Only a learner that was added without a nonce can present a new one. Its progress is then reset.
     """
     peer = s.peers.get(member)
     if peer is not None and peer.nonce != nonce:
@@ -110,7 +116,7 @@ def bind_nonce(s: State, member: MemberId, nonce: bytes) -> None:
 
 
 def propose(s: State, payloads: Sequence[bytes]) -> None:
-    """Append the machine's payloads, or refuse them all."""
+    """Append all payloads, or drop all of them during a transfer or if too much is uncommitted."""
     size = sum(len(payload) for payload in payloads)
     full = s.uncommitted_bytes and s.uncommitted_bytes + size > s.config.uncommitted_bytes_max
     if full or s.transfer_to != NO_MEMBER:
@@ -120,7 +126,7 @@ def propose(s: State, payloads: Sequence[bytes]) -> None:
 
 
 def _append(s: State, kind: EntryKind, payloads: Sequence[bytes]) -> EntryId:
-    """Append to our log and send to all; our own disk counts only when it reports back."""
+    """Append entries and replicate them in parallel with the local write (dissertation 10.2.1)."""
     start = s.log.last.index + 1
     entries = [
         Entry.make(s.term, Index(index), kind, payload)
@@ -130,14 +136,14 @@ def _append(s: State, kind: EntryKind, payloads: Sequence[bytes]) -> EntryId:
     s.append(entries)
     if kind is EntryKind.CONFIGURATION:
         _update_peers(s)
-        _confirm_reads(s)  # who left may have been the one that a round waited for
+        _confirm_reads(s)  # A pending round may no longer need the member that was removed.
     for peer in s.peers.values():
         send_entries(s, peer)
     return s.log.last
 
 
 def send_entries(s: State, peer: Progress) -> bool:
-    """Send what the peer lacks, as far as its window allows; say whether anything left."""
+    """Send the peer's missing entries within its inflight limits. Return True if any was sent."""
     config, sent = s.config, False
     while peer.next <= s.log.last.index or peer.state is ProgressState.PROBE:
         if not peer.may_send(config.inflight_messages_max, config.inflight_bytes_max):
@@ -156,9 +162,9 @@ def send_entries(s: State, peer: Progress) -> bool:
 
 
 def _fetch_compacted(s: State, peer: Progress) -> None:
-    """Have read from the disk what a peer lacks and memory does not hold.
+    """Request the entries that a peer needs from the WAL, because they are no longer in memory.
 
-    An empty directory gets a snapshot: the state is no larger than all of the log.
+    A peer with an empty log gets a snapshot instead, which is no larger than the whole log.
     """
     if peer.next == 1:
         _request_snapshot(s, peer)
@@ -179,9 +185,10 @@ def _send_append(s: State, peer: Progress, prev: EntryId, block: bytes, last: in
 
 
 def log_read(s: State, read: LogRead) -> None:
-    """Send a peer what had left memory, or ask for a snapshot when the disk lacks it, too.
+    """Send a peer the entries read from the WAL, or a snapshot if the WAL does not have them.
 
-    Until the logs are known to agree only the question is sent; the entries are asked for again.
+    A peer that is still being probed gets an empty append. The entries are read again once the logs
+    are known to match.
     """
     peer = s.peers.get(read.to)
     if peer is None or not peer.reading_disk:
@@ -201,7 +208,7 @@ def log_read(s: State, read: LogRead) -> None:
 
 
 def _send_empty_append(s: State, peer: Progress) -> None:
-    """Send an empty append behind the last one: accepted, or refused when something was lost."""
+    """Send an empty append after the last one, which the peer rejects if a message was lost."""
     prev = peer.next - 1
     term = s.log.term_at(prev)
     if term is None and peer.last_from_disk.index == prev:
@@ -214,9 +221,9 @@ def _send_empty_append(s: State, peer: Progress) -> None:
 
 
 def _encode_block(s: State, start: int) -> tuple[bytes, int]:
-    """Return the bytes of the entries from `start` on and the last index in them.
+    """Return a block of entries from `start` on, and the last index in it.
 
-    Made once per step: peers that are equally far get the same bytes.
+    Blocks are cached for one step, so peers at the same position share the bytes.
     """
     if start > s.log.last.index:
         return b"", start - 1
@@ -236,15 +243,16 @@ def on_append_response(s: State, m: AppendResponse) -> None:
         if peer.on_rejected(m.index, s.log.find_conflict_by_term(m.hint).index):
             send_entries(s, peer)
         return
-    assert m.index <= s.log.last.index, "nobody has more of a term than its leader"
+    assert m.index <= s.log.last.index, "a follower acknowledged entries beyond the leader's log"
     advanced = peer.on_accepted(m.index)
     peer.update_catch_up(s.log.last.index, s.now)
     if advanced:
         maybe_commit(s)
         if s.transfer_to == m.sender:
             _advance_transfer(s)
+    # The commit above may have removed the peer or made this leader step down.
     if s.peers.get(m.sender) is peer and not send_entries(s, peer):
-        _send_commit(s, peer)  # it is gone if the commit removed it, or us
+        _send_commit(s, peer)
 
 
 def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
@@ -260,11 +268,12 @@ def on_heartbeat_response(s: State, m: HeartbeatResponse) -> None:
     if peer.match == s.log.last.index or peer.state is ProgressState.SNAPSHOT:
         return
     if not send_entries(s, peer) and peer.state is ProgressState.REPLICATE:
-        _send_empty_append(s, peer)  # nothing new to send, yet something is unanswered
+        # Nothing more can be sent, but some entries are unacknowledged.
+        _send_empty_append(s, peer)
 
 
 def snapshot_sent(s: State, to: MemberId, *, ok: bool) -> None:
-    """Go on with entries after a transfer, or try again after the next heartbeat."""
+    """Resume replication after a snapshot transfer, or retry a failed one after a heartbeat."""
     peer = s.peers.get(to)
     if peer is not None:
         peer.on_snapshot_finished(s.log.last.index, ok=ok)
@@ -274,7 +283,10 @@ def snapshot_sent(s: State, to: MemberId, *, ok: bool) -> None:
 
 
 def maybe_commit(s: State) -> None:
-    """Commit what a quorum has on disk, if it ends in our own term (Raft 5.4.2)."""
+    """Commit the highest index that a quorum has synced, if its entry is of the current term.
+
+    Entries of earlier terms commit only indirectly (dissertation 3.6.2).
+    """
     reached: dict[MemberId, int] = {member: peer.match for member, peer in s.peers.items()}
     reached[s.me] = s.log.synced
     index = joint_value(s.membership.voters, s.membership.outgoing, reached)
@@ -293,14 +305,14 @@ def maybe_commit(s: State) -> None:
 
 
 def _send_commit(s: State, peer: Progress) -> None:
-    """Tell a peer that has everything and gets nothing more that it may commit."""
+    """Send the commit index to an up-to-date peer, which has no append to learn it from."""
     if peer.match == s.log.last.index and peer.commit_sent < s.log.commit:
         peer.commit_sent = s.log.commit
         s.send(peer.member, Heartbeat(s.me, s.term, s.log.commit, 0, s.stall_ticks))
 
 
 def _configuration_committed(s: State) -> None:
-    """Answer who asked for a change; leave a joint configuration; go if we are out of it."""
+    """Leave a committed joint configuration, or complete the change and step down if removed."""
     configuration = s.membership.current
     if s.membership.pending:
         return
@@ -318,7 +330,7 @@ def _configuration_committed(s: State) -> None:
 
 
 def request_read(s: State, token: int) -> None:
-    """Queue a read of our own."""
+    """Queue a read that originated on the leader."""
     _queue_read(s, QueuedRead(NO_MEMBER, token, s.now))
 
 
@@ -333,7 +345,7 @@ def _queue_read(s: State, read: QueuedRead) -> None:
 
 
 def _begin_round(s: State) -> None:
-    """Ask the voters whether we still lead, on behalf of all reads that wait."""
+    """Send a round of heartbeats to confirm leadership for all queued reads."""
     if not s.own_term_committed:
         return
     round_ = s.reads.begin()
@@ -342,7 +354,7 @@ def _begin_round(s: State) -> None:
 
 
 def _confirm_reads(s: State) -> None:
-    """Answer the reads whose round a quorum has confirmed, then begin the next round."""
+    """Complete the reads whose round a quorum has acknowledged, then start the next round."""
     reached = {member: peer.round_acked for member, peer in s.peers.items()}
     reached[s.me] = s.reads.round
     round_ = joint_value(s.membership.voters, s.membership.outgoing, reached)
@@ -360,7 +372,7 @@ def _confirm_reads(s: State) -> None:
 
 
 def request_change(s: State, request: ChangeRequested) -> None:
-    """Append the next configuration, or refuse with a sentence."""
+    """Append the requested configuration, or reject the request with an error message."""
     planned = _check_preconditions(s, request) or _next_configuration(s, request)
     if not isinstance(planned, str):
         planned = _check_active_quorum(s, planned) or planned
@@ -372,14 +384,16 @@ def request_change(s: State, request: ChangeRequested) -> None:
 
 
 def _check_preconditions(s: State, request: ChangeRequested) -> str:
-    """Say why no change may be made now; "" if one may."""
+    """Return the reason why no membership change can start now, or "" if one can."""
     committed_id, configuration = s.membership.committed
-    if not s.own_term_committed:  # the known single-server bug: Ongaro, raft-dev, July 2015
-        return "the leader is new and has not committed anything in its term yet: ask again"
+    # Without this check, single-server changes of two terms can produce disjoint majorities
+    # (Ongaro, raft-dev mailing list, July 2015).
+    if not s.own_term_committed:
+        return "the leader has not yet committed an entry in its term; retry shortly"
     if s.membership.pending or configuration.voters_outgoing:
-        return "another change has not committed yet: one at a time"
+        return "another membership change is in progress; retry after it commits"
     if s.transfer_to != NO_MEMBER:
-        return f"leadership is being handed to member {s.transfer_to}"
+        return f"leadership is being transferred to member {s.transfer_to}"
     if request.expected != committed_id:
         return (
             f"the configuration is not the expected one {_format_id(request.expected)}: "
@@ -389,6 +403,7 @@ def _check_preconditions(s: State, request: ChangeRequested) -> str:
 
 
 def _next_configuration(s: State, request: ChangeRequested) -> Configuration | str:
+    """Return the configuration after the requested change, or an error message."""
     current = s.membership.current
     match request.op:
         case ChangeOp.ADD_LEARNER:
@@ -403,11 +418,11 @@ def _next_configuration(s: State, request: ChangeRequested) -> Configuration | s
 
 
 def _check_active_quorum(s: State, planned: Configuration) -> str:
-    """Say why the cluster would stop when these voters are appended; "" when it would not."""
+    """Return an error message if `planned` would lack a responsive majority, or ""."""
     for voters in (planned.voters, planned.voters_outgoing):
         inactive = [peer.id for peer in voters if not _is_active(s, peer.id)]
         if len(inactive) * 2 >= len(voters) > 0:
-            return f"{len(inactive)} of the {len(voters)} voters are not heard: {inactive}"
+            return f"{len(inactive)} of the {len(voters)} voters are unresponsive: {inactive}"
     return ""
 
 
@@ -419,10 +434,14 @@ def _is_active(s: State, member: MemberId) -> bool:
 
 
 def _check_caught_up(s: State, learner: Peer) -> str:
-    """Say why the named directory is not within one round of our log now (SAFETY 22)."""
+    """Return the reason why `learner` cannot be promoted yet, or "" if it can.
+
+    It must use the data directory in the request (safety rule 22) and have caught up with the log
+    (dissertation 4.2.1).
+    """
     peer = s.peers[learner.id]
     if peer.nonce != learner.nonce:
-        return f"member {peer.member} does not speak from the data directory that was named"
+        return f"member {peer.member} has a different data directory (nonce) than the request"
     if not peer.caught_up(s.log.last.index, s.now, s.config.election_ticks):
         missing_count = s.log.last.index - peer.match
         return f"member {peer.member} has not caught up: it lacks {missing_count} entries"
@@ -437,13 +456,14 @@ def _format_id(id_: EntryId) -> str:
     return f"({id_.term}, {id_.index})"
 
 
-# ---------------------------------------------------------------- handing over
+# ---------------------------------------------------------------- leadership transfer
 
 
 def request_transfer(s: State, to: MemberId) -> None:
-    """Begin to hand leadership to `to` (0: the most caught-up voter); no voter, no transfer.
+    """Start a leadership transfer to the voter `to`, or to the best candidate if it is 0.
 
-    Proposals are refused meanwhile; after an election timeout we lead on.
+    Proposals are dropped during the transfer, which is abandoned after an election timeout. A
+    target that is not another voter is ignored.
     """
     target = to if to != NO_MEMBER else _transfer_target(s)
     if target in s.peers and target in s.membership.voters:
@@ -453,7 +473,7 @@ def request_transfer(s: State, to: MemberId) -> None:
 
 
 def _advance_transfer(s: State) -> None:
-    """Tell the successor to campaign once it has everything; give up in the end."""
+    """Send `TimeoutNow` once the target has the whole log, or abandon an expired transfer."""
     peer = s.peers.get(s.transfer_to)
     if peer is None or s.now >= s.transfer_until:
         s.transfer_to = NO_MEMBER
@@ -462,7 +482,7 @@ def _advance_transfer(s: State) -> None:
 
 
 def _transfer_target(s: State) -> MemberId:
-    """Return the voter that was heard and has most of the log, 0 if there is none."""
+    """Return the responsive voter with the most replicated entries, or `NO_MEMBER`."""
     limit = s.config.election_ticks
     eligible = [
         peer
@@ -478,7 +498,7 @@ def _transfer_target(s: State) -> MemberId:
 
 
 def step_down(s: State) -> None:
-    """Stop leading at once: our disk hangs, or we are no member any more."""
+    """Step down immediately, and prompt the best remaining voter to campaign."""
     target = _transfer_target(s)
     if target != NO_MEMBER:
         s.send(target, TimeoutNow(s.me, s.term))
@@ -486,6 +506,6 @@ def step_down(s: State) -> None:
 
 
 def disk_stalled(s: State) -> None:
-    """Abdicate if our disk hangs for an election timeout and somebody else could lead."""
+    """Step down if the disk has stalled for an election timeout and another voter exists."""
     if s.stall_ticks >= s.config.election_ticks and (s.membership.voters - {s.me}):
         step_down(s)

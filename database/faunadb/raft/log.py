@@ -1,14 +1,14 @@
-"""The log in memory: what follows `base`, what of it is on disk, and what is committed.
+"""The in-memory part of the Raft log and the indexes that track its progress.
 
-Indexes grow strictly: base <= commit <= last; `synced` is how far our own disk has the log,
-`emitted` how far the machine was given it (at most min(commit, synced), SAFETY 15).
+Invariants: base <= commit <= last. The state machine receives only entries that are both committed
+and durable on the local disk (safety rule 15 in `docs/internals/safety.md`).
 
-After a start the machine may be further back than memory reaches: `emitted` < `base`. Then it is
-given what was read from the disk (`replay`), until it has caught up with `base`.
+After a restart, the state machine may be behind the oldest entry in memory (`emitted` < `base`). It
+then receives entries read from the WAL (`replay`) until it reaches `base`.
 
-Trap: the disk finishes writes in order but later, and meanwhile a conflict may have replaced
-what they wrote. `_writes` remembers, for each running write, up to where it still covers the
-log; a truncation lowers that, so a late completion never counts an entry that it did not write.
+Note: writes complete in order but asynchronously, and a conflict may replace their entries in the
+meantime. `_writes` records the last index that each pending write still covers. A truncation lowers
+these indexes, so a late completion never marks a replacement entry as durable.
 """
 
 from collections import deque
@@ -18,12 +18,12 @@ import msgspec
 
 from faunadb.raft.entries import Entry, EntryId, Index, Term
 
-READY_ENTRIES_MAX = 1024  # that the machine gets at once: some 25 ms of its time
+READY_ENTRIES_MAX = 1024  # Entries per apply batch, which takes about 25 ms.
 READY_BYTES_MAX = 4 * 1024 * 1024
 
 
 class LogSlice(msgspec.Struct, frozen=True):
-    """Consecutive entries and the entry before them; terms do not fall."""
+    """Consecutive entries that follow `prev`. Construction asserts the index and term order."""
 
     prev: EntryId
     entries: tuple[Entry, ...]
@@ -37,7 +37,14 @@ class LogSlice(msgspec.Struct, frozen=True):
 
 
 class RaftLog:
-    """Entries after `base`, the newest entry that has left memory or never was in it."""
+    """The entries after `base`, with the commit, sync and apply positions.
+
+    - `base` is the last entry that is not in memory, because of compaction or a snapshot.
+    - `last` is the last entry of the log, or `base` if no entry is in memory.
+    - `commit` is the highest index that is known to be committed.
+    - `synced` is the highest index that is durable on the local disk.
+    - `emitted` is the highest index that has been passed to the state machine.
+    """
 
     def __init__(self, base: EntryId, entries: Sequence[Entry], *, commit: Index) -> None:
         LogSlice(base, tuple(entries))
@@ -45,42 +52,47 @@ class RaftLog:
         self.last = entries[-1].id if entries else base
         assert base.index <= commit <= self.last.index, "commit lies outside the log"
         self.commit = commit
-        self.synced = self.last.index  # what recovery reads was made durable again (SAFETY 14)
+        # Recovery has synced every entry that it read (safety rule 14).
+        self.synced = self.last.index
         self.emitted = base.index
         self._entries = list(entries)
-        self._replayed: tuple[Entry, ...] = ()  # read from the disk for the machine
-        self._writes: deque[list[int]] = deque()  # [sequence, covered up to], in order
+        self._replayed: tuple[Entry, ...] = ()  # Read from the WAL and not yet emitted.
+        # Pending writes, oldest first, as [sequence, last index covered].
+        self._writes: deque[list[int]] = deque()
 
-    # ------------------------------------------------------------ questions
+    # ------------------------------------------------------------ lookups
 
     def term_at(self, index: int) -> Term | None:
-        """Return the term of the entry at `index`, `None` before `base` and after the end."""
+        """Return the term of the entry at `index`, or None if it is before `base` or after
+        `last`.
+        """
         offset = index - self.base.index
         if offset <= 0:
             return self.base.term if offset == 0 else None
         return self._entries[offset - 1].term if offset <= len(self._entries) else None
 
     def has(self, id_: EntryId) -> bool:
-        """Say whether the log holds exactly this entry (or has it as its base)."""
+        """Return True if this exact entry is in memory or is the base."""
         return self.term_at(id_.index) == id_.term
 
     def between(self, after: int, through: int) -> Sequence[Entry]:
-        """Return the entries in (after, through]; `after` is not below the base."""
-        assert after >= self.base.index, f"{after} was cut"
+        """Return the entries in (after, through]. `after` must not be before the base."""
+        assert after >= self.base.index, f"{after} was compacted"
         start = self.base.index
         return self._entries[after - start : through - start]
 
     def iter_from(self, index: int) -> Iterator[Entry]:
         """Yield the entries from `index` on."""
-        assert index > self.base.index, f"{index} was cut"
+        assert index > self.base.index, f"{index} was compacted"
         for offset in range(index - self.base.index - 1, len(self._entries)):
             yield self._entries[offset]
 
     def find_conflict_by_term(self, hint: EntryId) -> EntryId:
-        """Return our newest entry at or before `hint.index` whose term is not above its term.
+        """Return the last entry at or before `hint.index` whose term is at most `hint.term`.
 
-        Entries of a higher term cannot be in the other log at that place, so a whole term of
-        conflict costs one message (Raft 5.3, end).
+        Entries with a higher term cannot match the other log. Skipping them resolves a whole term
+        of conflicting entries in one round trip (dissertation 3.5). The term of the result is 0 if
+        its index has been compacted.
         """
         index = min(hint.index, self.last.index)
         while (
@@ -91,7 +103,7 @@ class RaftLog:
         return EntryId(Term(0) if term is None else term, index)
 
     def batch_end(self, start: int, bytes_max: int) -> int:
-        """Return the last index of a message that starts at `start`: at least one entry."""
+        """Return the last index of a batch from `start` within `bytes_max`, at least `start`."""
         size = 0
         for entry in self.iter_from(start):
             size += len(entry.raw)
@@ -102,20 +114,20 @@ class RaftLog:
     # ------------------------------------------------------------ changes
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put `entries` at the end."""
+        """Append `entries`, which must directly follow the last entry."""
         LogSlice(self.last, tuple(entries))
         self._entries.extend(entries)
         self.last = self._entries[-1].id if self._entries else self.base
 
     def truncate(self, from_index: int) -> None:
-        """Forget the entries from `from_index` on; never one that is committed."""
+        """Remove the entries from `from_index` on. They must be uncommitted."""
         assert from_index > self.commit, f"{from_index} is committed"
         del self._entries[from_index - self.base.index - 1 :]
         self.last = self._entries[-1].id if self._entries else self.base
         self._limit_synced(from_index - 1)
 
     def compact(self, through: int) -> None:
-        """Let the entries up to `through` leave memory; only what the machine holds."""
+        """Drop the entries up to `through` from memory, except those not yet emitted."""
         through = min(through, self.emitted)
         if through <= self.base.index:
             return
@@ -125,8 +137,8 @@ class RaftLog:
         self.base = EntryId(term, Index(through))
 
     def reset(self, base: EntryId) -> None:
-        """Start over after a snapshot that the log does not contain."""
-        assert base.index > self.commit, "a snapshot never takes back what is committed"
+        """Discard all entries and continue after the installed snapshot at `base`."""
+        assert base.index > self.commit, "the snapshot must be ahead of the commit index"
         self._entries.clear()
         self._replayed = ()
         self.base = self.last = base
@@ -138,14 +150,14 @@ class RaftLog:
         for write in self._writes:
             write[1] = min(write[1], covered)
 
-    # ------------------------------------------------------------ the disk
+    # ------------------------------------------------------------ durability and apply
 
     def start_write(self, sequence: int) -> None:
-        """Remember that a write which covers the log to its present end was handed out."""
+        """Record that the write `sequence` covers the log up to its current end."""
         self._writes.append([sequence, self.last.index])
 
     def finish_write(self, sequence: int) -> None:
-        """Count what the write `sequence`, and all before it, put on disk."""
+        """Advance `synced` now that the write `sequence` and all earlier ones are durable."""
         while self._writes and self._writes[0][0] <= sequence:
             _, covered = self._writes.popleft()
             if covered > self.synced:
@@ -153,27 +165,28 @@ class RaftLog:
 
     @property
     def needs_replay(self) -> bool:
-        """Say whether the machine needs entries that are only on disk."""
+        """True if the state machine needs entries that are only in the WAL."""
         return self.emitted < self.base.index
 
     @property
     def is_far_behind(self) -> bool:
-        """Say whether the machine lacks more than it is given at once."""
+        """True if the apply backlog is larger than one batch or needs entries from the WAL."""
         behind = min(self.commit, self.synced) - self.emitted
         return self.needs_replay or behind > READY_ENTRIES_MAX
 
     def replay(self, entries: tuple[Entry, ...]) -> None:
-        """Take committed entries, read from the disk, that the machine gets next.
+        """Queue committed entries that were read from the WAL for the state machine.
 
-        Trap: what is newer than `base` may have been read before it was synced (SAFETY 15).
+        Note: entries after `base` are ignored, because they may have been read before they were
+        synced (safety rule 15).
         """
         assert self.needs_replay
-        assert entries[0].index == self.emitted + 1, "the machine gets everything, in order"
+        assert entries[0].index == self.emitted + 1, "replayed entries must be consecutive"
         self._replayed = entries[: self.base.index - self.emitted]
 
     def take_ready(self) -> Sequence[Entry]:
-        """Return the next entries that the machine may have, each once and not too many."""
-        if self.emitted == self.commit:  # as after most steps
+        """Return the next batch of entries to apply. Each entry is returned only once."""
+        if self.emitted == self.commit:  # The common case.
             return ()
         through = min(self.commit, self.synced)
         if through <= self.emitted:
@@ -197,7 +210,7 @@ class RaftLog:
         return ready
 
     def check(self) -> None:
-        """Assert what always holds."""
+        """Assert the invariants of the log."""
         assert self.base.index <= self.commit <= self.last.index
         assert self.emitted <= self.commit
         assert self.synced <= self.last.index

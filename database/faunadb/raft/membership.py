@@ -1,16 +1,17 @@
-"""Who counts: the configurations in the log, and how one leads to the next.
+"""Cluster membership: the configurations in the log and the changes between them.
 
-A configuration is in force from the moment its entry is appended, committed or not (Raft 6),
-so a member keeps those that may still be truncated away, and goes back to the one before.
+A configuration takes effect as soon as its entry is appended, even before it commits (dissertation
+4.1). A member therefore keeps the uncommitted configurations, and falls back to the previous one
+when an entry is truncated.
 
-At most one voter differs between two simple configurations, so their majorities overlap. A
-swap, where two differ, goes through a joint configuration (dissertation 4.3), which the leader
-leaves by itself once it has committed.
+A simple change adds or removes at most one voter, so the old and new majorities overlap. A swap
+changes two voters and goes through a joint configuration (dissertation 4.3), which the leader
+leaves automatically once it has committed.
 
-The four changes are functions from a configuration to the next one or to a refusal, a sentence
-for the operator. Whether it is the moment for a change is asked in `leader.py`.
+Each change is a function that returns the next configuration or an error message for the
+administrator. `leader.py` decides whether a change may start.
 
-Trap: ids are never used again. `highest_member_id` only grows, also when the member goes.
+Note: member IDs are never reused. `highest_member_id` does not decrease when a member is removed.
 """
 
 from faunadb.raft.entries import (
@@ -22,22 +23,29 @@ from faunadb.raft.entries import (
     Peer,
 )
 
-VOTERS_MAX = 7  # beyond that every write waits for more disks and survives nothing more
-MEMBERS_MAX = 32  # voters and learners, 31 and a successor; each costs a stream of entries
+VOTERS_MAX = 7  # More voters would make every write wait for more disks, for little benefit.
+# Voters and learners: 31 members plus one replacement. Each one costs the leader a replication
+# stream.
+MEMBERS_MAX = 32
 NONCE_BYTES = 16
 
 EMPTY_CONFIGURATION = Configuration(voters=())
 
 
 class Membership:
-    """The committed configuration and those after it, oldest first."""
+    """The last committed configuration and the uncommitted ones after it.
+
+    - `id` and `current` are the entry ID and value of the latest configuration, which is in effect.
+    - `voters`, `outgoing` and `member_ids` are the IDs of its voters, outgoing voters and members.
+    - `nonces` maps each member to the nonce of its data directory.
+    """
 
     def __init__(self, id_: EntryId, configuration: Configuration) -> None:
         self._history: list[tuple[EntryId, Configuration]] = [(id_, configuration)]
         self._refresh()
 
     def _refresh(self) -> None:
-        """Keep what is asked at every message beside the configuration in force."""
+        """Precompute the lookups that every message needs from the latest configuration."""
         self.id, self.current = self._history[-1]
         self.voters = frozenset(peer.id for peer in self.current.voters)
         self.outgoing = frozenset(peer.id for peer in self.current.voters_outgoing)
@@ -46,33 +54,33 @@ class Membership:
 
     @property
     def committed(self) -> tuple[EntryId, Configuration]:
-        """The newest configuration that is known to be committed."""
+        """The entry ID and value of the latest configuration that is known to be committed."""
         return self._history[0]
 
     @property
     def pending(self) -> bool:
-        """Say whether a configuration is in force that is not known to be committed."""
+        """True if the latest configuration is not known to be committed."""
         return len(self._history) > 1
 
     def is_voter(self, member: MemberId) -> bool:
         return member in self.voters or member in self.outgoing
 
     def may_lead(self, member: MemberId) -> bool:
-        """Say whether `member` votes in the configuration in force, or in one that may return.
+        """Return True if `member` is a voter in the committed configuration or in a later one.
 
-        A leader that removed itself is needed until that has committed: it may be the only one
-        with the newest entries, for which the others wait (dissertation 4.2.2).
+        A leader that is removing itself must remain eligible until the removal commits, because it
+        may be the only member with the latest entries (dissertation 4.2.2).
         """
         return any(configuration.is_voter(member) for _, configuration in self._history)
 
     def append(self, id_: EntryId, configuration: Configuration) -> None:
-        """Put a configuration in force, because its entry was appended."""
+        """Make the configuration of a newly appended entry the current one."""
         assert id_.index > self.id.index or self.id == NO_ENTRY
         self._history.append((id_, configuration))
         self._refresh()
 
     def truncate(self, from_index: int) -> bool:
-        """Go back behind entries that were truncated; say whether that changed anything."""
+        """Drop the configurations from `from_index` on. Return True if there were any."""
         kept = [item for item in self._history if item[0].index < from_index]
         assert kept, "a committed configuration is never truncated"
         changed = len(kept) < len(self._history)
@@ -82,7 +90,7 @@ class Membership:
         return changed
 
     def commit(self, index: Index) -> bool:
-        """Forget what the newest committed configuration replaced; say whether one committed."""
+        """Drop the configurations superseded at commit `index`. Return True if there were any."""
         if not self.pending:
             return False
         newest = max(
@@ -93,7 +101,7 @@ class Membership:
         return newest > 0
 
     def reset(self, id_: EntryId, configuration: Configuration) -> None:
-        """Start over from a snapshot."""
+        """Replace the history with the configuration of an installed snapshot."""
         self._history = [(id_, configuration)]
         self._refresh()
 
@@ -102,13 +110,13 @@ class Membership:
 
 
 def add_learner(configuration: Configuration, peer: Peer) -> Configuration | str:
-    """Let `peer` receive the log without a vote. Its nonce may still be unknown (b"")."""
+    """Add `peer` as a learner. Its nonce may be empty if it is not known yet."""
     if configuration.peer(peer.id) is not None:
-        return f"member {peer.id} is in the configuration already"
+        return f"member {peer.id} is already in the configuration"
     if peer.id <= configuration.highest_member_id:
         return (
             f"member {peer.id} cannot join: ids up to {configuration.highest_member_id} "
-            "were given out, and an id is never used again"
+            "are already allocated; use a higher id"
         )
     if len(configuration.all_peers()) >= MEMBERS_MAX:
         return f"a cluster has at most {MEMBERS_MAX} members"
@@ -120,7 +128,7 @@ def add_learner(configuration: Configuration, peer: Peer) -> Configuration | str
 
 
 def promote(configuration: Configuration, peer: Peer) -> Configuration | str:
-    """Give a learner its vote; `peer.nonce` names the directory that votes from now on."""
+    """Promote a learner to voter, bound to the data directory identified by `peer.nonce`."""
     error = _check_promotion(configuration, peer)
     if error:
         return error
@@ -134,12 +142,12 @@ def promote(configuration: Configuration, peer: Peer) -> Configuration | str:
 
 
 def remove(configuration: Configuration, member: MemberId) -> Configuration | str:
-    """Take a voter or learner out."""
+    """Remove a voter or learner. The last voter cannot be removed."""
     if configuration.peer(member) is None:
         return f"member {member} is not in the configuration"
     voters = tuple(p for p in configuration.voters if p.id != member)
     if not voters:
-        return f"member {member} is the last voter: without it there is no cluster"
+        return f"member {member} is the last voter and cannot be removed"
     return Configuration(
         voters=voters,
         learners=tuple(p for p in configuration.learners if p.id != member),
@@ -148,7 +156,7 @@ def remove(configuration: Configuration, member: MemberId) -> Configuration | st
 
 
 def swap(configuration: Configuration, peer: Peer, outgoing: MemberId) -> Configuration | str:
-    """Give a learner its vote and take one from `outgoing`, in one joint change."""
+    """Return the joint configuration that promotes the learner `peer` and removes `outgoing`."""
     error = _check_promotion(configuration, peer)
     if error:
         return error
@@ -164,8 +172,8 @@ def swap(configuration: Configuration, peer: Peer, outgoing: MemberId) -> Config
 
 
 def leave_joint(configuration: Configuration) -> Configuration:
-    """End a joint change: the outgoing voters that did not stay are gone."""
-    assert configuration.voters_outgoing, "only a joint configuration is left"
+    """Return the configuration that ends a joint change by dropping the outgoing voters."""
+    assert configuration.voters_outgoing, "the configuration is not joint"
     return Configuration(
         voters=configuration.voters,
         learners=configuration.learners,
@@ -178,9 +186,9 @@ def _check_promotion(configuration: Configuration, peer: Peer) -> str:
     if known is None:
         return f"member {peer.id} is not a learner"
     if len(peer.nonce) != NONCE_BYTES:
-        return f"the promotion of member {peer.id} does not name its data directory"
+        return f"the promotion of member {peer.id} requires the nonce of its data directory"
     if known.nonce not in {b"", peer.nonce}:
-        return f"member {peer.id} has another data directory than the one that joined"
+        return f"member {peer.id} has a different data directory (nonce) than when it joined"
     return ""
 
 

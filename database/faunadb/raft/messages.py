@@ -1,15 +1,15 @@
-"""What members say to each other about consensus, and the bytes of it.
+"""The Raft messages that members exchange, and their wire encoding.
 
-A message is an array on the wire: its tag, the sender, the sender's term, then the rest, in
-msgpack. The connection's hello carries `FORMAT_VERSION`, cluster, incarnation and nonce, so
-that no message repeats them.
+A message is a MessagePack array of its tag, the sender's ID, the sender's term and the remaining
+fields. The format version, cluster ID, incarnation and nonce are sent once, in the connection
+handshake.
 
-`term` is always the term in which the sender really is, also in a pre-vote: a pre-vote asks
-about `term + 1` without going there, and so never disturbs anybody's term.
+`term` is always the sender's current term. A pre-vote refers to `term + 1` but does not enter it,
+so it never advances another member's term.
 
-Trap: bytes of a peer are not to be trusted. `decode_message` raises `Malformed` and nothing
-else, and what it returns has consecutive entries, terms that do not fall, configurations that
-can be read, and no number outside 0 .. 2**63 - 1.
+Note: input from a peer is untrusted. `decode_message` raises only `Malformed`. A decoded message
+has consecutive entries with non-decreasing terms, valid configurations, and terms, indexes and
+counters in the range 0 to 2**63 - 1.
 """
 
 from typing import Annotated
@@ -32,7 +32,7 @@ from faunadb.raft.entries import (
 
 FORMAT_VERSION = 1
 
-APPEND_BYTES_MAX = 1024 * 1024  # entries in one message; a single larger entry travels alone
+APPEND_BYTES_MAX = 1024 * 1024  # Entry bytes per message. A larger entry is sent on its own.
 MESSAGE_BYTES_MAX = ENTRY_BYTES_MAX + APPEND_BYTES_MAX
 
 COUNT_MAX = 2**63 - 1
@@ -43,7 +43,10 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
 
 
 class PreVoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1):
-    """Would you vote for me in `term + 1`? (Dissertation 9.6.) Changes nothing anywhere."""
+    """A request to check whether the receiver would vote for the sender in `term + 1`.
+
+    `last` is the last entry in the sender's log. See dissertation 9.6.
+    """
 
     sender: _Sender
     term: _Term
@@ -51,7 +54,10 @@ class PreVoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class PreVoteResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=2):
-    """The answer to a pre-vote of `request_term`; a refusal tells the asker a higher term."""
+    """The response to the pre-vote that was requested in `request_term`.
+
+    If `term` is higher than the pre-candidate's own, the pre-candidate adopts it.
+    """
 
     sender: _Sender
     term: _Term
@@ -60,7 +66,11 @@ class PreVoteResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, ta
 
 
 class VoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3):
-    """Vote for me in `term`. `forced` asks to disregard the lease: the leader wants it so."""
+    """A request to vote for the sender in `term` (RequestVote, dissertation 3.4).
+
+    `last` is the last entry in the sender's log. `forced` marks a leadership transfer, in which the
+    receiver votes even though it is still in contact with the leader.
+    """
 
     sender: _Sender
     term: _Term
@@ -69,13 +79,19 @@ class VoteRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=3)
 
 
 class VoteResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=4):
+    """The response to a `VoteRequest`, sent only after the vote is durable."""
+
     sender: _Sender
     term: _Term
     granted: bool
 
 
 class AppendEntries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=5):
-    """Entries that follow `prev`, as one block of `join_entries`: the same bytes for all peers."""
+    """A request to append entries after `prev` (dissertation 3.5).
+
+    `commit` is the leader's commit index. `block` holds the entries, encoded by `join_entries`, and
+    is empty in a pure consistency check.
+    """
 
     sender: _Sender
     term: _Term
@@ -85,10 +101,11 @@ class AppendEntries(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=
 
 
 class AppendResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=6):
-    """Accepted: everything up to `index` is on disk and equal to the leader's log.
+    """The response to `AppendEntries` or to an installed snapshot.
 
-    Refused: `index` is the `prev.index` that did not fit, and `hint` the newest entry of the
-    sender, at or before it, that may fit.
+    If accepted, the sender's log is durable and matches the leader's up to `index`. If `rejected`,
+    `index` is the `prev.index` that did not match, and `hint` is the sender's last entry at or
+    before it that might match.
     """
 
     sender: _Sender
@@ -99,10 +116,12 @@ class AppendResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag
 
 
 class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
-    """I lead `term`, and you may commit up to `commit`.
+    """A periodic message with which the leader maintains its leadership.
 
-    `round` names the read round that an answer confirms; 0 is a mere note of the commit index,
-    which nobody answers. `stall_ticks` is the age of the leader's oldest pending fsync.
+    - `commit` is the index up to which the receiver may commit.
+    - `round` is the read round that a response confirms. A heartbeat with round 0 only announces
+      the commit index and gets no response.
+    - `stall_ticks` is the age of the leader's oldest pending fsync.
     """
 
     sender: _Sender
@@ -113,7 +132,10 @@ class Heartbeat(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=7):
 
 
 class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=8):
-    """The sender still followed in `term` when `round` reached it."""
+    """A confirmation that the sender was still in `term` when it received `round`.
+
+    `stall_ticks` is the age of the sender's oldest pending fsync.
+    """
 
     sender: _Sender
     term: _Term
@@ -122,7 +144,10 @@ class HeartbeatResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, 
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """A verified snapshot lies ready at the receiver; its data came over its own connection."""
+    """A notice that a snapshot has been received and verified.
+
+    The snapshot data travels over a separate connection.
+    """
 
     sender: _Sender
     term: _Term
@@ -130,7 +155,7 @@ class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=9):
 
 
 class ReadRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10):
-    """Which index must I have applied to read? `round` is of the asker, never used twice."""
+    """A follower's request for a read index. The follower never reuses a `round`."""
 
     sender: _Sender
     term: _Term
@@ -138,7 +163,10 @@ class ReadRequest(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=10
 
 
 class ReadResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=11):
-    """A read index that was confirmed after `round` arrived, or None: I do not lead."""
+    """A read index that was confirmed after the request `round` arrived.
+
+    `index` is None if the sender is not the leader.
+    """
 
     sender: _Sender
     term: _Term
@@ -147,7 +175,7 @@ class ReadResponse(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=1
 
 
 class TimeoutNow(msgspec.Struct, frozen=True, gc=False, array_like=True, tag=12):
-    """Campaign at once: the leader hands over to you (dissertation 3.10)."""
+    """The leader's instruction to the target of a transfer to campaign now (dissertation 3.10)."""
 
     sender: _Sender
     term: _Term
@@ -173,37 +201,37 @@ _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
 
 def encode_message(message: Message) -> bytes:
-    """Return the bytes of `message`. The caller bounds the block (assertion)."""
+    """Encode `message`, which must not exceed `MESSAGE_BYTES_MAX`."""
     encoded = _encoder.encode(message)
-    assert len(encoded) <= MESSAGE_BYTES_MAX, "the core bounds what one message carries"
+    assert len(encoded) <= MESSAGE_BYTES_MAX, "the message exceeds MESSAGE_BYTES_MAX"
     return encoded
 
 
 def decode_message(data: bytes | memoryview) -> Message:
-    """Undo `encode_message`. Raises `Malformed` for anything that it cannot have written."""
+    """Decode and validate a message. Raises `Malformed` if it is invalid."""
     if len(data) > MESSAGE_BYTES_MAX:
-        raise Malformed(f"a message of {len(data)} bytes")
+        raise Malformed(f"message of {len(data)} bytes exceeds the limit of {MESSAGE_BYTES_MAX}")
     try:
         message = _decoder.decode(data)
     except (msgspec.MsgspecError, AssertionError, RecursionError, UnicodeDecodeError) as error:
-        raise Malformed(f"not a message: {error}") from error
+        raise Malformed(f"cannot decode Raft message: {error}") from error
     if isinstance(message, AppendEntries):
         _check_block(message)
     return message
 
 
 def _check_block(message: AppendEntries) -> None:
-    """Walk the headers only; `split_entries` will not refuse what passed here."""
+    """Validate the entry headers and configurations, so that `split_entries` cannot fail later."""
     block = memoryview(message.block)
     term, index = message.prev.term, message.prev.index
     offset, size = 0, len(block)
     while offset < size:
         if offset + ENTRY_HEADER.size > size:
-            raise Malformed("entry header is cut off")
+            raise Malformed("entry header is truncated")
         length, kind, entry_term, entry_index = ENTRY_HEADER.unpack_from(block, offset)
         offset += ENTRY_HEADER.size + length
         if length > ENTRY_BYTES_MAX or offset > size:
-            raise Malformed(f"entry {entry_index} is cut off or too long")
+            raise Malformed(f"entry {entry_index} is truncated or too long")
         if kind not in KINDS:
             raise Malformed(f"entry {entry_index} is of unknown kind {kind}")
         if entry_index != index + 1 or not term <= entry_term <= message.term:

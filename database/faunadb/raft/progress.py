@@ -1,15 +1,18 @@
-"""What a leader knows of one other member's log, and how much it may send it now.
+"""The leader's replication progress and flow control for each peer.
 
-    PROBE       where the logs part is unknown: one message, then silence until an answer
-    REPLICATE   they agree up to `match`: a pipeline, bounded by messages and by bytes
-    SNAPSHOT    what it needs is not on disk any more: a transfer runs over its own connection
+A peer is in one of three states:
 
-What it needs may have left memory; while that is read from the disk (`reading_disk`) nothing is sent.
+    PROBE       The match index is unknown. The leader sends one append and awaits the response.
+    REPLICATE   The logs match up to `match`. Appends are pipelined within the inflight limits.
+    SNAPSHOT    The peer needs a snapshot, which is sent over a separate connection.
 
-Progress belongs to a directory, not to a name: `nonce` is part of the key. What another
-directory under the same id acknowledged counts for nothing (SAFETY 22).
+If the entries that a peer needs are no longer in memory, nothing is sent while they are read from
+the WAL.
 
-Trap: `match` is what the peer has on disk and may be counted; `next` is only a hope.
+Progress is tied to a member ID and the nonce of its data directory. Acknowledgements from a
+previous directory with the same ID do not count (safety rule 22 in `docs/internals/safety.md`).
+
+Note: only `match` may be used to commit entries. `next` is optimistic.
 """
 
 from collections import deque
@@ -21,7 +24,7 @@ from faunadb.raft.entries import NO_ENTRY, EntryId, Index, MemberId
 
 
 class ProgressState(Enum):
-    """How entries are sent to a peer."""
+    """The replication mode of a peer."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -29,7 +32,7 @@ class ProgressState(Enum):
 
 
 class ProgressView(msgspec.Struct, frozen=True):
-    """One peer as `status` shows it. Ages are in ticks."""
+    """An immutable copy of a peer's `Progress`, for status reports."""
 
     member: MemberId
     nonce: bytes
@@ -42,7 +45,25 @@ class ProgressView(msgspec.Struct, frozen=True):
 
 
 class Progress:
-    """The leader's bookkeeping for one (member, nonce) in its present term."""
+    """The replication state of one peer during the leader's current term.
+
+    - `member` and `nonce` identify the peer and its data directory.
+    - `match` is the highest index that is known to be durable on the peer.
+    - `next` is the index of the next entry to send. It is always greater than `match`.
+    - `state` is the replication mode.
+    - `paused` is True while a probe is unanswered or a failed snapshot awaits its retry.
+    - `reading_disk` is True while the next entries are being read from the WAL.
+    - `last_from_disk` is the last entry that was sent from the WAL.
+    - `last_contact_at` is the tick of the last response. It starts at the current tick, so a new
+      leader gives each peer one election timeout to respond.
+    - `stall_ticks` is the age of the peer's oldest pending fsync, as last reported.
+    - `round_acked` is the latest read round that the peer has acknowledged.
+    - `commit_sent` is the highest commit index that was sent to the peer.
+    - `inflight_bytes` is the size of the unacknowledged appends.
+    - `catch_up_target` and `catch_up_started_at` are the target index and start tick of the current
+      catch-up round (dissertation 4.2.1).
+    - `catch_up_ticks` is the duration of the last completed catch-up round, or None before it.
+    """
 
     __slots__ = (
         "_inflight",
@@ -70,23 +91,23 @@ class Progress:
         self.match = Index(0)
         self.next = last + 1
         self.state = ProgressState.PROBE
-        self.paused = False  # a probe is out and unanswered
-        self.reading_disk = False  # what comes next is being read from the disk
-        self.last_from_disk = NO_ENTRY  # the last entry that was sent from there
-        self.last_contact_at = now  # in ticks; a new leader gives everybody one election timeout
+        self.paused = False
+        self.reading_disk = False
+        self.last_from_disk = NO_ENTRY
+        self.last_contact_at = now
         self.stall_ticks = 0
-        self.round_acked = 0  # the newest read round that it answered
+        self.round_acked = 0
         self.commit_sent = 0
         self.inflight_bytes = 0
-        self._inflight: deque[tuple[int, int]] = deque()  # (last index, bytes)
-        self.catch_up_target = last  # catch-up rounds of a learner (dissertation 4.2.1)
+        self._inflight: deque[tuple[int, int]] = deque()  # (last index, bytes) of each append.
+        self.catch_up_target = last
         self.catch_up_started_at = now
-        self.catch_up_ticks: int | None = None  # how long the last finished round took
+        self.catch_up_ticks: int | None = None
 
     # ------------------------------------------------------------ sending
 
     def may_send(self, messages_max: int, bytes_max: int) -> bool:
-        """Say whether one more message with entries may leave."""
+        """Return True if flow control allows another append."""
         if self.reading_disk:
             return False
         if self.state is ProgressState.REPLICATE:
@@ -94,7 +115,7 @@ class Progress:
         return self.state is ProgressState.PROBE and not self.paused
 
     def on_sent(self, last: int, size_bytes: int) -> None:
-        """Count a message with entries up to `last`; a probe pauses, a pipeline moves on."""
+        """Record an append up to index `last`. A probe pauses sending until it is answered."""
         if self.state is ProgressState.REPLICATE:
             self._inflight.append((last, size_bytes))
             self.inflight_bytes += size_bytes
@@ -103,23 +124,23 @@ class Progress:
             self.paused = True
 
     def on_sent_from_disk(self, last: EntryId, size_bytes: int) -> None:
-        """Count a message with entries from the disk, up to `last`."""
+        """Record an append up to `last` whose entries were read from the WAL."""
         self.last_from_disk = last
         self.on_sent(last.index, size_bytes)
 
     def become_probe(self) -> None:
-        """Give up what is unanswered: nobody can say any more whether it arrived."""
+        """Forget the unacknowledged appends and probe again after `match`."""
         self._probe_from(self.match + 1)
 
     def become_snapshot(self) -> None:
-        """Stop sending entries until a snapshot has arrived."""
+        """Stop sending entries until the snapshot transfer ends."""
         self._probe_from(self.next)
         self.state = ProgressState.SNAPSHOT
 
-    # ------------------------------------------------------------ answers
+    # ------------------------------------------------------------ responses
 
     def on_accepted(self, index: int) -> bool:
-        """Take the acknowledgement of everything up to `index`; say whether it is news."""
+        """Record an acknowledgement up to `index`. Return True if `match` advanced."""
         while self._inflight and self._inflight[0][0] <= index:
             self.inflight_bytes -= self._inflight.popleft()[1]
         advanced = index > self.match
@@ -132,21 +153,26 @@ class Progress:
         return advanced
 
     def on_rejected(self, prev: int, hint_index: int) -> bool:
-        """Go back to after `hint_index` because `prev` did not fit; say whether it is news."""
+        """Lower `next` after the peer rejected an append that followed index `prev`.
+
+        `hint_index` is the highest index at which the logs might match. Return False if the
+        rejection is stale and was ignored.
+        """
         if self.state is ProgressState.REPLICATE:
             if prev <= self.match:
-                return False  # an answer from before it caught up
+                return False  # The peer has acknowledged that index since.
             self._probe_from(self.match + 1)
             return True
         if self.state is not ProgressState.PROBE or prev != self.next - 1:
-            return False  # an answer to an earlier probe
+            return False  # The rejection belongs to an earlier probe.
         self._probe_from(max(min(prev, hint_index + 1), self.match + 1))
         return True
 
     def on_snapshot_finished(self, last: int, *, ok: bool) -> None:
-        """Ask how far it is now, by a probe at our end; a failure waits for a heartbeat.
+        """Return to probing after a transfer. After a failure, pause until the next heartbeat.
 
-        It answers when the snapshot is installed, and says itself where its log ends.
+        After a success the probe starts at `last`, the end of the leader's log. The peer responds
+        once it has installed the snapshot, and reports where its own log ends.
         """
         if self.state is ProgressState.SNAPSHOT:
             self._probe_from(last + 1 if ok else self.next)
@@ -162,14 +188,18 @@ class Progress:
     # ------------------------------------------------------------ catching up
 
     def update_catch_up(self, last: int, now: int) -> None:
-        """End the catch-up round if its target was reached, and begin the next one."""
+        """Complete the catch-up round if the peer has reached its target, and start the next
+        one.
+        """
         if self.match >= self.catch_up_target:
             self.catch_up_ticks = now - self.catch_up_started_at
             self.catch_up_target, self.catch_up_started_at = last, now
 
     def caught_up(self, last: int, now: int, ticks_max: int) -> bool:
-        """Say whether the rest would take less than `ticks_max`: it was heard, and either has
-        everything, or its last round and the one that runs are both shorter than that.
+        """Return True if the peer can be expected to reach index `last` within `ticks_max`.
+
+        The peer must have responded within `ticks_max`. It must also have the whole log, or both
+        its last and its current catch-up round must be shorter than `ticks_max`.
         """
         if now - self.last_contact_at >= ticks_max or not self.match:
             return False
@@ -182,6 +212,7 @@ class Progress:
         )
 
     def view(self, last: int, now: int, ticks_max: int) -> ProgressView:
+        """Return an immutable copy. The arguments are those of `caught_up`."""
         return ProgressView(
             member=self.member,
             nonce=self.nonce,

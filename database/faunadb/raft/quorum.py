@@ -1,14 +1,13 @@
-"""Majority arithmetic: what is committed, who won the vote, with whom we are in contact.
+"""Quorum arithmetic for commit indexes, read rounds, leader contact and elections.
 
-Nothing here knows about terms, logs, or messages. Every function is a pure question about
-sets of member ids, so that it can be tested against a brute-force answer. One function serves
-three ends: the "value" that a majority has reached may be a log index that is on disk, the
-number of a read round that was answered, or the tick at which a member was last heard.
+These are pure functions of sets of member IDs, so they can be tested against a brute-force
+implementation. The value that a majority has reached can be a durable log index, an acknowledged
+read round or the tick of the last contact.
 
-Reference: Ongaro's dissertation, section 4.3, for why two overlapping majorities are needed
-while membership changes. `outgoing` is empty outside a joint change.
+A joint configuration requires a majority of both `voters` and `outgoing` (dissertation 4.3).
+`outgoing` is empty outside a joint change.
 
-Trap: an empty `voters` would commit everything; it is refused.
+Note: an empty set of voters would commit everything, so it fails an assertion.
 """
 
 from collections.abc import Collection, Mapping
@@ -18,7 +17,7 @@ from faunadb.raft.entries import MemberId
 
 
 class Tally(Enum):
-    """How a vote stands."""
+    """The state of an election."""
 
     PENDING = "pending"
     WON = "won"
@@ -49,12 +48,12 @@ def joint_value(
 
 
 def majority_tally(voters: Collection[MemberId], votes: Mapping[MemberId, bool]) -> Tally:
-    """Say whether `votes` decide the election among `voters`; a missing vote is open.
+    """Return the state of an election among `voters`. A missing vote counts as pending.
 
     >>> majority_tally({MemberId(1), MemberId(2), MemberId(3)}, {MemberId(2): True}).value
     'pending'
     """
-    assert voters, "an empty quorum would elect anybody"
+    assert voters, "an empty quorum would elect any candidate"
     needed_count = len(voters) // 2 + 1
     granted_count = sum(1 for voter in voters if votes.get(voter) is True)
     rejected_count = sum(1 for voter in voters if votes.get(voter) is False)
@@ -68,7 +67,7 @@ def majority_tally(voters: Collection[MemberId], votes: Mapping[MemberId, bool])
 def joint_tally(
     voters: Collection[MemberId], outgoing: Collection[MemberId], votes: Mapping[MemberId, bool]
 ) -> Tally:
-    """Say whether `votes` win both groups; losing one of them loses the election."""
+    """Return the state of an election that must be won in both groups."""
     tallies = [majority_tally(group, votes) for group in (voters, outgoing) if group]
     if Tally.LOST in tallies:
         return Tally.LOST

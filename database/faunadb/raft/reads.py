@@ -1,13 +1,13 @@
-"""Linearizable reads wait here for a confirmation (dissertation 6.4).
+"""The queue of linearizable reads that wait for a read index (ReadIndex, dissertation 6.4).
 
-A leader confirms by hearing that a majority still follows it, a follower by asking the leader.
-Both number their attempts, and both wait in the same queue: a read stands behind the first
-attempt whose messages left *after* it arrived, and is served by the answer to that attempt or
-to any later one.
+The leader confirms its leadership with a round of heartbeats, and a follower sends a request to the
+leader. Both number these rounds and use this queue. A read is assigned to the first round that is
+sent after the read arrived, and is completed by the response to that round or a later one.
 
-Trap: an attempt that is sent again under its old number lets a late answer confirm reads that
-came after it was given (etcd #20418). So a number is used for one broadcast only, and a process
-counts from a place drawn by chance: an answer to its earlier life, in the same term, fits none.
+Note: if a round were resent under the same number, a delayed response could confirm reads that
+arrived after the response was sent (the failure reported in etcd issue 20418). Each number is
+therefore used for only one broadcast. A process also starts from a random number, so that a
+response to its predecessor in the same term is very unlikely to match.
 """
 
 from collections import deque
@@ -16,35 +16,43 @@ import msgspec
 
 from faunadb.raft.entries import MemberId
 
-START_ROUND_MAX = 2**52  # all that a float between 0 and 1 can tell apart
+START_ROUND_MAX = 2**52  # Limited by the precision of a random float in [0, 1).
 
 
 class QueuedRead(msgspec.Struct, frozen=True, gc=False):
-    """A read: whose it is (0: of this member itself), its token there, when it came."""
+    """A read that waits for a read index.
+
+    - `origin` is the follower that forwarded the read, or 0 for a local read.
+    - `token` identifies the read at its origin.
+    - `queued_at` is the tick at which it arrived.
+    """
 
     origin: MemberId
     token: int
-    queued_at: int  # ticks
+    queued_at: int
 
 
 class ReadQueue:
-    """Reads in order of arrival, in batches that stand behind a numbered attempt."""
+    """Reads in arrival order, batched by the round that will confirm them."""
 
     def __init__(self) -> None:
-        self.round = 0  # the newest attempt
-        self.waiting: list[QueuedRead] = []  # no attempt covers them yet
+        self.round = 0  # The number of the latest round.
+        self.waiting: list[QueuedRead] = []  # Reads that are not assigned to a round yet.
         self._batches: deque[tuple[int, list[QueuedRead]]] = deque()
 
     def randomize_round(self, random: float) -> None:
-        """Begin to number attempts at a place of 2**52; `random` in [0, 1)."""
-        assert not self.running, "only before the first attempt"
+        """Choose a random starting round number. `random` is in [0, 1)."""
+        assert not self.running, "a read round is already in flight"
         self.round = int(random * START_ROUND_MAX)
 
     def add(self, read: QueuedRead) -> None:
         self.waiting.append(read)
 
     def begin(self, *, cover: bool = True) -> int:
-        """Number a new attempt, whose messages must leave now; it covers all that wait."""
+        """Start a new round and return its number. The caller must send its messages now.
+
+        The waiting reads are assigned to the round unless `cover` is False.
+        """
         self.round += 1
         if cover and self.waiting:
             self._batches.append((self.round, self.waiting))
@@ -53,26 +61,26 @@ class ReadQueue:
 
     @property
     def running(self) -> bool:
-        """Say whether reads stand behind an attempt that was not answered."""
+        """True if any reads are assigned to an unconfirmed round."""
         return bool(self._batches)
 
     def confirm(self, round_: int) -> list[QueuedRead]:
-        """Return the reads that an answer to attempt `round_` serves."""
+        """Remove and return the reads that a response to `round_` confirms."""
         served: list[QueuedRead] = []
         if round_ > self.round:
-            return served  # not a number of ours
+            return served  # This process never started that round.
         while self._batches and self._batches[0][0] <= round_:
             served.extend(self._batches.popleft()[1])
         return served
 
     def drop(self) -> list[QueuedRead]:
-        """Return all reads and forget them: nobody can serve them any more."""
+        """Remove and return all reads."""
         dropped = self.confirm(self.round) + self.waiting
         self.waiting = []
         return dropped
 
     def expire(self, queued_before: int) -> list[QueuedRead]:
-        """Return the reads that came before this tick and forget them."""
+        """Remove and return the reads that arrived before the tick `queued_before`."""
         expired: list[QueuedRead] = []
         for batch in [*(batch for _, batch in self._batches), self.waiting]:
             late_count = sum(1 for read in batch if read.queued_at < queued_before)

@@ -1,11 +1,12 @@
-"""Entries as they leave the cluster: what `GET /log` streams and the archive keeps.
+"""The export format of log entries, used by `GET /log` and by the log archive.
 
-    record = term u64, index u64, kind u8, length u32, payload, crc32c u32      little endian
+    record = term u64, index u64, kind u8, length u32, payload, crc32c u32
 
-The checksum covers all before it. Records follow one another; there is no header and no end.
+Integers are little endian, and the checksum covers the rest of the record. A stream is a plain
+sequence of records without a header or trailer. Invalid input raises only `Malformed`.
 
-House rules: the decoder is total. Trap: a stream may end inside a record, because its sender went
-away: what is whole counts, the rest is asked for again.
+Note: a stream can end inside a record if the sender disconnects. The complete records are valid,
+and the receiver requests the rest again.
 """
 
 import struct
@@ -22,7 +23,7 @@ _INTEGER_MAX = (1 << 63) - 1
 
 
 def encode_records(entries: Iterable[Entry]) -> bytes:
-    """Return the records of these entries."""
+    """Encode `entries` as consecutive records."""
     parts: list[bytes | memoryview] = []
     for entry in entries:
         payload = entry.payload
@@ -32,7 +33,7 @@ def encode_records(entries: Iterable[Entry]) -> bytes:
 
 
 class RecordReader:
-    """Takes records apart that come in pieces; their indexes must be consecutive."""
+    """An incremental decoder for a stream of records with consecutive indexes."""
 
     def __init__(self) -> None:
         self._pending = b""
@@ -40,18 +41,18 @@ class RecordReader:
 
     @property
     def is_between_records(self) -> bool:
-        """Say whether nothing of a record is held that is not whole yet."""
+        """True if no partial record is buffered."""
         return not self._pending
 
     def feed(self, data: bytes | memoryview) -> list[Entry]:
-        """Return the entries that `data` completes. Raises `Malformed`."""
+        """Return the entries that `data` completes. Raises `Malformed` for an invalid record."""
         buffer = self._pending + data
         entries: list[Entry] = []
         offset, size = 0, len(buffer)
         while offset + _HEADER.size <= size:
             term, index, kind, length = _HEADER.unpack_from(buffer, offset)
             if length > ENTRY_BYTES_MAX or max(term, index) > _INTEGER_MAX:
-                raise Malformed(f"a record of {length} bytes for entry {index}")
+                raise Malformed(f"invalid record header: entry {term}/{index}, {length} bytes")
             start = offset + _HEADER.size
             end = start + length
             if end + _CRC.size > size:
@@ -68,15 +69,15 @@ class RecordReader:
         entry = Entry.make(Term(term), Index(index), EntryKind(kind), payload)
         last = self._last
         if last is not None and (index != last.index + 1 or term < last.term):
-            raise Malformed(f"entry {term}/{index} follows {last.term}/{last.index}")
+            raise Malformed(f"entry {term}/{index} cannot follow {last.term}/{last.index}")
         self._last = entry
         return entry
 
 
 def decode_records(data: bytes | memoryview) -> list[Entry]:
-    """Undo `encode_records`. Raises `Malformed` for anything else."""
+    """Decode a complete stream of records. Raises `Malformed` if it is invalid or truncated."""
     reader = RecordReader()
     entries = reader.feed(data)
     if not reader.is_between_records:
-        raise Malformed("the last record is cut off")
+        raise Malformed("the last record is truncated")
     return entries

@@ -1,12 +1,12 @@
-"""What a member knows, and what it has decided since the step began.
+"""The mutable state of the Raft core and the outbox of the current step.
 
-`State` is the one mutable object of the core. The role modules (`follower`, `election`,
-`leader`) are functions over it; they change it and put effects in its outbox, and
-`take_update` makes the one `Update` of the step from that.
+The role modules (`follower`, `election` and `leader`) are functions over one `State`. They modify
+it and add effects to its outbox. At the end of the step, `take_update` turns the outbox into an
+`Update`.
 
-Trap: a term or vote that is not on disk may not be heard of by anybody (SAFETY 20). No handler
-need think of it: while such a write runs, `take_update` moves every message of the step to
-`messages_after_sync`.
+Note: no peer may learn of a term or vote that is not yet durable (safety rule 20 in
+`docs/internals/safety.md`). Handlers need not check this. While such a write is pending,
+`take_update` moves all messages of the step to `messages_after_sync`.
 """
 
 from collections import deque
@@ -53,45 +53,95 @@ CAMPAIGNING_ROLES = frozenset({Role.PRE_CANDIDATE, Role.CANDIDATE})
 
 
 class CoreConfig(msgspec.Struct, frozen=True):
-    """Times in ticks (10 ms in the product), limits in bytes."""
+    """Timeouts and flow control limits. A tick is 10 ms in production.
 
-    election_ticks: int = 50  # a timeout is drawn from [this, twice this): 500 to 1000 ms
+    - `election_ticks` is the minimum election timeout. Each timeout is chosen at random between
+      this value and twice this value, by default 500 to 1000 ms.
+    - `heartbeat_ticks` is the interval between heartbeats.
+    - `peer_lost_ticks` is the maximum delay of a pre-vote after the leader refuses a connection.
+    - `append_bytes_max` limits the entry bytes in one append.
+    - `inflight_messages_max` and `inflight_bytes_max` limit the unacknowledged appends per peer.
+      The default of 8 MiB is about 80 ms of a gigabit link.
+    - `uncommitted_bytes_max` limits the leader's uncommitted entries. Further proposals are
+      dropped, which clients see as HTTP 429.
+    """
+
+    election_ticks: int = 50
     heartbeat_ticks: int = 10
-    peer_lost_ticks: int = 5  # a pre-vote starts within this after the leader's host said no
+    peer_lost_ticks: int = 5
     append_bytes_max: int = APPEND_BYTES_MAX
-    inflight_messages_max: int = 64  # per peer
-    inflight_bytes_max: int = 8 * 1024 * 1024  # per peer: 80 ms of a gigabit link
-    uncommitted_bytes_max: int = 64 * 1024 * 1024  # then proposals are refused (429)
+    inflight_messages_max: int = 64
+    inflight_bytes_max: int = 8 * 1024 * 1024
+    uncommitted_bytes_max: int = 64 * 1024 * 1024
 
 
 class Restored(msgspec.Struct, frozen=True):
-    """What a member starts with; `core.restore` makes it from what was found on disk."""
+    """The initial state of a member, built by `core.restore` from the contents of its disk.
+
+    - `hard_state` is the last durable term, vote and commit index.
+    - `base` is the entry before the first of `entries`.
+    - `entries` is the part of the log that is kept in memory.
+    - `configurations` are the configuration entries at or before `base`. They matter if the
+      snapshot is older than `base`.
+    - `configuration` and `configuration_id` are the snapshot's configuration and its entry ID.
+    - `configuration_at` is the snapshot's index. Later configuration entries supersede its own.
+    - `applied` is the last index that the state machine has applied.
+    - `joined` is True if the data directory has ever held a durable entry or snapshot.
+    - `stale_from` is the index from which the WAL conflicts with the snapshot and must be
+      truncated, or None.
+    """
 
     hard_state: HardState = HardState()
-    base: EntryId = NO_ENTRY  # the entry before the first of `entries`
+    base: EntryId = NO_ENTRY
     entries: tuple[Entry, ...] = ()
-    configurations: tuple[Entry, ...] = ()  # before `base`, where the snapshot is older than it
+    configurations: tuple[Entry, ...] = ()
     configuration: Configuration = EMPTY_CONFIGURATION
     configuration_id: EntryId = NO_ENTRY
-    configuration_at: Index = Index(0)  # the snapshot: later CONFIGURATION entries replace it
+    configuration_at: Index = Index(0)
     applied: Index = Index(0)
     joined: bool = False
-    stale_from: Index | None = None  # the log on disk from here on contradicts the snapshot
+    stale_from: Index | None = None
 
 
 class State:
-    """Everything that `step` reads and changes."""
+    """All state that `Core.step` reads and modifies. Times are in ticks.
 
-    # Without slots CPython 3.11 finds the fields and methods of so large an object the slow way.
-    __slots__ = (  # noqa: RUF023 - in the order of `__init__`, which explains them
+    On every member:
+    - `me` and `nonce` identify this member and its data directory.
+    - `term` and `vote` are the current term and the vote in it. They may not be durable yet.
+    - `role` is this member's role, and `leader` is the known leader or `NO_MEMBER`.
+    - `applied` is the last index that the state machine has reported as applied.
+    - `joined` is True once the directory holds a durable entry or snapshot (safety rule 23).
+    - `now` counts the ticks since startup.
+    - `contact_at` is when a leader was last in contact, or when this member stopped leading.
+    - `timer_reset_at` is when the election timer was last reset.
+    - `timeout` is the current election timeout, or 0 if the next tick must choose a new one.
+    - `votes` holds the responses in the current pre-vote or election.
+    - `yielded_in_term` is the last term in which this member yielded to another pre-candidate.
+    - `stall_ticks` is the age of the oldest pending local fsync.
+    - `installing` is the snapshot that is being installed, if any.
+    - `reads` holds the reads that wait for a read index.
+
+    On the leader only:
+    - `peers` holds the replication progress of every other member.
+    - `term_start_index` is the index of the NOOP entry of the current term.
+    - `heartbeat_at` is when the periodic heartbeats were last sent.
+    - `uncommitted_bytes` is the size of the entries after the commit index.
+    - `transfer_to` and `transfer_until` are the target and deadline of a leadership transfer.
+    - `change_token` identifies the membership change in progress, if any.
+    - `blocks` caches encoded entries for one step, as (bytes, last index) by first index.
+    """
+
+    # Without slots, CPython 3.11 uses a slower attribute lookup for an object this large.
+    __slots__ = (  # noqa: RUF023 - in the order of `__init__`
         "config", "me", "nonce", "term", "vote", "leader", "log", "applied", "membership", "joined",
         "role", "now", "contact_at", "timer_reset_at", "timeout", "votes", "yielded_in_term",
         "stall_ticks", "installing",
         "reads", "peers", "term_start_index", "heartbeat_at", "uncommitted_bytes", "transfer_to",
         "transfer_until", "change_token", "blocks", "_sequence", "_written", "_tokens",
         "_hard_sequence", "_persisted_sequence", "messages", "messages_synced", "reads_ready",
-        "send_snapshot", "read_log", "changes", "install_snapshot", "proposal_dropped", "_new_entries",
-        "_truncate_from", "_reported_role", "_configuration_changed",
+        "send_snapshot", "read_log", "changes", "install_snapshot", "proposal_dropped",
+        "_new_entries", "_truncate_from", "_reported_role", "_configuration_changed",
     )  # fmt: skip
 
     def __init__(
@@ -110,37 +160,37 @@ class State:
         later = (*restored.configurations, *restored.entries)
         self._append_configurations([e for e in later if e.index > restored.configuration_at])
         self.membership.commit(commit)
-        self.joined = restored.joined or self.log.last.index > 0  # SAFETY 23
+        self.joined = restored.joined or self.log.last.index > 0
         self.role = self.passive_role()
 
-        self.now = 0  # ticks since the start
-        self.contact_at = 0  # when a leader was last heard, or was this member
-        self.timer_reset_at = 0  # when the election timer was last set back
-        self.timeout = 0  # ticks; 0: to be drawn at the next tick
+        self.now = 0
+        self.contact_at = 0
+        self.timer_reset_at = 0
+        self.timeout = 0
         self.votes: dict[MemberId, bool] = {}
-        self.yielded_in_term: Term | None = None  # to another pre-candidate
-        self.stall_ticks = 0  # of our own disk
+        self.yielded_in_term: Term | None = None
+        self.stall_ticks = 0
         self.installing: SnapshotMeta | None = None
         self.reads = ReadQueue()
 
-        # of a leader only
+        # Leader state.
         self.peers: dict[MemberId, Progress] = {}
-        self.term_start_index = 0  # index of the NOOP of this term
+        self.term_start_index = 0
         self.heartbeat_at = 0
         self.uncommitted_bytes = 0
         self.transfer_to = NO_MEMBER
         self.transfer_until = 0
-        self.change_token: int | None = None  # the `ChangeAsked` that is being carried out
-        self.blocks: dict[int, tuple[bytes, int]] = {}  # by first index, for one step
+        self.change_token: int | None = None
+        self.blocks: dict[int, tuple[bytes, int]] = {}
 
-        # writes: what was handed to the disk, and what came back
+        # WAL writes that were issued and completed.
         self._sequence = 0
         self._written = restored.hard_state
         self._tokens: deque[Token] = deque()
-        self._hard_sequence = 0  # the newest write that changed term or vote
+        self._hard_sequence = 0  # The latest write that changed the term or vote.
         self._persisted_sequence = 0
 
-        # outbox
+        # The outbox: the effects of the current step (see `Update`).
         self.messages: list[Outgoing] = []
         self.messages_synced: list[Outgoing] = []
         self.reads_ready: list[ReadReady] = []
@@ -155,15 +205,15 @@ class State:
         self._reported_role: tuple[Role, Term, MemberId] | None = None
         self._configuration_changed = bool(self.membership.current.voters)
 
-    # ------------------------------------------------------------ questions
+    # ------------------------------------------------------------ predicates
 
     def passive_role(self) -> Role:
-        """Return what this member is when it neither leads nor asks for votes."""
+        """Return this member's role when it is neither leading nor campaigning."""
         return Role.FOLLOWER if self.membership.is_voter(self.me) else Role.LEARNER
 
     @property
     def durable(self) -> bool:
-        """Say whether the present term and vote are on disk."""
+        """True if the current term and vote are durable."""
         return (
             self._persisted_sequence >= self._hard_sequence
             and self.term == self._written.term
@@ -172,13 +222,14 @@ class State:
 
     @property
     def own_term_committed(self) -> bool:
-        """Say whether a leader knows all that was committed before it (Raft 5.4.2, 8)."""
+        """True if the leader has committed an entry of its term, and with it all earlier ones."""
         return self.log.commit >= self.term_start_index
 
     def lease_holds(self) -> bool:
-        """Say whether there is reason to believe that the leader still leads.
+        """Return True on the leader, or if the leader was in contact within an election timeout.
 
-        Only a reason to refuse votes (dissertation 4.2.3), never one to read.
+        This is used only to reject votes (dissertation 4.2.3). It must never be used to serve
+        reads.
         """
         if self.role is Role.LEADER:
             return True
@@ -187,22 +238,22 @@ class State:
     # ------------------------------------------------------------ effects
 
     def send(self, to: MemberId, message: Message) -> None:
-        """Let a message leave at once, or after the sync of the term that it carries."""
+        """Queue a message. It is delayed only if the current term or vote is not yet durable."""
         self.messages.append(Outgoing(to, message))
 
     def send_synced(self, to: MemberId, message: Message) -> None:
-        """Let a message leave when everything that was written so far is synced."""
+        """Queue a message to be sent once all writes so far are durable."""
         self.messages_synced.append(Outgoing(to, message))
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Put entries at the end of the log; configurations among them are in force at once."""
+        """Append entries to the log. Configurations among them take effect immediately."""
         self.log.append(entries)
         self._new_entries.extend(entries)
         if self._append_configurations(entries):
             self.membership_changed()
 
     def truncate(self, from_index: Index) -> None:
-        """Throw away a tail that contradicts the leader, and the configurations in it."""
+        """Remove a log suffix that conflicts with the leader, including its configurations."""
         self.log.truncate(from_index)
         assert not self._new_entries, "a step truncates before it appends"
         self._truncate_from = from_index
@@ -210,14 +261,18 @@ class State:
             self.membership_changed()
 
     def commit_to(self, index: Index) -> None:
-        """Raise the commit index; it never falls."""
+        """Advance the commit index to `index`. A lower index is ignored."""
         if index > self.log.commit:
             assert index <= self.log.last.index, "the log lost entries that it had acknowledged"
             self.log.commit = index
             self.membership.commit(index)
 
     def become_follower(self, term: Term, leader: MemberId) -> None:
-        """Follow `leader` (0: nobody known) in `term`; what a leader promised is withdrawn."""
+        """Follow `leader`, which may be `NO_MEMBER`, in `term`.
+
+        Pending reads fail if the leader or term changes. A former leader also fails its pending
+        membership change.
+        """
         self.enter_term(term)
         if self.role is Role.LEADER:
             self._stop_leading()
@@ -229,31 +284,32 @@ class State:
         self.restart_timer()
 
     def enter_term(self, term: Term) -> None:
-        """Forget the vote and the leader of an earlier term."""
-        assert term >= self.term, "terms never fall"
+        """Advance to `term`. A higher term clears the vote and fails the pending reads."""
+        assert term >= self.term, "the term must not decrease"
         if term > self.term:
             self.term, self.vote = term, NO_MEMBER
             self.drop_reads()
 
     def restart_timer(self) -> None:
-        """Wait a whole election timeout again, drawn anew at the next tick."""
+        """Reset the election timer. The next tick chooses a new random timeout."""
         self.timer_reset_at, self.timeout = self.now, 0
 
     def complete_read(self, read: QueuedRead, index: Index | None) -> None:
-        """Answer a read of our own."""
+        """Report the result of a local read. A forwarded read is ignored."""
         if read.origin == NO_MEMBER:
             self.reads_ready.append(ReadReady(read.token, index))
 
     def drop_reads(self) -> None:
-        """Tell our own readers to ask again; other members notice the new term themselves."""
+        """Fail all local reads. Followers fail their forwarded reads themselves."""
         for read in self.reads.drop():
             self.complete_read(read, None)
 
     def complete_change(self, token: int, error: str) -> None:
+        """Report the result of a membership change. `error` is "" on success."""
         self.changes.append(ChangeResult(token, error, *self.membership.committed))
 
     def membership_changed(self) -> None:
-        """Take the role that the configuration in force gives us, and report it."""
+        """Report the new configuration, and switch between follower and learner to match it."""
         self._configuration_changed = True
         if self.role in PASSIVE_ROLES:
             self.role = self.passive_role()
@@ -265,7 +321,7 @@ class State:
         self.uncommitted_bytes = 0
         self.transfer_to = NO_MEMBER
         if self.change_token is not None:
-            error = "leadership was lost before the change committed: it may or may not happen"
+            error = "leadership was lost before the change committed; its outcome is unknown"
             self.complete_change(self.change_token, error)
             self.change_token = None
 
@@ -278,7 +334,7 @@ class State:
     # ------------------------------------------------------------ the disk
 
     def persisted(self, token: Token) -> None:
-        """Count a finished write and all before it; one that nobody waits for is ignored."""
+        """Mark a write and all earlier ones as durable. An unknown token is ignored."""
         if token not in self._tokens:
             return
         while self._tokens.popleft() != token:
@@ -288,7 +344,7 @@ class State:
         self.joined = self.joined or self.log.synced > 0
 
     def reset_to_snapshot(self, meta: SnapshotMeta) -> None:
-        """Let an installed snapshot replace a log that does not contain it."""
+        """Replace the log and the membership with an installed snapshot."""
         if self.log.last.index > meta.id.index:
             self._truncate_from = Index(meta.id.index + 1)
         self.log.reset(meta.id)
@@ -298,14 +354,18 @@ class State:
         self.membership_changed()
 
     def replay(self, read: LogRead) -> None:
-        """Give the machine what was read for it, unless a snapshot came between."""
+        """Pass entries read from the WAL to the state machine, unless a snapshot superseded
+        them.
+        """
         if self.installing is None and self.log.needs_replay and read.after == self.log.emitted:
-            assert read.entries, "recovery has seen this entry on the disk"
+            assert read.entries, "an entry that recovery found is missing from the WAL"
             self.log.replay(read.entries)
             self._request_replay(read.entries[-1].index)
 
     def _request_replay(self, after: Index | None = None) -> None:
-        """Ask for the next entries that the machine lacks and memory does not hold."""
+        """Request the next entries from the WAL if the state machine is behind the in-memory
+        log.
+        """
         after = self.log.emitted if after is None else after
         if after < self.log.base.index:
             self.read_log.append(ReadLog(self.me, after))
@@ -313,7 +373,7 @@ class State:
     # ------------------------------------------------------------ the end of a step
 
     def take_update(self) -> Update:
-        """Return what the step decided and empty the outbox."""
+        """Return the effects of the current step and empty the outbox."""
         write = self._take_write()
         ready = () if self.installing is not None else self.log.take_ready()
         role = (self.role, self.term, self.leader)
@@ -334,7 +394,6 @@ class State:
         return self._make_update(write, tuple(ready), role_change)
 
     def _has_rare_effects(self) -> bool:
-        """Say whether one of the rare effects was decided."""
         return bool(
             self.install_snapshot
             or self.send_snapshot

@@ -1,6 +1,11 @@
-"""Documents, indexes and their history on an ordered map of bytes: pure, no clock, no I/O.
+"""The multi-version document store: documents, indexes and history on an ordered key-value store.
 
-Read in this order: `keys` (where things lie), `mvcc` (which version a snapshot sees),
-`transaction` (what one query reads and writes), `effects` (what of it enters the log),
-`overlay` (the log's tail as a part of the state).
+The package is pure. It has no clock and performs no I/O of its own.
+
+Suggested reading order:
+1. `keyspace/keys` defines the key layout.
+2. `keyspace/mvcc` selects the version that a snapshot sees.
+3. `transaction` and `catalog` implement the reads and writes of one query.
+4. `effects` turns them into the contents of a log entry.
+5. `overlay` lets the leader read entries that are appended but not yet applied.
 """

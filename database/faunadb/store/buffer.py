@@ -1,10 +1,13 @@
-"""What does one query see and remember? A snapshot, its own writes on top, and all it looked at.
+"""The write buffer and read set of one query, layered over a snapshot.
 
-House rules: everything read goes into the read set, the absent too; ranges grow while they are
-consumed, so that an unfinished scan depends on no more than it has seen. A scan sees the own
-writes that were there when it began: a loop over a set may write what it runs over.
+Invariants:
+- Every read is recorded, including lookups that find nothing.
+- A recorded range grows as its scan is consumed, so an unfinished scan depends only on the keys
+  that it has returned.
+- A scan sees the buffered writes from before it began. A query can therefore modify the set that it
+  is iterating over.
 
-Trap: an own version has no time yet (`ts` is None).
+Note: a buffered version has no timestamp yet, so its `ts` is None.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -20,11 +23,11 @@ from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.keyspace.ports import Reader
 
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
-PAIR_BYTES = 17  # what an entry of the log holds for each pair beside it: its time, three lengths
+PAIR_BYTES = 17  # Log overhead per key-value pair: the timestamp and three length fields.
 
 
 class _Span:
-    """A range that is being read: [start, end) grows as the scan consumes."""
+    """The [start, end) range that a scan has consumed so far."""
 
     __slots__ = ("end", "start")
 
@@ -32,11 +35,11 @@ class _Span:
         self.start, self.end = start, end
 
 
-ReadState = tuple[set[bytes], list[_Span], int | None]  # points, ranges, first expiry
+ReadState = tuple[set[bytes], list[_Span], int | None]  # Points, ranges and the earliest TTL.
 
 
 class Buffer:
-    """One query's snapshot at `ts` microseconds in database `scope`."""
+    """One query's reads and writes in the database `scope`, at the snapshot `ts` (microseconds)."""
 
     def __init__(
         self, reader: Reader, scope: int, ts: int, read_state: ReadState | None = None
@@ -44,25 +47,26 @@ class Buffer:
         self.reader = reader
         self.scope = scope
         self.ts = ts
-        self.own: dict[bytes, Entry] = {}  # in the order of writing
+        self.own: dict[bytes, Entry] = {}  # Buffered writes by prefix, in write order.
         self._points, self._spans, self.valid_before = read_state or (set(), [], None)
         self._points.add(keys.schema_prefix(scope))
-        self._order: SortedList[bytes] | None = None  # own prefixes, from the first scan on
+        # The sorted keys of `own`, built by the first scan that needs them.
+        self._order: SortedList[bytes] | None = None
         self.bytes_written = 0
         self.schema_changed = False  # True if the transaction must create a new schema version.
         self.is_staging = False  # True while definitions are being written for a staged schema.
 
     def for_database(self, scope: int) -> "Buffer":
-        """Return the same snapshot of another database, before anything is written.
+        """Return a buffer for another database at the same snapshot, before any write.
 
-        What was read stays read; but what the schema of this one says matters to nobody there.
+        The read set carries over, except for the dependency on this database's schema version.
         """
-        assert not self.own, "a query writes in one database"
+        assert not self.own, "a query can write to only one database"
         self._points.discard(keys.schema_prefix(self.scope))
         return Buffer(self.reader, scope, self.ts, (self._points, self._spans, self.valid_before))
 
     def current(self, prefix: bytes) -> Version | None:
-        """Return what stands for `prefix` now, deletions and expired versions included."""
+        """Return the latest version of `prefix`, even if it is a deletion or has expired."""
         own = self.own.get(prefix)
         if own is not None:
             return Version(prefix, None, own.raw)
@@ -70,15 +74,16 @@ class Buffer:
         return mvcc.newest(self.reader, prefix, self.ts)
 
     def visible(self, prefix: bytes) -> Version | None:
-        """Return the version that the query sees."""
+        """Return the latest version of `prefix`, or None if it is missing, deleted or expired."""
         found = self.current(prefix)
         return found if found is not None and self._check_visible(found) else None
 
     def live(self, start: bytes, end: bytes, *, reverse: bool = False) -> Iterator[Version]:
-        """Yield the versions that the query sees in [start, end).
+        """Yield the visible versions in [start, end) and record the range as it is consumed.
 
-        An own entry whose key holds the time of its transaction stands at a provisional place: what
-        comes before its real one is not known yet. Who has seen one depends on the whole range.
+        A buffered index entry whose key depends on the transaction's timestamp has only a
+        provisional position. A scan that reaches such an entry depends on the whole range, because
+        it is not known which keys will precede the final position.
         """
         if start >= end:
             return
@@ -97,19 +102,19 @@ class Buffer:
         span.start, span.end = start, end
 
     def record_range_read(self, start: bytes, end: bytes) -> None:
-        """Remember [start, end) as read; somebody else reads it."""
+        """Add [start, end) to the read set, for a read that bypasses this buffer."""
         if start < end:
             self._spans.append(_Span(start, end))
 
     def is_never_written(self, start: bytes, end: bytes) -> bool:
-        """Return whether no version at all, however old, lies in [start, end)."""
+        """Return True if [start, end) contains no version of any age, stored or buffered."""
         if self.reader.first(start, end) is not None:
-            return False  # needs no record: what was written once stays written
+            return False  # No later write can change this result, so it is not recorded.
         self._spans.append(_Span(start, end))
         return not self._own_between(start, end)
 
     def write(self, entries: Iterable[tuple[bytes, Entry]]) -> None:
-        """Put own versions; refuses, as `invalid_request`, more than 16 MiB in the log."""
+        """Buffer versions by prefix. Raises `invalid_request` if the transaction exceeds 16 MiB."""
         for prefix, entry in entries:
             before = self.own.get(prefix)
             if before is not None:
@@ -127,14 +132,14 @@ class Buffer:
             )
 
     def discard_writes(self, prefixes: Iterable[bytes]) -> None:
-        """Forget own versions."""
+        """Remove the buffered writes of `prefixes`."""
         for prefix in prefixes:
             self.bytes_written -= len(prefix) + len(self.own.pop(prefix).raw)
             if self._order is not None:
                 self._order.remove(prefix)
 
     def reads(self) -> ReadSet:
-        """Return what was read so far, also by scans that are not finished."""
+        """Return the read set so far, including the consumed part of unfinished scans."""
         if not self._spans:
             return ReadSet(frozenset(self._points))
         ranges = tuple([(span.start, span.end) for span in self._spans if span.start < span.end])
@@ -162,6 +167,7 @@ class Buffer:
         return list(self._order.irange(start, end, (True, False)))
 
     def _check_visible(self, found: Version) -> bool:
+        """Return True if the version is visible, and lower `valid_before` to its TTL if so."""
         ttl = mvcc.decode_ttl(found.raw)
         if ttl is None:
             return found.raw != mvcc.DELETED
@@ -175,7 +181,7 @@ class Buffer:
 def _merge(
     stored: Iterator[Version], own: Sequence[Version], *, reverse: bool
 ) -> Iterator[Version]:
-    """Yield both in order; of one prefix the own version only."""
+    """Merge two sorted sequences. A buffered version hides a stored one with the same prefix."""
     remaining = iter(own)
     own_version = next(remaining, None)
     for found in stored:

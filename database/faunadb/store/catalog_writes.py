@@ -1,11 +1,13 @@
-"""What hangs on a definition when it changes? Numbers, indexes, history, the schema version.
+"""The side effects of writing a definition: ID allocation, index creation and the schema version.
 
-A collection that is written gives every new shape of index a number, and builds it at once
-when it has at most `SYNC_BUILD_DOCUMENTS_MAX` documents; else the index is `building` and the leader
-fills it later (`backfill`). A number is free only when nothing of its former owner is left.
+When a collection is written, each new index shape gets an index ID. The index is built in the same
+transaction if the collection has at most `SYNC_BUILD_DOCUMENTS_MAX` documents. Otherwise its status
+is `building` and the leader fills it later (`index_backfill.py`). An ID is reused only after all
+data of its previous owner has been removed.
 
-Trap: every definition but keys, tokens and credentials makes a new schema version, and whoever
-read under the old one conflicts (SAFETY 13).
+Note: writing any definition other than a database, key, token or credential creates a new schema
+version, which conflicts with every transaction that read the old one (safety rule 13 in
+`docs/internals/safety.md`).
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -52,7 +54,7 @@ SYNC_BUILD_DOCUMENTS_MAX = 128
 
 
 def bump_schema_version(buffer: Buffer) -> None:
-    """Make a new schema version: its marker is what every query has read."""
+    """Create a new schema version by writing the marker that is in every query's read set."""
     marker = Entry(mvcc.encode_version(None, None), None)
     buffer.write([(keys.schema_prefix(buffer.scope), marker)])
 
@@ -66,9 +68,10 @@ def prepare_collection(
     *,
     staging: bool = False,
 ) -> Fields:
-    """Return a collection's fields with those of the store; builds small new indexes.
+    """Return a collection's definition with the store's internal fields added.
 
-    `steps` are how the documents that are there become those of the new definition.
+    New indexes are built immediately if the collection is small, and queued otherwise. `steps`
+    migrate the existing documents to the new definition.
     """
     before = stored_collection(buffer, doc_id)
     reusable = ReusableIndexes(before, data, steps)
@@ -103,15 +106,19 @@ def prepare_collection(
 
 
 def free_definition_id(buffer: Buffer, coll: int) -> int:
-    """Return the lowest number that no definition of that kind has or has had."""
+    """Return the lowest ID that no current or former definition in `coll` has used."""
     if coll == SystemCollection.DATABASE:
         return allocate_database_number(buffer)
     if not bumps_schema(coll):
-        raise AssertionError("secrets have drawn ids")
+        raise AssertionError("the ids of secrets are generated, not allocated")
     first = USER_COLLECTION_MIN if coll == SystemCollection.COLLECTION else 1
     for number in count(first):
         if number > USER_COLLECTION_MAX:
-            raise QueryError("invalid_request", "No collection number is left.")
+            raise QueryError(
+                "invalid_request",
+                f"Cannot create the definition: all IDs up to {USER_COLLECTION_MAX} are used in "
+                "this database.",
+            )
         own = keys.document_prefix(buffer.scope, coll, number)
         if not buffer.is_never_written(own, keys.after(own)):
             continue
@@ -120,11 +127,11 @@ def free_definition_id(buffer: Buffer, coll: int) -> int:
             documents, keys.successor(documents)
         ):
             return number
-    raise AssertionError("numbers do not end")
+    raise AssertionError("unreachable: the counter is infinite")
 
 
 def free_index_id(buffer: Buffer, taken: Collection[int]) -> int:
-    """Return the lowest number that no index has and of whose entries nothing is left."""
+    """Return the lowest index ID that is unused, not in `taken` and has no stored entries."""
     used = {
         item["id"]
         for _, data in stored_collections(buffer)
@@ -136,11 +143,11 @@ def free_index_id(buffer: Buffer, taken: Collection[int]) -> int:
         entries = keys.index_prefix(buffer.scope, number)
         if buffer.is_never_written(entries, keys.successor(entries)):
             return number
-    raise AssertionError("numbers do not end")
+    raise AssertionError("unreachable: the counter is infinite")
 
 
 def stored_collections(buffer: Buffer) -> Iterator[tuple[int, Fields]]:
-    """Yield number and fields, the store's own included, of the database's collections."""
+    """Yield the ID and the fields, including internal ones, of each collection."""
     start = keys.collection_prefix(buffer.scope, SystemCollection.COLLECTION)
     for found in buffer.live(start, keys.successor(start)):
         yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
@@ -153,7 +160,7 @@ def build_entries(
     index: IndexDefinition,
     document: Document,
 ) -> None:
-    """Write the entries of one document that the index has not got yet."""
+    """Write those index entries of `document` that are missing or differ."""
     entries = compute_entries(IndexContext(buffer.scope, coll, compute, buffer.ts), index, document)
     missing = []
     for prefix, entry in entries.items():
@@ -173,7 +180,7 @@ def _build(buffer: Buffer, compute: Compute, coll: CollectionDefinition, new_ids
 
 
 def stored_collection(buffer: Buffer, doc_id: int) -> Fields:
-    """Return a collection's fields, the store's own included; {} when there is none."""
+    """Return a collection's fields, including internal ones, or {} if it does not exist."""
     prefix = keys.document_prefix(buffer.scope, SystemCollection.COLLECTION, doc_id)
     found = buffer.visible(prefix)
     return {} if found is None else mvcc.decode_fields(found.raw, found.ts)

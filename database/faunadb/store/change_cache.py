@@ -1,11 +1,11 @@
-"""What did the latest transactions write? The keys, while somebody asks for them.
+"""An in-memory cache of the keys that recent transactions wrote, for event feeds.
 
-A feed that is asked again and again wants what happened since it was last asked. This spares it
-the look through the whole history of its collection: the keys of the latest transactions are
-kept in memory from the first feed on, until nobody has asked for long.
+A client that polls a feed needs the changes since its last poll. Without this cache, each poll
+would scan the whole history of the collection. The cache starts recording at the first request, and
+stops after `IDLE_TRANSACTIONS_MAX` transactions without one.
 
-Trap: this knows nothing of what was applied before it began; `changes` says None then, and
-history has to be looked through.
+Note: the cache does not cover transactions from before it started or that it has evicted. `changes`
+then returns None, and the caller must scan the history.
 """
 
 from bisect import bisect_left
@@ -16,13 +16,13 @@ from operator import itemgetter
 
 from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange, assign_ordinals
 
-KEYS_MAX = 100_000  # about 12 MB
-BATCH_KEYS_MAX = 100  # keys that one look brings, or one transaction: a page of a feed is small
-IDLE_TRANSACTIONS_MAX = 100_000  # transactions after which nobody seems to ask any more
+KEYS_MAX = 100_000  # About 12 MB.
+BATCH_KEYS_MAX = 100  # Keys per call, rounded up to whole transactions. Feed pages are small.
+IDLE_TRANSACTIONS_MAX = 100_000  # Transactions without a request before the cache is dropped.
 
 
 class ChangeCache:
-    """Keys of transactions, oldest first; everything behind `_since` is here."""
+    """The written keys of every transaction after `_since`, oldest first."""
 
     def __init__(self) -> None:
         self._written: deque[tuple[int, list[bytes]]] = deque()
@@ -30,7 +30,7 @@ class ChangeCache:
         self._since: int | None = None
 
     def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
-        """Remember the transaction at `ts` microseconds, if anybody wants to know."""
+        """Record the transaction at `ts` microseconds, if the cache is active."""
         if self._since is None:
             return
         self._idle_transactions += 1
@@ -52,10 +52,11 @@ class ChangeCache:
         through_ts: int,
         charge: Callable[[int], None],
     ) -> tuple[list[Change], bool] | None:
-        """Return what was written behind `after` up to `through_ts`, and whether that is all of it.
+        """Return a batch of changes in (after, through_ts], and whether it is the last batch.
 
-        None when it is not known. The work is that of what is returned, however old `after` is.
-        `last_ts` is the last transaction that was applied: from there on all will be known.
+        Return None if the cache does not reach back to `after`. An inactive cache starts recording
+        after `last_ts`, the last applied transaction. `charge` is called with the number of steps
+        spent.
         """
         self._idle_transactions = 0
         if self._since is None:
@@ -64,7 +65,9 @@ class ChangeCache:
             return None
         found: list[tuple[int, bytes]] = []
         later_keys = (
-            0  # keys of later transactions: those of `after` itself may all be told already
+            # Keys of the transaction at `after` do not count, because they may all have been
+            # delivered.
+            0
         )
         first = bisect_left(self._written, after.ts, key=itemgetter(0))
         for ts, keys in islice(self._written, first, None):
@@ -77,7 +80,7 @@ class ChangeCache:
         return assign_ordinals(found, after), True
 
     def forget(self) -> None:
-        """Nobody asks, or the state was replaced: begin anew with the next question."""
+        """Clear and deactivate the cache, because it is idle or the state was replaced."""
         self._written.clear()
         self._key_count = self._idle_transactions = 0
         self._since = None

@@ -1,15 +1,15 @@
-"""Which documents did transactions write, in which order? From the versions themselves.
+"""Change detection for event feeds and streams, based on the timestamps in versioned keys.
 
-A source of events watches a stretch of keys: the versions of a collection, of one document, or
-the entries of an index under some terms. What a transaction wrote there is told by its time in
-the keys, from a scan of history or from the pairs of the transaction itself, with the same
-result: ordered by time, then by key, each document once a transaction.
+An event source watches a key range: a collection, one document, or the index entries with given
+terms. The changes in that range can be computed from a scan of the history or from the keys of a
+single transaction, with the same result. They are ordered by timestamp and then by key, and contain
+each document once per transaction.
 
-A place is (time, ordinal): the ordinal counts the keys that the transaction wrote in the
-stretch, from 0; a document keeps that of its first (schema.md §9).
+A position is (timestamp, ordinal). The ordinal counts, from 0, the keys that the transaction wrote
+in the range. A document with several keys gets the ordinal of its first one.
 
-Trap: a key only says that something was written. Filling an index writes entries of documents
-that did not change; whether there is an event is decided by the versions before and after.
+Note: a key shows only that something was written. An index build writes entries for unchanged
+documents, so the caller must compare the versions before and after to decide on an event.
 """
 
 from collections.abc import Callable, Iterable
@@ -21,11 +21,11 @@ import msgspec
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 
-SCAN_BATCH_MAX = 20_000  # keys that one look into history keeps in memory
+SCAN_BATCH_MAX = 20_000  # The number of keys that one history scan keeps in memory.
 
 
 class EventPosition(NamedTuple):
-    """How far a reader of events has come: `ts` in microseconds, and in that transaction."""
+    """A position in an event source: a timestamp in microseconds and an ordinal within it."""
 
     ts: int
     ordinal: int
@@ -36,7 +36,7 @@ BEGINNING = EventPosition(0, 0)
 
 
 class Change(NamedTuple):
-    """A document that a transaction wrote."""
+    """A write to one document by the transaction at `ts`."""
 
     ts: int
     ordinal: int
@@ -48,14 +48,14 @@ class Change(NamedTuple):
 
 
 class KeyRange(msgspec.Struct, frozen=True):
-    """The keys from `start` to `end` that a source watches, all in one collection or index."""
+    """The watched keys in [start, end), all within one collection or index."""
 
     start: bytes
     end: bytes
 
     @property
     def head(self) -> bytes:
-        """Return what names the collection or index."""
+        """The key prefix that identifies the collection or index."""
         return self.start[: keys.HEAD_BYTES]
 
 
@@ -70,7 +70,7 @@ def document_key_range(scope: int, coll: int, doc_id: int) -> KeyRange:
 
 
 def terms_key_range(head: bytes) -> KeyRange:
-    """Return the entries of an index that begin with `head` (`keys.terms_prefix`)."""
+    """Return the range of the index entries that start with `head`, a `keys.terms_prefix`."""
     return KeyRange(head, keys.successor(head))
 
 
@@ -81,11 +81,11 @@ def changes_since(
     through_ts: int,
     charge: Callable[[int], None],
 ) -> tuple[list[Change], bool]:
-    """Return what was written behind `after` up to `through_ts`, and whether that is all of it.
+    """Return a batch of changes in (after, through_ts], and whether it is the last batch.
 
-    Looks at every version of the stretch: `charge` pays one step for each.
+    This scans every version in the range and calls `charge(1)` for each.
     """
-    is_transaction_done = after.ordinal == ORDINAL_MAX  # with its own transaction
+    is_transaction_done = after.ordinal == ORDINAL_MAX
     first, last = (
         keys.suffix(through_ts),
         keys.suffix(after.ts + 1 if is_transaction_done else after.ts),
@@ -100,7 +100,7 @@ def changes_since(
     found = nsmallest(SCAN_BATCH_MAX + 1, written())
     if len(found) <= SCAN_BATCH_MAX:
         return assign_ordinals(found, after), True
-    ts = found[-1][0]  # all of a transaction or nothing: its ordinals are counted together
+    ts = found[-1][0]  # Never split a transaction, because its ordinals must be assigned together.
     changes = assign_ordinals([pair for pair in found if pair[0] < ts], after)
     changes = changes or assign_ordinals(sorted(pair for pair in written() if pair[0] == ts), after)
     if changes:
@@ -111,14 +111,14 @@ def changes_since(
 def changes_in(
     ts: int, written: Iterable[bytes], key_range: KeyRange, after: EventPosition = BEGINNING
 ) -> list[Change]:
-    """Return what the transaction at `ts` wrote in the stretch, of all the keys that it wrote."""
+    """Return the changes in `key_range` among the keys `written` by the transaction at `ts`."""
     in_range = [(ts, key) for key in written if key_range.start <= key < key_range.end]
     in_range.sort()
     return assign_ordinals(in_range, after)
 
 
 def assign_ordinals(found: Iterable[tuple[int, bytes]], after: EventPosition) -> list[Change]:
-    """Number the keys of each transaction; they come in order of time and key."""
+    """Turn sorted (timestamp, key) pairs into changes, keeping those after the position `after`."""
     changes: list[Change] = []
     current_ts, ordinal = -1, 0
     seen: set[int] = set()

@@ -1,8 +1,8 @@
-"""May this version exist? Unique constraints: one live document per tuple of terms.
+"""Enforcement of unique constraints: at most one live document for each tuple of terms.
 
-A backing index holds one entry per document and tuple, so a tuple is free when the range of
-its entries shows no other document. The whole range is read, hence recorded: a document that
-appears there later conflicts (phantoms, FQL.md section 4).
+A constraint's backing index has one entry per document and tuple, so a tuple is free if its key
+range contains no other document. The check scans that range, which adds it to the read set. A
+concurrent insert of the same tuple (a phantom) therefore causes a conflict.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -21,7 +21,10 @@ def check_unique(
     prefixes: Iterable[tuple[IndexDefinition, Iterable[bytes]]],
     live_entries: Scan,
 ) -> None:
-    """Raise `constraint_failure` when another live document has a tuple of these unique indexes."""
+    """Raise `constraint_failure` if another live document has the same terms in a unique index.
+
+    `prefixes` pairs each unique index with the entry prefixes of the document `doc_id`.
+    """
     failures: list[ConstraintFailure] = [
         (tuple(path.parts for path in index.terms), "Failed unique constraint")
         for index, entries in prefixes

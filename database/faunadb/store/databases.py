@@ -1,15 +1,15 @@
-"""Which databases are there, and which lies in which?
+"""The hierarchy of databases: number allocation, path resolution and deletion.
 
-A database is a number that all its keys begin with (`keys`). Its definition is a document of
-`Database` in the one above it, with that number as id. To be found from the number alone (a
-secret holds no more) it also remembers the way to itself:
+Each database has a number, which is part of all its keys. Its definition is a `Database` document
+in its parent, with that number as the ID. A secret contains only the number, so each database also
+stores the list of its ancestors:
 
-    (number, INTERNAL, HOME)    {"above": [numbers from the top down, without the root]}
+    (number, INTERNAL, _ANCESTORS)    {"above": [numbers from the top down, without the root]}
 
-Only definitions say what exists. When one is deleted, everything below is out of reach with the
-same entry of the log; `history` takes the pairs away later, step by step.
+A database exists only while every definition on its path exists. Deleting one definition thus makes
+the whole subtree unreachable in a single transaction, and `mvcc_gc.py` removes its data later.
 
-Trap: a number is never used again, so what a deleted database left behind is nobody's.
+Note: numbers are never reused, so a new database cannot see the remains of a deleted one.
 """
 
 from collections.abc import Iterator
@@ -23,29 +23,29 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.keyspace.ports import Reader
 
-NUMBER_MAX = 2**32 - 1  # what a key has room for
-_HIGHEST = 0  # in the root: {"highest": the last number that was given}
-_ANCESTORS = 1  # in every other database
+NUMBER_MAX = 2**32 - 1  # A database number takes four bytes in a key.
+_HIGHEST = 0  # The ID of the root's record {"highest": the last allocated number}.
+_ANCESTORS = 1  # The ID of the ancestor record in every other database.
 
 
 def allocate_database_number(buffer: Buffer) -> int:
-    """Return a number that no database has or has had."""
+    """Allocate a number that no database has ever used."""
     prefix = keys.document_prefix(ROOT, INTERNAL, _HIGHEST)
     found = buffer.visible(prefix)
     highest = 0 if found is None else mvcc.decode_fields(found.raw, found.ts).get("highest", 0)
     assert isinstance(highest, int)
-    assert highest < NUMBER_MAX, "four thousand million databases were made"
+    assert highest < NUMBER_MAX, "database numbers are exhausted"
     buffer.write([(prefix, _entry({"highest": highest + 1}))])
     return highest + 1
 
 
 def record_ancestors(buffer: Buffer, number: int, ancestors: list[int]) -> None:
-    """Let a new database remember the way to itself."""
+    """Record the ancestors of the new database `number`, so that its path can be resolved."""
     buffer.write([(_ancestors_prefix(number), _entry({"above": [*ancestors]}))])
 
 
 def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:
-    """Return the definitions from the top down to that of `number`; None when one is gone."""
+    """Return the definitions from the top down to database `number`, or None if one is missing."""
     record = buffer.visible(_ancestors_prefix(number))
     if record is None:
         return None
@@ -55,7 +55,10 @@ def path_definitions(buffer: Buffer, number: int) -> list[Version] | None:
 
 
 def deleted_at(reader: Reader, number: int) -> int | None:
-    """Return when a database went, in microseconds (0: long ago), None while it exists."""
+    """Return when the database or an ancestor was deleted, in microseconds, or None if it exists.
+
+    0 means that the deletion is so old that its record has been garbage collected.
+    """
     record = mvcc.newest(reader, _ancestors_prefix(number), keys.TS_MAX)
     if record is None:
         return 0
@@ -71,7 +74,7 @@ def deleted_at(reader: Reader, number: int) -> int | None:
 
 
 def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
-    """Yield number and path of the databases in a snapshot: "" for the root, "shop/orders/"."""
+    """Yield the number and path of each database at `ts`: "" for the root, or "shop/orders/"."""
     pending = [(ROOT, "")]
     while pending:
         number, path = pending.pop()
@@ -84,7 +87,7 @@ def all_databases(reader: Reader, ts: int) -> Iterator[tuple[int, str]]:
 
 
 def _definition_prefixes(record: Version, number: int) -> list[bytes]:
-    """Return where the definitions lie that lead to a database."""
+    """Return the key prefixes of the definitions on the path to database `number`."""
     ancestors = mvcc.decode_fields(record.raw, record.ts)["above"]
     assert isinstance(ancestors, list)
     scopes = [ROOT, *(item for item in ancestors if isinstance(item, int))]

@@ -1,9 +1,11 @@
-"""What is a stored version as a document of today's schema?
+"""Decoding of stored versions into documents of the current schema.
 
-Versions stay as they were written. Those from before a migration are reshaped whenever they are
-read, from the transaction on that changed the schema, also in the past (`at`) and for indexes.
+A migration never rewrites stored versions. From the transaction that changes the schema on, older
+versions are migrated each time they are read. This includes historical reads (`at`) and reads that
+compute index entries.
 
-Trap: a query cannot change a collection and its documents, so what it writes itself is of today.
+Note: a query cannot change both a collection and its documents, so a buffered version always has
+the current schema.
 """
 
 import msgspec
@@ -17,7 +19,10 @@ from faunadb.store.schema import UNCOMMITTED_US, visible
 
 
 def decode_document(found: Version, coll: CollectionDefinition | None) -> Document:
-    """Return a live version; `coll` is None for a system collection. Raises `Malformed`."""
+    """Decode and migrate a live version. Raises `Malformed` if it is corrupt.
+
+    `coll` is None for a system collection.
+    """
     _, number, doc_id = keys.parse_document_prefix(found.prefix)
     data = visible(mvcc.decode_fields(found.raw, found.ts))
     if coll is not None and coll.migrations:
@@ -26,7 +31,7 @@ def decode_document(found: Version, coll: CollectionDefinition | None) -> Docume
 
 
 def as_staged(staged: CollectionDefinition, document: Document) -> Document:
-    """Return a document of today as it will be when the staged schema is committed."""
+    """Return a current document as it will be read once the staged schema is committed."""
     return msgspec.structs.replace(document, data=_migrate(staged, document.data, None))
 
 

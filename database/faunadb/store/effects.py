@@ -1,10 +1,12 @@
-"""What does a query leave behind when it is done? A value: what it read, what it would write.
+"""The result of evaluating a query: its read set and its writes, and conflict detection on them.
 
-Effects do nothing until the leader seals them with a timestamp and appends them. Computed at
-the tip in the turn of the append they conflict with nothing; computed elsewhere they are
-validated against what was written since their base (SAFETY 2, 3).
+Effects change nothing until the leader assigns them a timestamp (`seal`) and appends them to the
+log. Effects that are computed at the tip and appended immediately cannot conflict. All others are
+validated against the writes since their base, as in optimistic concurrency control (safety rules 2
+and 3 in `docs/internals/safety.md`).
 
-Trap: prefixes, not keys, conflict: the key of a version contains its time.
+Note: conflicts are detected on key prefixes, because the full key of a version contains its
+timestamp.
 """
 
 from bisect import bisect_right
@@ -19,10 +21,10 @@ from faunadb.store.keyspace.mvcc import DELETED
 
 
 class ReadSet(msgspec.Struct, frozen=True, array_like=True):
-    """Everything that was looked at: prefixes (absent ones too), and ranges [start, end).
+    """The key prefixes (`points`) and the [start, end) ranges that a query has read.
 
-    The schema version is the point `keys.schema_prefix`. Ranges end behind the last prefix
-    that was consumed.
+    Points include prefixes that were looked up and not found, and `keys.schema_prefix` for the
+    schema version. A range ends after the last prefix that its scan consumed.
     """
 
     points: frozenset[bytes] = frozenset()
@@ -30,11 +32,13 @@ class ReadSet(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Effects(msgspec.Struct, frozen=True, array_like=True):
-    """One evaluated query. Times in microseconds.
+    """One evaluated query. Times are in microseconds.
 
-    `base` is (term, index) of the last entry in the view, `leader_term` the term in which it
-    was evaluated: another term means evaluate again. `writes` are (prefix, version);
-    `deferred` ones get their prefix from the timestamp, which must lie below `valid_before`.
+    - `base` is the (term, index) of the last log entry that the query could see.
+    - `leader_term` is the term of the evaluation. In another term it must be repeated.
+    - `writes` are (prefix, encoded version) pairs.
+    - `deferred` are index entries whose prefix depends on the transaction's timestamp.
+    - `valid_before` is the earliest TTL among the versions read. The timestamp must be lower.
     """
 
     base: tuple[int, int]
@@ -52,13 +56,13 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def only_deletes(self) -> bool:
-        """Return whether nothing but the history grows by it (SAFETY 21)."""
+        """True if every write is a deletion. These are admitted on a low disk (safety rule 21)."""
         return all(raw == DELETED for _, raw in (*self.writes, *self.deferred))
 
 
 def seal(effects: Effects, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
-    """Return the physical pairs of a transaction at `ts`; each key once."""
-    assert effects.valid_before is None or ts < effects.valid_before, "something seen has expired"
+    """Return the key-value pairs to store for a transaction at `ts`, each key once."""
+    assert effects.valid_before is None or ts < effects.valid_before, "a version read has expired"
     end = suffix(ts)
     if not effects.deferred:
         return tuple([(prefix + end, raw) for prefix, raw in effects.writes])
@@ -69,22 +73,23 @@ def seal(effects: Effects, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
 
 
 def changes_schema(writes: Iterable[tuple[bytes, bytes | None]]) -> bool:
-    """Return whether sealed writes hold a new version of a schema."""
-    for key, _ in writes:  # noqa: SIM110 - a generator costs more than the two keys of most
-        if key >= SCHEMA:  # the last of all spaces
+    """Return True if the result of `seal` creates a new schema version."""
+    for key, _ in writes:  # noqa: SIM110 - faster than any() for a few keys
+        if key >= SCHEMA:  # Schema markers sort after all other keys.
             return True
     return False
 
 
 def conflicts(reads: ReadSet, written: Iterable[bytes]) -> bool:
-    """Return whether any written prefix was read.
+    """Return True if any of the `written` prefixes is in the read set.
 
-    It runs on the event loop, and both may be many: a prefix is looked up, not held to each range.
+    This runs on the event loop and both inputs can be large, so it uses a binary search over the
+    ranges.
     """
     if not reads.ranges:
         return not reads.points.isdisjoint(written)
     starts, ends = zip(*sorted(reads.ranges), strict=True)
-    reach = [b"", *accumulate(ends, max)]  # reach[n]: where the farthest of the first n ends
+    reach = [b"", *accumulate(ends, max)]  # reach[n] is the highest end of the first n ranges.
     return any(
         prefix in reads.points or prefix < reach[bisect_right(starts, prefix)] for prefix in written
     )

@@ -1,9 +1,12 @@
-"""Was this write made before? The table of requests, oldest first (SAFETY 5).
+"""The idempotency table, which lets a retried write return its first result without being
+reapplied.
 
-A client's request id carries its birth time, and the table forgets by birth time alone, so all
-replicas forget alike and an id that is too old to be found is recognised as too old.
+A request ID contains its creation time. The table is ordered by that time and evicts records by it
+alone. All replicas therefore evict the same records, and an ID that is too old to be in the table
+can be recognized as such. See safety rule 5 in `docs/internals/safety.md`.
 
-Trap: a request that is found at apply is a crash; only the leader asks beforehand.
+Note: the leader must check the table before it proposes a write. A duplicate that reaches the state
+machine crashes the member.
 """
 
 import hashlib
@@ -19,18 +22,24 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import DELETED
 from faunadb.store.keyspace.ports import Reader
 
-REQUEST_HORIZON_US = 120_000_000  # the default query timeout; 1.4 million at 12,000 writes/s
-REQUEST_AHEAD_MAX_US = 60_000_000  # ids born later than that are of a clock that is wrong
-EVICTION_SLACK_US = 1_000_000  # forget in swarms, not one at a time
+# The deduplication window, equal to the default query timeout. At 12,000 writes/s it holds 1.4
+# million records.
+REQUEST_HORIZON_US = 120_000_000
+REQUEST_AHEAD_MAX_US = 60_000_000  # An ID further in the future comes from a wrong clock.
+EVICTION_SLACK_US = 1_000_000  # Delays eviction so that records are evicted in batches.
 EVICTION_BATCH_MAX = 1024
 RESPONSE_BYTES_MAX = 4096
-_RESPONSE_OVERHEAD_BYTES = 64  # more than numbers and lengths take in an encoded answer
+_RESPONSE_OVERHEAD_BYTES = 64  # An upper bound on the encoded numbers and length fields.
 _encode = msgspec.msgpack.Encoder().encode
 _WITH_SECRET = frozenset({SystemCollection.KEY, SystemCollection.TOKEN})
 
 
 class IdempotencyRecord(msgspec.Struct, frozen=True, array_like=True):
-    """How a request was answered; `response` is None when it was too long to keep."""
+    """The stored outcome of a request that committed at `ts`.
+
+    `response` is None if it was too large or contained a secret. `response_digest` then holds its
+    SHA-256.
+    """
 
     ts: int
     response: QueryResponse | None
@@ -40,11 +49,11 @@ class IdempotencyRecord(msgspec.Struct, frozen=True, array_like=True):
 def response_to_store(
     response: QueryResponse, effects: Effects
 ) -> tuple[QueryResponse | None, bytes]:
-    """Return what an entry carries of an answer: all of it up to 4 KiB, else its SHA-256.
+    """Return (response, b"") for a response of up to 4 KiB, and (None, its SHA-256) otherwise.
 
-    The answer to who made a key or token shows its secret, which is kept nowhere, not even here.
+    A response to a write of a key or token is never stored, because it may reveal the secret.
     """
-    size = len(response.data) + 4 * len(response.summary) + len(response.stats)  # at most
+    size = len(response.data) + 4 * len(response.summary) + len(response.stats)  # An upper bound.
     if size + _RESPONSE_OVERHEAD_BYTES <= RESPONSE_BYTES_MAX and not _reveals_secret(effects):
         return response, b""
     encoded = _encode(response)
@@ -62,9 +71,9 @@ def _reveals_secret(effects: Effects) -> bool:
 
 
 def is_in_window(request: RequestId, now_us: int, latest_us: int) -> bool:
-    """Return whether the table can tell; ids too old or from the future are refused.
+    """Return True if the request ID is neither too old nor too far in the future to be tracked.
 
-    It is `now_us` at least, and may be as late as `latest_us`.
+    The current time lies between `now_us` and `latest_us`.
     """
     return now_us - REQUEST_HORIZON_US <= request.created_us <= latest_us + REQUEST_AHEAD_MAX_US
 
@@ -74,35 +83,35 @@ def idempotency_record(transaction: Transaction) -> IdempotencyRecord:
 
 
 def request_pair(request: RequestId, transaction: Transaction) -> tuple[bytes, bytes]:
-    """Return the pair that keeps the outcome of a request."""
+    """Return the key-value pair that records the outcome of a request."""
     return request_key(request), _encode(idempotency_record(transaction))
 
 
 def request_key(request: RequestId) -> bytes:
-    assert len(request.nonce) == 16, "refused at the front"
-    assert 0 <= request.created_us < 2**64, "refused at the front"
+    assert len(request.nonce) == 16, "the API layer must reject invalid request ids"
+    assert 0 <= request.created_us < 2**64, "the API layer must reject invalid request ids"
     return keys.REQUESTS + request.created_us.to_bytes(8, "big") + request.nonce
 
 
 def find_request(reader: Reader, request: RequestId) -> IdempotencyRecord | None:
-    """Return how the request was answered, `None` when it is not known; raises `Malformed`."""
+    """Return the record of a request, or None. Raises `Malformed` if the record is corrupt."""
     raw = reader.get(request_key(request))
     if raw is None:
         return None
     try:
         return msgspec.msgpack.decode(raw, type=IdempotencyRecord)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not an outcome: {error}") from error
+        raise Malformed(f"cannot decode idempotency record: {error}") from error
 
 
 def oldest_request_us(reader: Reader) -> int | None:
-    """Return the birth time of the oldest request in the table."""
+    """Return the creation time of the oldest request in the table, or None if it is empty."""
     for key, _ in reader.scan(keys.REQUESTS, keys.REQUESTS_END):
         return int.from_bytes(key[1:9], "big")
     return None
 
 
 def expired_requests(reader: Reader, ts: int) -> list[tuple[bytes, bytes]]:
-    """Return the pairs that a transaction at `ts` makes the table forget, oldest first."""
+    """Return the next batch of records that have expired at `ts`, oldest first."""
     end = keys.REQUESTS + max(ts - REQUEST_HORIZON_US, 0).to_bytes(8, "big")
     return list(islice(reader.scan(keys.REQUESTS, end), EVICTION_BATCH_MAX))

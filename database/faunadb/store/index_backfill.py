@@ -1,12 +1,13 @@
-"""How does an index over many documents come to be? In steps, each an ordinary transaction.
+"""Incremental index builds for large collections, in steps that are ordinary transactions.
 
-The leader calls `backfill_step` with a view of the tip until no build is listed (`builds`). A step reads
-`STEP_DOCUMENTS_MAX` documents in order of id, writes the entries that are missing, up to some size,
-because the leader does nothing else meanwhile, and remembers
-in the state where the next one begins, so that another leader continues (SAFETY 13). Queries
-that write meanwhile maintain the index as if it were complete; the last step says that it is.
+The leader runs `backfill_step` at the tip until no build is pending (`index_builds.py`). A step
+reads the next documents in ID order and writes their missing entries. Steps are small, because the
+leader does nothing else during one. Each step stores the position of the next one in the replicated
+state, so a new leader can resume the build (safety rule 13 in `docs/internals/safety.md`).
+Concurrent writes maintain the index as if it were complete, and the last step marks it as complete.
 
-Trap: the step reads a range. Computed away from the tip it is validated like any query.
+Note: a step reads a key range. If it is computed away from the tip, it must be validated like any
+other query.
 """
 
 from collections.abc import Iterable
@@ -30,18 +31,18 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import BACKING, STAGED
 
 STEP_DOCUMENTS_MAX = 100
-STEP_BYTES_MAX = 256 * 1024  # read, or written, or one larger document
+STEP_BYTES_MAX = 256 * 1024  # Limits reads and writes separately. A single document may exceed it.
 
 
 def backfill_step(buffer: Buffer, schema: Schema, compute: Compute, number: int) -> None:
-    """Do one step for the index with this number of the buffer's database."""
+    """Run one build step for the index with the ID `number` in the buffer's database."""
     for coll in schema.collections.values():
         for definition in (coll, coll.staged) if coll.staged else (coll,):
             for index in definition.indexes:
                 if index.id == number and index.status is IndexStatus.BUILDING:
                     _index_batch(buffer, compute, definition, index)
                     return
-    end_build(buffer, schema.scope, number)  # its definition went meanwhile
+    end_build(buffer, schema.scope, number)  # The index has been dropped.
 
 
 def _index_batch(
@@ -58,8 +59,9 @@ def _index_batch(
                 break
             build_entries(buffer, compute, coll, index, decode_document(version, coll))
             last = version
-    except (QueryError, RecursionError):  # of a document that cannot be in it
-        buffer.discard_writes(tuple(buffer.own))  # there may be too much to add a word
+    except (QueryError, RecursionError):  # A document cannot be indexed.
+        # The buffer may be too full to take the status update.
+        buffer.discard_writes(tuple(buffer.own))
         _finish(buffer, coll.id, index.id, IndexStatus.FAILED)
         return
     if is_complete or last is None:
@@ -69,7 +71,7 @@ def _index_batch(
 
 
 def _next_documents(documents: Iterable[mvcc.Version]) -> tuple[list[mvcc.Version], bool]:
-    """Return the documents of one step, and whether they are all that are left."""
+    """Return the documents of one step, and whether the collection ends with them."""
     found: list[mvcc.Version] = []
     size = 0
     for version in documents:
@@ -91,7 +93,7 @@ def _finish(buffer: Buffer, coll: int, index: int, status: IndexStatus) -> None:
 
 
 def _with_status(data: Fields, index: int, status: IndexStatus) -> Fields:
-    """Say it of an index wherever it stands: active and staged definitions share some."""
+    """Set the status of an index in one definition. Active and staged ones may share the index."""
     items: list[Value] = [
         {**item, "status": status.value, "since": TRANSACTION_TIME} if item["id"] == index else item
         for item in backing_indexes(data)

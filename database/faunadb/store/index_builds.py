@@ -1,8 +1,8 @@
-"""Which indexes are being built, and how far is each? One list for all databases.
+"""The queue of pending index builds and the position that each has reached.
 
-    (ROOT, INTERNAL, database << 32 | index)    {"place": id that the next step begins with}
+    (ROOT, INTERNAL, database << 32 | index)    {"place": the next document ID to index}
 
-It lies in the root, so that a leader finds what is to be done without a look into every database.
+The builds of all databases are stored in the root database, so the leader finds them with one scan.
 """
 
 from faunadb.model.schema import INDEX_MIN, ROOT
@@ -15,7 +15,7 @@ _INDEX_BITS = 32
 
 
 def next_build(buffer: Buffer) -> tuple[int, int] | None:
-    """Return database and index of the first build that is not done."""
+    """Return the (database, index) of the first pending build, or None."""
     start = keys.document_prefix(ROOT, INTERNAL, INDEX_MIN)
     end = keys.successor(keys.collection_prefix(ROOT, INTERNAL))
     for found in buffer.live(start, end):
@@ -25,7 +25,7 @@ def next_build(buffer: Buffer) -> tuple[int, int] | None:
 
 
 def build_position(buffer: Buffer, index: int) -> int:
-    """Return with which document the next step begins; `index` is of the buffer's database."""
+    """Return the document ID at which the build of `index` in the buffer's database continues."""
     found = buffer.visible(_build_prefix(buffer.scope, index))
     position = 0 if found is None else mvcc.decode_fields(found.raw, found.ts)["place"]
     assert isinstance(position, int)
@@ -33,13 +33,13 @@ def build_position(buffer: Buffer, index: int) -> int:
 
 
 def save_build_position(buffer: Buffer, index: int, doc_id: int) -> None:
-    """Note with which document the next step begins."""
+    """Queue the build of `index`, or update it, to continue at `doc_id`."""
     raw = mvcc.encode_version({"place": doc_id}, None)
     buffer.write([(_build_prefix(buffer.scope, index), Entry(raw, None))])
 
 
 def end_build(buffer: Buffer, database: int, index: int) -> None:
-    """Take a build from the list: it is done, or nobody wants it any more."""
+    """Remove a finished, failed or obsolete build from the queue."""
     buffer.write([(_build_prefix(database, index), Entry(mvcc.DELETED, None))])
 
 

@@ -1,14 +1,16 @@
-"""Which entries does a version of a document have in an index? (schema.md, section 3)
+"""Computation of the index entries of a document version.
 
-Every combination of its terms and values, distinct, except those in which every term is null;
-`mva` gives one combination an element. An index without terms holds every document.
+A document has one entry for each distinct combination of its terms and values, except for
+combinations in which every term is null. A multi-value (`mva`) path contributes each element of its
+array. An index without terms contains every document.
 
-A TransactionTime among terms or values has no place before the time is known: such an entry
-stands at a provisional place (the snapshot's time) for the query that makes it, and carries
-what it takes to compute its real key when the time is issued (`DeferredKey`).
+The key of an entry that contains a `TransactionTime` is unknown until the transaction has a
+timestamp. The writing query sees the entry at a provisional key, based on its snapshot time. A
+`DeferredKey` holds the data needed to compute the final key.
 
-Trap: computed fields may be terms. The `Compute` callback is pure and gives None on failure. It
-gets the snapshot's time, in microseconds, for a version that has none before its commit.
+Note: an index can cover computed fields. The `Compute` callback must be pure and returns None if
+the field fails to evaluate. It receives the snapshot time in microseconds, which stands in for the
+timestamp of an uncommitted version.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,11 +30,14 @@ from faunadb.store.keyspace.mvcc import encode_version
 Compute = Callable[[CollectionDefinition, str, Document, int], Value]
 
 INDEX_KEY_BYTES_MAX = 64_000
-ENTRIES_PER_VERSION_MAX = 10_000  # combinations of one document in one index
+ENTRIES_PER_VERSION_MAX = 10_000  # Per document and index.
 
 
 class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
-    """An entry whose key contains the time of its transaction; values are encoded."""
+    """The parts of an index key that depends on the transaction's timestamp.
+
+    `terms` and `values` are encoded arrays that may contain `TransactionTime` placeholders.
+    """
 
     scope: int
     index: int
@@ -50,7 +55,7 @@ class DeferredKey(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
-    """What stands in the map for one combination; `deferred` when its prefix is provisional."""
+    """An encoded version to write. `deferred` is set if its key prefix is provisional."""
 
     raw: bytes
     deferred: DeferredKey | None
@@ -59,12 +64,12 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
 def _resolved(encoded: bytes, time: Time) -> list[Value]:
     value = resolved(decode_value(encoded), time)
     if not isinstance(value, list):
-        raise Malformed("the values of an entry are an array")
+        raise Malformed("the values of an index entry are not an array")
     return value
 
 
 class IndexContext(msgspec.Struct, frozen=True, gc=False):
-    """Where entries are computed: database, collection, computed fields, snapshot (µs)."""
+    """The database, collection, field evaluator and snapshot time for computing index entries."""
 
     scope: int
     coll: CollectionDefinition
@@ -75,7 +80,10 @@ class IndexContext(msgspec.Struct, frozen=True, gc=False):
 def compute_entries(
     context: IndexContext, index: IndexDefinition, document: Document
 ) -> dict[bytes, Entry]:
-    """Return a version's entries by prefix. Refuses keys that are too many or too long."""
+    """Return a document's entries in `index`, by key prefix.
+
+    Raises `invalid_request` if there are too many entries or one is too large.
+    """
     columns = [_column(context, path, document) for path in index.terms]
     descending = []
     for item in index.values:
@@ -134,7 +142,7 @@ def _check_size(key: bytes) -> None:
 
 
 def _column(context: IndexContext, path: Path, document: Document) -> list[Value]:
-    """Return what stands at `path`: one value, or with `mva` the elements of an array."""
+    """Return the value at `path` in a list, or the distinct elements of an `mva` array."""
     value = _value_at(context, path.parts, document)
     if path.mva and isinstance(value, list):
         return _distinct(value) or [None]

@@ -1,8 +1,9 @@
-"""What would an index have said before it was there?
+"""Historical reads of an index at a time before it was built.
 
-`at` and cursors read the past, and a migration makes indexes new. An entry is known from the
-transaction on that completed its index; for a time before, entries are computed from the
-documents of that time. That is for small collections: others are refused, never half told.
+`at` expressions and cursors read the past, but an index is complete only from the transaction that
+finished its build, and a migration can replace it. For earlier times, the entries are computed from
+the documents as they were then. This is possible only for small collections. For larger ones the
+read fails, so it never returns a partial result.
 """
 
 from collections.abc import Iterator
@@ -16,15 +17,15 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.keyspace.ports import Reader
 
-VERSIONS_MAX = 1000  # looked at between two steps of a query: under 20 ms
+VERSIONS_MAX = 1000  # The scan cannot be interrupted. This many versions take under 20 ms.
 
 
 def historical_entries(
     reader: Reader, context: IndexContext, index: IndexDefinition, start: bytes, end: bytes
 ) -> list[Version]:
-    """Return the entries in [start, end) at `context.now_us`, in order of the index.
+    """Compute the entries in [start, end) as of `context.now_us`, in index order.
 
-    Raises `invalid_request` when the collection has too many versions.
+    Raises `invalid_request` if the collection has more than `VERSIONS_MAX` versions.
     """
     first = keys.collection_prefix(context.scope, context.coll.id)
     last = keys.successor(first)
@@ -47,6 +48,6 @@ def _entries(
 def _history_unavailable(coll: CollectionDefinition, index: IndexDefinition) -> QueryError:
     return QueryError(
         "invalid_request",
-        f"The index `{index.name}` of `{coll.name}` knows nothing before {index.since_us} "
+        f"The index `{index.name}` of `{coll.name}` has no entries before {index.since_us} "
         "(microseconds since 1970), when it was built. Use `where` for an earlier time.",
     )

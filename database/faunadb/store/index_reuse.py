@@ -1,11 +1,12 @@
-"""Which indexes stand behind a collection's definition, when it changes?
+"""Reuse of existing backing indexes when a collection's definition changes.
 
-An index is kept when its entries would be the same: its shape was there before, or is there
-under the names from before a migration that only moved fields. One that was built for the
-staged schema is taken over with the migration that it was built for. All others are new.
+An index is reused if its entries would stay the same. This is the case if its shape is unchanged,
+or differs only by a migration that moves fields. An index built for the staged schema is reused if
+the migration matches the staged one. All other indexes must be built.
 
-Trap: a unique constraint protects only what its index holds. One that was complete must not be
-replaced by one that is still to be built, except in a staged schema, where nobody relies on it.
+Note: a unique constraint is enforced only for the documents in its index. A complete unique index
+must therefore not be replaced with one that is still building, except in a staged schema, which is
+not enforced yet.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,23 +26,27 @@ from faunadb.model.schema import IndexStatus, IndexValue, Path
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
 from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
 
-Backing = dict[str, Any]  # an item of $backing
+Backing = dict[str, Any]  # One item of a definition's `$backing` field.
 
 
 def backing_indexes(data: Fields) -> list[Backing]:
-    """Return the indexes of a collection's definition."""
+    """Return the backing indexes of a stored collection definition."""
     items = data.get(BACKING)
     return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
 
 
 def staged_definition(data: Fields) -> Fields:
-    """Return the staged definition, {} when there is none."""
+    """Return the staged definition within a stored one, or {} if there is none."""
     staged = data.get(STAGED)
     return staged if isinstance(staged, dict) else {}
 
 
 class ReusableIndexes:
-    """What a changed definition may take over from the one before."""
+    """The indexes of the definition `before` that the definition `after` can reuse.
+
+    `is_staged` is True if the migration matches the staged one. `steps` then holds the staged
+    steps, whose default values were used to build the staged indexes.
+    """
 
     def __init__(self, before: Fields, after: Fields, steps: Sequence[Step]) -> None:
         staged = staged_definition(before)
@@ -55,7 +60,7 @@ class ReusableIndexes:
         self._computed = computed if isinstance(computed, dict) else {}
 
     def find(self, shape: Shape) -> Backing | None:
-        """Return the index that has all entries of `shape`."""
+        """Return an existing index with the same entries as `shape`, or None."""
         found = self._staged.get(shape.key)
         if found is None:
             key = self._former_key(shape) if self.steps else shape.key
@@ -65,9 +70,10 @@ class ReusableIndexes:
     def check_unique_constraints(
         self, new_shapes: Sequence[Shape], backing: Mapping[bytes, Backing]
     ) -> None:
-        """Refuse a migration that leaves a unique constraint to an index that is still to be built.
+        """Raise `invalid_schema` if a migration replaces a complete unique index with an unbuilt
+        one.
 
-        `backing` are the indexes of the new definition by the keys of the shapes that it wants.
+        `backing` maps the key of each of `new_shapes` to its index.
         """
         numbers = {item["id"] for item in backing.values()}
         lost = any(
@@ -83,12 +89,12 @@ class ReusableIndexes:
                 raise QueryError(
                     "invalid_schema",
                     f"The unique constraint on [{paths}] covers fields that the migrations "
-                    "change, and its index has to be built before. Push this schema with "
+                    "change, and its index must be rebuilt first. Push this schema with "
                     "`staged=true`, and commit it when it is ready.",
                 )
 
     def _former_key(self, shape: Shape) -> bytes | None:
-        """Return the shape's key before the steps, None when they may change its entries."""
+        """Return the shape's key before the migration, or None if its entries may change."""
         terms, values = [], []
         for path in shape.terms:
             former = self._former(path)
@@ -105,7 +111,7 @@ class ReusableIndexes:
     def _former(self, path: Path) -> Path | None:
         first = path.parts[0]
         if first in self._computed:
-            return None  # its value may depend on any field
+            return None  # A computed field may depend on any field.
         if first in ("id", "ts", "ttl", "coll"):
             return path
         head, parts = (path.parts[:1], path.parts[1:]) if first == "data" else ((), path.parts)
@@ -118,7 +124,7 @@ def _by_shape(items: Sequence[Backing]) -> Mapping[bytes, Backing]:
 
 
 def _pending(staged: Fields) -> tuple[Step, ...]:
-    """Return the steps that wait for the staged schema to be committed."""
+    """Return the migration steps that take effect when the staged schema is committed."""
     items = staged.get(STEPS)
     last = items[-1] if isinstance(items, list) and items else None
     if isinstance(last, dict) and not isinstance(last["before"], Time):
@@ -127,7 +133,7 @@ def _pending(staged: Fields) -> tuple[Step, ...]:
 
 
 def with_steps(before: Fields, steps: Sequence[Step]) -> list[Value]:
-    """Return `$steps` after a change; new steps count from this transaction on."""
+    """Return the `$steps` field of `before` with `steps` added, effective from this transaction."""
     known = before.get(STEPS)
     backing = known if isinstance(known, list) else []
     if not steps:

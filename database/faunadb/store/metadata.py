@@ -1,10 +1,11 @@
-"""What does a state know about itself? One record, rewritten in the transaction of its batch.
+"""The metadata record of the replicated state, rewritten with every applied batch.
 
-It is everything replicated that is not a document: how far the log was applied, who the
-members are, up to where timestamps may have been issued, who draws ids, the state hash. A
-snapshot is described by the record inside it, never by a file beside it (SAFETY 17).
+The record holds the applied log position, the Raft configuration, the timestamp ceiling, the worker
+leases and the state hash. A snapshot is described by the record inside it and never by a separate
+file (safety rule 17 in `docs/internals/safety.md`).
 
-Trap: `configuration` is bytes, because the machine does not know consensus.
+Note: `configuration` is stored as opaque bytes, because the state machine does not depend on the
+Raft package.
 """
 
 import msgspec
@@ -16,11 +17,11 @@ from faunadb.store.keyspace.ports import Reader
 
 _KEY = META + b"state"
 _FORMAT = 1
-LEASES_MAX = 512  # members that hold a worker number; half of the numbers stay free
+LEASES_MAX = 512  # Half of the worker numbers always stay free.
 
 
 class Lease(msgspec.Struct, frozen=True, array_like=True):
-    """Who draws document ids with `worker` (SAFETY 27)."""
+    """The assignment of a worker number, used in document IDs, to one process (safety rule 27)."""
 
     member: int
     process: bytes
@@ -28,10 +29,20 @@ class Lease(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
-    """One record. Pairs are (term, index); times are microseconds."""
+    """The metadata record. Entry IDs are (term, index) and times are in microseconds.
+
+    - `applied` is the last applied entry.
+    - `configuration` and `configuration_id` are the payload and ID of the last configuration entry.
+    - `last_ts` is the timestamp of the last transaction.
+    - `ceiling` is an upper bound on all timestamps that leaders may have issued.
+    - `open_for_clients` is True if client writes are enabled.
+    - `state_hash` is the hash of all other key-value pairs.
+    - `leases` are the assigned worker numbers, and `next_worker` is the next one to try.
+    - `feature_level` is the level that all members support.
+    """
 
     applied: tuple[int, int] = (0, 0)
-    configuration: bytes = b""  # payload of the last CONFIGURATION entry
+    configuration: bytes = b""
     configuration_id: tuple[int, int] = (0, 0)
     last_ts: int = 0
     ceiling: int = 0
@@ -39,40 +50,41 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     state_hash: bytes = bytes(16)
     leases: tuple[Lease, ...] = ()
     next_worker: int = 0
-    feature_level: int = 1  # that all members understand
+    feature_level: int = 1
 
     def write_snapshot_ts(self, ts: int) -> int:
-        """Return when a write that was asked for at `ts` sees this state: after all of it.
+        """Return the snapshot time for a write that was issued at `ts` and runs on this state.
 
-        Otherwise it would miss what was applied between the two, and nobody would notice: what
-        it read is compared with later writes only.
+        The snapshot must include every applied transaction. Validation checks only the entries
+        after this state, so a transaction hidden by an earlier snapshot time would go undetected.
         """
         return max(ts, self.last_ts + 1)
 
 
 def read_metadata(reader: Reader) -> StateMetadata:
-    """Return the record, an empty one for an empty state; raises `Malformed`."""
+    """Return the metadata, or the defaults for an empty state. Raises `Malformed` if corrupt."""
     raw = reader.get(_KEY)
     if raw is None:
         return StateMetadata()
     if not raw or raw[0] != _FORMAT:
-        raise Malformed("bookkeeping of an unknown format version")
+        raise Malformed("state metadata has an unknown format version")
     try:
         return msgspec.msgpack.decode(raw[1:], type=StateMetadata)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise Malformed(f"not bookkeeping: {error}") from error
+        raise Malformed(f"cannot decode state metadata: {error}") from error
 
 
 def metadata_pair(record: StateMetadata) -> tuple[bytes, bytes]:
-    """Return the pair that keeps the record."""
+    """Return the key-value pair that stores `record`."""
     return _KEY, bytes((_FORMAT,)) + msgspec.msgpack.encode(record)
 
 
 def lease_worker(record: StateMetadata, member: int, process: bytes) -> tuple[StateMetadata, int]:
-    """Give (member, process) a worker number; the same one if it has one already.
+    """Assign a worker number to a process. Return the updated record and the number.
 
-    A new process of a member takes the place of the old one under a fresh number. Beyond
-    `LEASES_MAX` members the lowest member, long gone, loses its lease.
+    A process that already has a lease keeps it. A new process of a member replaces the member's old
+    lease and gets a different number. Beyond `LEASES_MAX` leases, the one with the lowest member ID
+    is dropped, on the assumption that this member left long ago.
     """
     for lease in record.leases:
         if (lease.member, lease.process) == (member, process):

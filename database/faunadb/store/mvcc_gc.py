@@ -1,11 +1,14 @@
-"""Which old versions may go? Those that no snapshot at or after the horizon can see.
+"""Garbage collection of versions that no snapshot at or after the horizon can see.
 
-Of each prefix the newest version at or before the horizon stays, unless it is a deletion or
-had expired by then; everything before it goes. A deletion goes only in the command that takes
-all that it hides, else a slice that ends there would bring the hidden back. Removal is a logged
-command with explicit keys and time, so that every replica removes the same (SAFETY 12).
+For each key prefix, the newest version at or before the horizon is kept, unless it is a deletion or
+had expired by then. All older versions are removed. A deletion is removed only by the command that
+also removes all the versions it hides, which would otherwise reappear.
 
-Trap: an index entry carries the ttl of its document, so both expire by the same rule.
+The leader plans each slice of work and replicates it as a `RemoveVersions` command with an explicit
+key range and horizon. Every replica therefore removes the same keys (safety rule 12 in
+`docs/internals/safety.md`).
+
+Note: an index entry carries the TTL of its document, so both expire by the same rule.
 """
 
 from collections.abc import Callable, Iterable
@@ -19,16 +22,18 @@ from faunadb.store.horizon import HISTORY_MIN_US, collection_horizon, system_hor
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.ports import Reader
 
-VISITED_KEYS_MAX = 1000  # keys that one command may look at: under 5 ms of apply
-VISITED_BYTES_MAX = 1024 * 1024  # or so much of large documents; it may all come from the disk
-QUERY_US_MAX = 600_000_000  # what was readable when a query began stays until it ends
-SWEEP_PAUSE_US = 60_000_000  # after each round: whoever has little memory needs it for queries
+VISITED_KEYS_MAX = 1000  # Keys per command, which takes under 5 ms to apply.
+VISITED_BYTES_MAX = 1024 * 1024  # Bytes per command, since all of them may be read from disk.
+# The longest query duration. Data that was readable when a query began is kept until it ends.
+QUERY_US_MAX = 600_000_000
+# The pause between sweeps, which leaves the page cache of a small member to queries.
+SWEEP_PAUSE_US = 60_000_000
 
-SchemaAt = Callable[[Reader, int, int], Schema]  # of a database, at a time in microseconds
+SchemaAt = Callable[[Reader, int, int], Schema]  # (reader, database, time in microseconds)
 
 
 def removed_pairs(reader: Reader, command: RemoveVersions) -> list[tuple[bytes, bytes]]:
-    """Return the pairs that the command removes; it looks at `keys_max` keys at most."""
+    """Return the key-value pairs that `command` removes, visiting at most `command.keys_max`."""
     return _scan_slice(reader, command).removable
 
 
@@ -39,7 +44,7 @@ class _SliceResult(NamedTuple):
 
 
 def _scan_slice(reader: Reader, command: RemoveVersions) -> _SliceResult:
-    """Look at a slice. A deletion goes only together with everything that it hides."""
+    """Find the removable pairs in a slice. A tombstone is removable only with all that it hides."""
     removable: list[tuple[bytes, bytes]] = []
     tombstone: tuple[bytes, bytes] | None = None
     visited, current_prefix, last_key = 0, b"", command.start
@@ -57,19 +62,16 @@ def _scan_slice(reader: Reader, command: RemoveVersions) -> _SliceResult:
         current_prefix = prefix
         if not mvcc.is_live(raw, command.horizon_us):
             tombstone = (key, raw)
-    if (
-        tombstone is not None
-        and visited < command.keys_max
-        and not command.end.startswith(current_prefix)
-    ):
+    saw_all_versions = visited < command.keys_max and not command.end.startswith(current_prefix)
+    if tombstone is not None and saw_all_versions:
         removable.append(tombstone)
     return _SliceResult(removable, visited, last_key)
 
 
 def _keys_max(reader: Reader, start: bytes, end: bytes, is_late: Callable[[], bool]) -> int:
-    """Return how many keys to look at: fewer where documents are large or the disk is slow.
+    """Return the number of keys for the next slice, fewer for large documents or a slow disk.
 
-    At least two, so that the walk goes on behind the first.
+    The result is at least 2, so that the sweep always advances.
     """
     size = 0
     for count, (_, raw) in enumerate(islice(reader.scan(start, end), VISITED_KEYS_MAX), 1):
@@ -80,7 +82,10 @@ def _keys_max(reader: Reader, start: bytes, end: bytes, is_late: Callable[[], bo
 
 
 class _GcRange(NamedTuple):
-    """Keys of one collection or index, or of a database that is gone, and what may go of them."""
+    """The keys of one collection, index or deleted database, and the horizon that applies to them.
+
+    A `horizon_us` of 0 means that nothing may be removed.
+    """
 
     start: bytes
     end: bytes
@@ -89,10 +94,10 @@ class _GcRange(NamedTuple):
 
 
 class RemovalPlanner:
-    """Walks the state round and round, a slice a call, and says what to remove (leader only).
+    """Sweeps the state one slice at a time and plans `RemoveVersions` commands on the leader.
 
-    The place is kept in memory: a new leader begins at the beginning, which costs time only. It
-    rests between two rounds.
+    The position is kept only in memory. A new leader restarts the sweep, which costs only time. The
+    planner pauses between sweeps.
     """
 
     def __init__(self, schema_at: SchemaAt) -> None:
@@ -103,9 +108,10 @@ class RemovalPlanner:
     def next(
         self, reader: Reader, now_us: int, is_late: Callable[[], bool] = lambda: False
     ) -> RemoveVersions | None:
-        """Return a command for the next slice, `None` when nothing in it may go.
+        """Advance by one slice and return its command, or None if there is nothing to remove.
 
-        The slice ends where `is_late` says so; the command names that end, for all replicas.
+        The slice ends early once `is_late` returns True. The command records the resulting key
+        count, so all replicas process the same slice.
         """
         if now_us < self._paused_until_us:
             return None
@@ -132,18 +138,21 @@ class RemovalPlanner:
         if result.visited < command.keys_max:
             self._position = gc_range.end
         else:
-            # begin again at the thing whose versions were cut apart, if that is progress
+            # Revisit the prefix whose versions were split by the slice, unless that makes no
+            # progress.
             prefix = result.last_key[: -keys.SUFFIX_BYTES]
             self._position = prefix if prefix > command.start else result.last_key
         return command if result.removable else None
 
     def _gc_range(self, reader: Reader, key: bytes, now_us: int) -> _GcRange:
         scope, number = keys.key_owner(key)
-        oldest_query_us = max(now_us - QUERY_US_MAX, 0)  # the longest query that may still read
+        # The start of the oldest query that may still be running.
+        oldest_query_us = max(now_us - QUERY_US_MAX, 0)
         oldest_readable_us = max(oldest_query_us - HISTORY_MIN_US, 0)
         deleted_us = None if scope == ROOT else deleted_at(reader, scope)
         if deleted_us is not None or key.startswith(keys.SCHEMA):
-            # all of it at once, and only when no query can be left that began before the end
+            # Remove a deleted database entirely, but only after all queries that could read it have
+            # ended.
             start = key[: keys.SCOPE_HEAD_BYTES]
             horizon = (
                 oldest_readable_us
@@ -151,11 +160,11 @@ class RemovalPlanner:
                 else 0
             )
             return _GcRange(start, keys.successor(start), horizon, everything=True)
-        # what was dropped lately is still read by queries that began before
+        # A recently dropped collection or index may still be read by older queries.
         owner = self._owner(reader, key, now_us) or self._owner(reader, key, oldest_readable_us)
         if owner is not None:
             horizon, everything = collection_horizon(owner, oldest_query_us), False
-        elif number < USER_COLLECTION_MIN:  # the index of a system collection has its number
+        elif number < USER_COLLECTION_MIN:  # A system collection and its index share one ID.
             horizon, everything = system_horizon(number, oldest_query_us), False
         else:
             horizon, everything = oldest_readable_us, True

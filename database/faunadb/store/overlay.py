@@ -1,16 +1,16 @@
-"""How does a leader see what is appended but not applied? As a layer over the applied state.
+"""The leader's in-memory overlay of writes that are appended to the log but not yet applied.
 
-The tip is one pair: a reader whose applied index A is read from inside it, and the writes of
-every entry in (A, last], committed or not (SAFETY 2). The layer may hold more than that,
-because an entry that is in both parts says the same twice; so it is pruned only below the
-oldest open view.
+The tip is the applied state at some index A plus the writes of all entries after A, committed or
+not (safety rule 2 in `docs/internals/safety.md`). A is read from the state itself. The overlay may
+also hold entries that are already applied, because both copies are identical. It is pruned only up
+to the applied index of the oldest open reader.
 
-House rules: exists only while the member leads; a new leader loads its inherited tail before
-it evaluates or issues a timestamp. Removal of history is not in it: nobody who may read misses
-what goes.
+Invariants: the overlay exists only on the leader. A new leader loads the unapplied entries that it
+inherits before it evaluates a query or issues a timestamp. `RemoveVersions` commands are not
+included, because they remove nothing that a valid snapshot can see.
 
-Trap: `ConflictWindow` forgets by bytes. Effects whose base lies below it are evaluated again, not
-validated (SAFETY 3).
+Note: `ConflictWindow` has a size limit. Effects whose base is older than the window cannot be
+validated and must be evaluated again (safety rule 3).
 """
 
 from collections import deque
@@ -34,13 +34,18 @@ from faunadb.store.keyspace.ports import Reader
 from faunadb.store.metadata import StateMetadata
 
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
-_PREFIX_OVERHEAD_BYTES = 150  # at most: the object, and its share of what holds it
+_PREFIX_OVERHEAD_BYTES = 150  # An upper bound on the object and container overhead.
 
-_Pairs = dict[bytes, tuple[int, bytes | None]]  # by key: the index of its entry, and its value
+# Maps a key to (log index, value or None if deleted).
+_Pairs = dict[bytes, tuple[int, bytes | None]]
 
 
 class Overlay:
-    """The log's tail of a leader. Pairs are (term, index), times microseconds."""
+    """The unapplied tail of the leader's log. Entry IDs are (term, index).
+
+    `last`, `last_ts`, `ceiling` and `open_for_clients` are the values that the state metadata will
+    have once the whole tail is applied.
+    """
 
     def __init__(self, applied: StateMetadata) -> None:
         self.last = applied.applied
@@ -49,20 +54,20 @@ class Overlay:
         self.open_for_clients = applied.open_for_clients
         self.window = ConflictWindow(applied.applied[1])
         self._pairs: _Pairs = {}
-        self._keys: SortedList[bytes] = SortedList()  # those of `_pairs`
+        self._keys: SortedList[bytes] = SortedList()  # The keys of `_pairs`, sorted.
         self._requests: dict[RequestId, Transaction] = {}
         self._entries: deque[tuple[int, Transaction]] = deque()
 
     def load(self, tail: Iterable[tuple[tuple[int, int], Payload | None]]) -> None:
-        """Take in an inherited tail; `None` stands for entries that are no payloads."""
+        """Load the unapplied entries that a new leader inherits, as in `append`."""
         for entry, payload in tail:
             self.append(entry, payload)
         self.window = ConflictWindow(self.last[1])
 
     def append(self, entry: tuple[int, int], payload: Payload | None) -> None:
-        """Take in the entry that was appended to the log; consecutive (assertion)."""
-        assert entry[1] == self.last[1] + 1, "the log has no gaps"
-        assert entry[0] >= self.last[0], "terms never fall"
+        """Add the next log entry. `payload` is None unless it is a DATA entry."""
+        assert entry[1] == self.last[1] + 1, "entries must be consecutive"
+        assert entry[0] >= self.last[0], "the term must not decrease"
         self.last = entry
         match payload:
             case Transaction():
@@ -75,7 +80,7 @@ class Overlay:
                 self.open_for_clients = False
 
     def _append_transaction(self, index: int, transaction: Transaction) -> None:
-        assert transaction.ts > self.last_ts, "the order of the log is the order of timestamps"
+        assert transaction.ts > self.last_ts, "timestamps must increase in log order"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
         pairs, prefixes = self._pairs, []
@@ -83,16 +88,16 @@ class Overlay:
             if key not in pairs:
                 self._keys.add(key)
             pairs[key] = index, raw
-            if raw is not None:  # removals of old versions change nothing that is seen
+            if raw is not None:  # Removing an old version cannot cause a conflict.
                 prefixes.append(key[:-SUFFIX_BYTES])
         if transaction.request is not None:
-            assert transaction.request not in self._requests, "a request is appended once"
+            assert transaction.request not in self._requests, "a request must be appended once"
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
         self.window.record(index, prefixes)
 
     def prune(self, through: int) -> None:
-        """Forget entries up to index `through`: every open view's state has applied them."""
+        """Drop the entries up to index `through`, which every open reader must already contain."""
         pairs, entries, removed = self._pairs, self._entries, []
         while entries and entries[0][0] <= through:
             index, transaction = entries.popleft()
@@ -103,7 +108,7 @@ class Overlay:
                     removed.append(key)
             if transaction.request is not None:
                 del self._requests[transaction.request]
-        if len(pairs) < 4 * len(removed):  # to sort a key again costs a fraction of removing one
+        if len(pairs) < 4 * len(removed):  # Re-sorting a key is much cheaper than removing one.
             self._keys.clear()
             self._keys.update(pairs)
         else:
@@ -111,21 +116,23 @@ class Overlay:
                 self._keys.remove(key)
 
     def over(self, reader: Reader) -> "TipReader":
-        """Return a reader of the tip; a scan of it is valid until the next `append` or `prune`."""
+        """Return a reader of the tip. Its scans are valid until the next `append` or `prune`."""
         return TipReader(reader, self._pairs, self._keys)
 
     def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
-        """Return how a request was answered, in the tail or in the state (SAFETY 5)."""
+        """Return the outcome of a request from the overlay or the state, or None (safety rule
+        5).
+        """
         found = self._requests.get(request)
         return idempotency_record(found) if found is not None else find_request(reader, request)
 
     def __len__(self) -> int:
-        """Return how many transactions it holds."""
+        """Return the number of transactions in the overlay."""
         return len(self._entries)
 
 
 class TipReader:
-    """A `Reader` of the applied state and the tail on top."""
+    """A `Reader` that merges the applied state with the overlay."""
 
     def __init__(self, base: Reader, pairs: _Pairs, keys: "SortedList[bytes]") -> None:
         self._base, self._pairs, self._keys = base, pairs, keys
@@ -176,17 +183,17 @@ class TipReader:
 
 
 class ConflictWindow:
-    """What was written lately, by prefix: covers the entries in (`start`, last]."""
+    """The key prefixes written by the log entries after index `start`, for validating read sets."""
 
     def __init__(self, start: int, bytes_max: int = WINDOW_BYTES_MAX) -> None:
         self.start = start
         self._bytes_max = bytes_max
         self._bytes = 0
-        # Tuples of bytes: the collector looks at them once, and at lists each time.
+        # Python's garbage collector stops tracking a tuple of bytes, but would rescan a list.
         self._entries: deque[tuple[int, tuple[bytes, ...], int]] = deque()
 
     def record(self, index: int, prefixes: Sequence[bytes]) -> None:
-        """Remember what the entry at `index` wrote; forget the oldest beyond the limit."""
+        """Record the writes of the entry at `index`, evicting the oldest beyond the size limit."""
         size = sum(map(len, prefixes)) + _PREFIX_OVERHEAD_BYTES * len(prefixes)
         if size:
             self._entries.append((index, tuple(prefixes), size))
@@ -196,11 +203,11 @@ class ConflictWindow:
             self._bytes -= size
 
     def covers(self, base: int) -> bool:
-        """Return whether effects computed at index `base` can be validated here."""
+        """Return True if the window is old enough to validate effects computed at index `base`."""
         return base >= self.start
 
     def conflicts(self, reads: ReadSet, base: int) -> bool:
-        """Return whether anything read at `base` was written since; needs `covers(base)`."""
+        """Return True if an entry after `base` wrote to the read set. Requires `covers(base)`."""
         assert self.covers(base)
         later = takewhile(lambda entry: entry[0] > base, reversed(self._entries))
         return conflicts(reads, chain.from_iterable(entry[1] for entry in later))

@@ -1,18 +1,19 @@
-"""What do a database's definition documents say? `Schema`, built once per schema version.
+"""Loading of a database's `Schema` from its definition documents, cached per schema version.
 
-A definition is a document of a system collection (its fields: schema.md, section 2). The store
-adds fields of its own to those of collections, which readers never see (`visible`):
+A definition is a document in a system collection. The store adds internal fields to collection
+definitions, which `visible` hides from queries:
 
-    $backing   [{id, shape, status, collation, since}]   the indexes that exist, one per shape
-    $floor     µs: history before it is gone, whatever `history_days` says now
-    $steps     [{before, steps}]   how versions from before a time are read (`migration`)
-    $staged    the fields of the staged definition, with a $backing and $steps of its own
+    $backing   [{id, shape, status, collation, since}]: the physical indexes, one per shape
+    $floor     the time in microseconds before which history is gone, despite `history_days`
+    $steps     [{before, steps}]: the migrations for versions older than `before`
+    $staged    the fields of the staged definition, with its own $backing and $steps
 
-An index's shape is what decides its entries: terms, values, and the bodies of the computed
-fields that they begin with. Definitions of one shape share one backing index.
+The shape of an index is everything that determines its entries: its terms, its values and the
+bodies of the computed fields that they use. Index definitions with the same shape share one backing
+index.
 
-Trap: a cached schema may come from an entry that is not committed. Clear the cache when the
-member stops leading, because another leader may issue that version again.
+Note: a cached schema may come from an uncommitted entry. Clear the cache when the member loses
+leadership, because another leader may reuse the version for a different schema.
 """
 
 from collections.abc import Iterator, Mapping
@@ -44,22 +45,22 @@ from faunadb.store.keyspace.ports import Reader
 BACKING, FLOOR, STEPS, STAGED = "$backing", "$floor", "$steps", "$staged"
 SCHEMAS_CACHED_MAX = 256
 _HIDDEN = frozenset((BACKING, FLOOR, STEPS, STAGED))
-UNCOMMITTED_US = 2**63 - 1  # the time of a migration that is only staged
+UNCOMMITTED_US = 2**63 - 1  # The timestamp of a migration that is staged or not yet committed.
 
 
 class Shape(msgspec.Struct, frozen=True):
-    """What decides an index's entries. `name` is "" for a unique constraint's own."""
+    """An index as a definition declares it. `name` is "" for the index of a unique constraint."""
 
     name: str
     terms: tuple[Path, ...]
     values: tuple[IndexValue, ...]
     queryable: bool | None
     unique: bool
-    key: bytes  # equal for equal shapes
+    key: bytes  # Equal for indexes that have the same entries.
 
 
 class SchemaCache:
-    """Schemas by (database, version); at most `SCHEMAS_CACHED_MAX`."""
+    """A cache of schemas by (database, version), cleared when it reaches `SCHEMAS_CACHED_MAX`."""
 
     def __init__(self) -> None:
         self._schemas: dict[tuple[int, int], Schema] = {}
@@ -79,18 +80,18 @@ class SchemaCache:
 
 
 def bumps_schema(coll: int) -> bool:
-    """Return whether a write to this system collection makes a new schema version."""
+    """Return True if a write to the system collection `coll` creates a new schema version."""
     return coll not in SYSTEM_INDEXED
 
 
 def schema_version(reader: Reader, scope: int, ts: int) -> int:
-    """Return the time of the last schema write at or before `ts`, 0 before any."""
+    """Return the timestamp of the last schema change at or before `ts`, or 0 if there is none."""
     marker = mvcc.newest(reader, keys.schema_prefix(scope), ts)
     return 0 if marker is None or marker.ts is None else marker.ts
 
 
 def load_schema(reader: Reader, scope: int, version: int) -> Schema:
-    """Build the schema of that version from its documents; raises `Malformed`."""
+    """Build the schema at `version` from its documents. Raises `Malformed` if one is corrupt."""
     collections: dict[int, CollectionDefinition] = {}
     functions: dict[int, FunctionDefinition] = {}
     roles: dict[str, Fields] = {}
@@ -115,7 +116,7 @@ def _documents(reader: Reader, scope: int, coll: int, version: int) -> Iterator[
 
 
 def visible(data: Fields) -> Fields:
-    """Return a definition's fields without those of the store."""
+    """Return the fields of a definition without the store's internal fields."""
     if _HIDDEN.isdisjoint(data):
         return data
     return {name: value for name, value in data.items() if name not in _HIDDEN}
@@ -133,7 +134,7 @@ def function_definition(doc_id: int, data: Fields) -> FunctionDefinition:
 
 
 def collection_definition(doc_id: int, data: Fields) -> CollectionDefinition:
-    """Return what a collection's document says, with its backing indexes as they stand."""
+    """Parse a stored collection document. Indexes without a backing index are left out."""
     backing = {bytes(item["shape"]): item for item in _items(data.get(BACKING))}
     days = data.get("history_days", 0)
     staged = data.get(STAGED)
@@ -167,7 +168,7 @@ def collection_definition(doc_id: int, data: Fields) -> CollectionDefinition:
 
 
 def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> CollectionDefinition:
-    """Return a staged definition with the indexes that exist for it alone."""
+    """Parse a staged definition, keeping only the indexes that the active one does not have."""
     numbers = {item["id"] for item in active.values()}
     found = collection_definition(doc_id, data)
     own = tuple(index for index in found.indexes if index.id not in numbers)
@@ -175,7 +176,7 @@ def _staged(doc_id: int, data: Fields, active: Mapping[bytes, Any]) -> Collectio
 
 
 def _migration_ts(value: Value) -> int:
-    """Return when steps count, in microseconds; what this query writes counts at once."""
+    """Return a migration's timestamp. An uncommitted one applies to all existing versions."""
     return value.micros if isinstance(value, Time) else UNCOMMITTED_US
 
 
@@ -196,7 +197,9 @@ def _index(shape: Shape, backing: Mapping[str, Any]) -> IndexDefinition:
 
 
 def shapes(data: Fields) -> list[Shape]:
-    """Return the indexes that a collection's document asks for, unique constraints last."""
+    """Return the indexes that a collection document declares, followed by its unique
+    constraints.
+    """
     computed = {item.name: item.body for item in _computed_fields(data)}
     found = []
     for name, item in _entries(data.get("indexes")):
@@ -227,7 +230,7 @@ def shapes(data: Fields) -> list[Shape]:
 
 
 def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, Any]:
-    """Return the `$backing` item of an index that begins to exist."""
+    """Return the `$backing` item for a new index."""
     return {
         "id": index_id,
         "shape": shape.key,
@@ -238,7 +241,7 @@ def new_backing(shape: Shape, index_id: int, status: IndexStatus) -> dict[str, A
 
 
 def parse_path(text: str) -> tuple[str | int, ...]:
-    """Split `.a["b c"][0]`; a bare `a` is `.a`. Assumes text that was checked when written."""
+    """Split a validated field path such as `.a["b c"][0]`. The leading dot is optional."""
     parts: list[str | int] = []
     offset = 0
     while offset < len(text):
@@ -282,7 +285,7 @@ def _term(item: Any) -> Path:
 def shape_key(
     terms: tuple[Path, ...], values: tuple[IndexValue, ...], computed: Mapping[str, str]
 ) -> bytes:
-    """Return what equal shapes share; `computed` are the bodies of computed fields by name."""
+    """Return the identity of an index shape. `computed` maps computed fields to their bodies."""
     paths = (*terms, *(value.path for value in values))
     bodies: list[Value] = [computed.get(str(path.parts[0])) for path in paths if path.parts]
     shape: list[Value] = [

@@ -1,11 +1,12 @@
-"""How is a schema made ready before it counts? It is written as usual, and then put aside.
+"""Staged schemas, whose indexes are built before the schema becomes active.
 
-A staged push does all that a push does, in a query of its own. Then only this stays: beside
-the definition of each collection that there is, the one that it would have, so that its new
-indexes are built and maintained; and the entries of those that were small enough to be built
-at once. Committing is an ordinary push that finds its indexes ready.
+A staged push runs like an ordinary push in a query of its own, and most of its writes are then
+discarded. Two things remain. Each existing collection stores its future definition next to the
+active one, so that the new indexes are built and maintained. Indexes that were small enough to be
+built immediately keep their entries. Committing the staged schema is an ordinary push that finds
+its indexes ready.
 
-Trap: the staged steps have no time yet. They get that of the transaction that commits them.
+Note: staged migration steps have no timestamp. They get that of the committing transaction.
 """
 
 from faunadb.model.schema import SystemCollection
@@ -19,7 +20,7 @@ from faunadb.store.schema import FLOOR, STAGED, STEPS
 
 
 def staged_version(base: Version, written: bytes) -> bytes:
-    """Return a collection's version as it was, with what was written as its staged definition."""
+    """Return the collection definition `base` with `written` attached as its staged definition."""
     before = mvcc.decode_fields(base.raw, base.ts)
     staged = mvcc.decode_fields(written, None)
     staged.pop(FLOOR, None)
@@ -36,7 +37,7 @@ def _without_time(item: Value) -> Value:
 
 
 def discard_staged(buffer: Buffer) -> bool:
-    """Take the staged definitions from all collections; return whether there were any."""
+    """Remove the staged definitions of all collections. Return True if there were any."""
     found: list[tuple[int, Fields]] = [
         (number, data) for number, data in stored_collections(buffer) if STAGED in data
     ]

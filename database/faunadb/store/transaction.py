@@ -1,12 +1,14 @@
-"""What may a query do to the database? The language's `View`, over any reader and a buffer.
+"""The reads and document writes of one query: the store's implementation of the FQL `View`.
 
-Reads see the snapshot and, unless they are of the past (`at`), this query's own writes on top
-of it. Nothing leaves before `effects`.
+A read sees the snapshot with the query's own writes on top. A historical read (`at`) sees only
+stored versions. Writes stay in a `Buffer` and have no effect until the caller collects them with
+`effects`. Definitions are written through `QueryView.catalog`.
 
-House rules: a document that is written several times makes one version; its index entries are
-computed anew from the version before the query each time.
+Invariants: a document that is written several times gets one version. Each write recomputes its
+index changes against the version from before the query.
 
-Trap: the TransactionTime of an own version stays a placeholder until the entry is sealed.
+Note: a `TransactionTime` in a buffered version stays a placeholder until the leader assigns the
+transaction's timestamp.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -43,21 +45,24 @@ from faunadb.store.keyspace.mvcc import Version
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.keyspace.ranges import collection_range, in_order, index_range
 
-TIME_PROBE_OFFSET_US = 34_587_197_123_457  # 400 days later, at another hour, minute and second
+# About 400 days, chosen so that the hour, minute and second differ too.
+TIME_PROBE_OFFSET_US = 34_587_197_123_457
 
 
-SchemaOf = Callable[[int], Schema]  # of a database by number, in one snapshot
+SchemaOf = Callable[[int], Schema]  # Maps a database number to its schema in one snapshot.
 ComputeFactory = Callable[[Schema], Compute]
 
 
 class QueryView:
-    """One query on one snapshot; implements the language's `View`.
+    """One query's view of one database at `snapshot_ts`. All times are in microseconds.
 
-    `snapshot_ts` is in microseconds; `generate_id` takes it and gives a document id; `computer` gives
-    what evaluates the computed fields of a schema for indexes. `schema_of` is needed to leave the
-    database; `ancestors` are the definitions that lead to it, from the top down, and `buffer` goes on
-    from what was read on the way. `complete_through_us` says up to when the reader knows every
-    transaction, if not up to the snapshot: what is read of a later time can still change.
+    - `generate_id` returns a new document ID for a timestamp.
+    - `computer` returns the evaluator of indexed computed fields for a schema.
+    - `schema_of` is required to access other databases.
+    - `complete_through_us` is the time up to which `reader` contains every transaction. It defaults
+      to `snapshot_ts`. Data at a later time can still change.
+    - `ancestors` are the `Database` documents on the path to this database, from the top down.
+    - `buffer` carries over the reads that were made while resolving that path.
     """
 
     def __init__(
@@ -83,7 +88,7 @@ class QueryView:
         self._generate_id = generate_id
         self._computer = computer
         self._written: dict[bytes, WrittenDocument] = {}
-        self.bytes_read = 0  # of the documents and entries that the query was given
+        self.bytes_read = 0  # The size of the documents and index entries returned so far.
 
     @property
     def snapshot_ts(self) -> int:
@@ -97,14 +102,14 @@ class QueryView:
     # ------------------------------------------------------------ other databases
 
     def secret(self, database: int, coll: int, doc_id: int) -> Document | None:
-        """Return a key or token of any database, whether that exists or not."""
+        """Return a key or token of any database, even of a deleted one. None if it is missing."""
         if database > NUMBER_MAX:
             return None
         found = self._buffer.visible(keys.document_prefix(database, coll, doc_id))
         return None if found is None else decode_document(found, None)
 
     def database(self, number: int) -> "QueryView | None":
-        """Return the same snapshot of a database, None when it or one above it is gone."""
+        """Return a view of another database, or None if it or an ancestor has been deleted."""
         if number == self.schema.scope:
             return self
         definitions = path_definitions(self._buffer, number)
@@ -113,16 +118,16 @@ class QueryView:
         return self._enter(number, tuple([decode_document(found, None) for found in definitions]))
 
     def child(self, name: str) -> "QueryView | None":
-        """Return the same snapshot of the database `name` right below this one."""
+        """Return a view of the direct child database `name`, or None if there is none."""
         (index,) = DATABASES.indexes
         for entry in self.scan_index(index, DATABASES.id, [name]):
             definition = self.get(DATABASES.id, entry.id)
-            assert definition is not None, "the index follows the definitions"
+            assert definition is not None, "the name index refers to a missing database"
             return self._enter(entry.id, (*self.ancestors, definition))
         return None
 
     def at(self, ts: int) -> "QueryView":
-        """Return this database as it was at `ts` microseconds, with the schema of now."""
+        """Return a view of this database at `ts` microseconds that uses the current schema."""
         return QueryView(
             self._buffer.reader,
             self.schema,
@@ -132,7 +137,7 @@ class QueryView:
         )
 
     def _enter(self, number: int, ancestors: tuple[Document, ...]) -> "QueryView":
-        assert self._schema_of is not None, "this view stays in its database"
+        assert self._schema_of is not None, "entering another database requires schema_of"
         return QueryView(
             self._buffer.reader,
             self._schema_of(number),
@@ -148,7 +153,7 @@ class QueryView:
     # ------------------------------------------------------------ reading
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
-        """Return the version in force, `None` when missing, deleted, or expired by ttl."""
+        """Return a document, or None if it is missing, deleted or expired."""
         prefix = keys.document_prefix(self.schema.scope, coll, doc_id)
         past = self._historical_ts(at, coll)
         if past is None:
@@ -167,12 +172,12 @@ class QueryView:
         return decode_document(found, self.schema.collections.get(coll))
 
     def is_empty(self, coll: int) -> bool:
-        """Return whether a collection has no version of a document, however old or deleted."""
+        """Return True if the collection has no stored version, not even a deleted or old one."""
         start = keys.collection_prefix(self.schema.scope, coll)
         return self._buffer.is_never_written(start, keys.successor(start))
 
     def was_deleted(self, coll: int, doc_id: int) -> bool:
-        """Return whether this very query deleted it."""
+        """Return True if the current query deleted the document."""
         state = self._written.get(keys.document_prefix(self.schema.scope, coll, doc_id))
         return state is not None and state.deleted
 
@@ -185,7 +190,7 @@ class QueryView:
         reverse: bool = False,
         at: int | None = None,
     ) -> Iterator[Document]:
-        """Yield a collection's documents in order of id. Bounds use `id` only."""
+        """Yield the documents of a collection in ID order. Only the `id` of a bound is used."""
         start, end = collection_range(self.schema.scope, coll, lower, upper)
         for found in self._live(start, end, reverse=reverse, past=self._historical_ts(at, coll)):
             yield self._document(found, coll)
@@ -202,9 +207,9 @@ class QueryView:
         at: int | None = None,
         charge: Callable[[], None] | None = None,
     ) -> Iterator[IndexEntry]:
-        """Yield entries with exactly these terms in index order; `reverse` runs backwards.
+        """Yield the index entries with exactly these terms, in index order or reversed.
 
-        `charge` is called for each entry that has to wait until others are read.
+        `charge` is called for each entry with a truncated key, which must be sorted in memory.
         """
         assert len(terms) == len(index.terms)
         if terms and all(term is None for term in terms):
@@ -253,14 +258,15 @@ class QueryView:
         return (version for version in found if version.live_at(past))
 
     def _record_historical_read(self, past: int, start: bytes, end: bytes) -> None:
-        if past > self._complete_through_us:  # a transaction of before may still be on its way
+        if past > self._complete_through_us:  # A transaction at or before `past` may be in flight.
             self._buffer.record_range_read(start, end)
 
     def _historical_ts(self, at: int | None, coll: int) -> int | None:
+        """Return `at` if it is a readable past time, or None for a read of the current snapshot."""
         now = self._buffer.ts
         if at is None or at == now:
             return None
-        assert at < now, "the language refuses the future"
+        assert at < now, "cannot read at a future timestamp"
         definition = self.schema.collections.get(coll)
         check_readable(
             at,
@@ -273,9 +279,10 @@ class QueryView:
     # ------------------------------------------------------------ writing documents
 
     def put(self, coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None) -> None:
-        """Write a new version with its index entries.
+        """Write a new version of a document and update its index entries.
 
-        Raises `constraint_failure` for a unique constraint, `invalid_request` beyond 8 MiB.
+        Raises `constraint_failure` if a unique constraint is violated, and `invalid_request` if the
+        document exceeds 8 MiB.
         """
         raw = encode_document(data, ttl)
         prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
@@ -296,7 +303,7 @@ class QueryView:
         state.replace(self._buffer, prefix, Entry(raw, None), entries)
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
-        """Delete a document that is there."""
+        """Delete an existing document and its index entries."""
         prefix = keys.document_prefix(self.schema.scope, coll.id, doc_id)
         state = self._begin_write(coll, prefix)
         state.deleted = True
@@ -304,11 +311,14 @@ class QueryView:
         state.replace(self._buffer, prefix, None if never_stored else Entry(mvcc.DELETED, None), {})
 
     def new_id(self) -> int:
-        """Draw a document id that grows with time and that no other worker draws."""
+        """Generate a time-ordered ID that no other process generates."""
         return self._generate_id(self._buffer.ts)
 
     def free_id(self, coll: int) -> int:
-        """Draw an id that no document of the collection has had (SAFETY 27)."""
+        """Generate an ID that no stored version in the collection uses.
+
+        See safety rule 27 in `docs/internals/safety.md`.
+        """
         while True:
             doc_id = self.new_id()
             prefix = keys.document_prefix(self.schema.scope, coll, doc_id)
@@ -346,17 +356,19 @@ class QueryView:
         if _fixed_entries(found) != _fixed_entries(compute_entries(probe, index, document)):
             raise QueryError(
                 "invalid_request",
-                f"Index {index.name} holds a computed field of the transaction's time, which is not"
-                " known yet in a query that takes this long: write fewer documents at once.",
+                f"Index {index.name} covers a computed field that depends on the transaction's "
+                "time, which is not known yet in a long-running query. Write fewer documents per "
+                "query.",
             )
         return found
 
     def _staged_entries(
         self, staged: CollectionDefinition, document: Document
     ) -> dict[bytes, Entry]:
-        """Return the entries in indexes that wait for a staged schema.
+        """Return a document's entries in the indexes that exist only in the staged schema.
 
-        What cannot be in one refuses the write until the build meets it, too, and gives it up.
+        A document that such an index cannot hold makes the write fail, unless the index build has
+        already failed.
         """
         if not staged.indexes:
             return {}
@@ -373,19 +385,19 @@ class QueryView:
         """A writer for the definitions of this database, created on each access."""
         return CatalogWriter(self, self._buffer, self._written, self._compute)
 
-    # ------------------------------------------------------------ the end
+    # ------------------------------------------------------------ results
 
     def reads(self) -> ReadSet:
-        """Return what was read so far, also by scans that are not finished."""
+        """Return the read set so far, including the consumed part of unfinished scans."""
         return self._buffer.reads()
 
     @property
     def valid_before(self) -> int | None:
-        """Return the first expiry among what was seen, in microseconds."""
+        """The earliest TTL among the versions read, in microseconds, or None if none has one."""
         return self._buffer.valid_before
 
     def effects(self, base: tuple[int, int], leader_term: int) -> Effects:
-        """Return what the query read and would write, from a view that ended at `base`."""
+        """Return the query's read set and writes. `base` is the (term, index) that it read at."""
         if self._buffer.schema_changed:
             bump_schema_version(self._buffer)
         own, writes, deferred = self._buffer.own, [], []
@@ -407,17 +419,19 @@ class QueryView:
 
 
 def _maintained_indexes(coll: CollectionDefinition) -> list[IndexDefinition]:
-    """Return the indexes that writes keep up to date: one that failed is never read."""
+    """Return the indexes that writes must update. A failed index is never read, so it is
+    skipped.
+    """
     return [index for index in coll.indexes if index.status is not IndexStatus.FAILED]
 
 
 def _fixed_entries(entries: dict[bytes, Entry]) -> dict[bytes, bytes]:
-    """Return the entries whose place waits for no time."""
+    """Return the entries whose keys do not contain a `TransactionTime` placeholder."""
     return {prefix: entry.raw for prefix, entry in entries.items() if not entry.deferred}
 
 
 def _resolve_bound(bound: Bound | None, now: Time) -> Bound | None:
-    """Put own versions where they stand in this query: at the time of its snapshot."""
+    """Replace `TransactionTime` in a bound with the snapshot time, where buffered entries sort."""
     if bound is None:
         return None
     return Bound(tuple([resolved(value, now) for value in bound.values]), bound.id, bound.exclusive)

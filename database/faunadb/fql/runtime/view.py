@@ -1,11 +1,12 @@
-"""What a running program may ask of the database and do to it: one snapshot, one query.
+"""The storage interface of the FQL runtime: one query's view of one snapshot.
 
-The store implements this (`store/transaction.py`); the language never learns how. Everything
-read is recorded by the implementation in the read set; everything written is buffered and seen
-by later reads of the same query.
+`View` reads and writes documents, and `Catalog` writes definitions. The store implements them in
+`store/transaction.py` and `store/catalog.py`, so the language does not depend on the storage
+format. The implementation records every read in the read set, and buffers writes so that later
+reads of the same query see them.
 
-Trap: `at` is a snapshot in the past, in microseconds (`at(time) expr`); `None` is this query's
-own snapshot *with* its own writes.
+Note: an `at` argument is a past timestamp in microseconds, from the FQL expression `at (time)`.
+None selects the query's own snapshot, including its buffered writes.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -64,16 +65,19 @@ class Catalog(Protocol):
 
 
 class View(Protocol):
-    """Reads at `snapshot_ts` plus this query's writes. Errors: `QueryError`, `OverBudget`."""
+    """The database at `snapshot_ts` plus the writes of the current query.
+
+    Methods may raise `QueryError` or `OverBudget`.
+    """
 
     @property
     def snapshot_ts(self) -> int:
-        """Return the snapshot in microseconds; also what `Time.now()` says."""
+        """The snapshot timestamp in microseconds, which is also the value of `Time.now()`."""
         ...
 
     @property
     def bytes_read(self) -> int:
-        """Return how many bytes of documents and entries the query was given so far."""
+        """The size of the documents and index entries returned to the query so far."""
         ...
 
     @property
@@ -81,7 +85,9 @@ class View(Protocol):
 
     @property
     def ancestors(self) -> Sequence[Document]:
-        """Return the definitions that lead to this database, its own last; none in the root."""
+        """The `Database` documents on the path to this database, its own last. Empty in the
+        root.
+        """
         ...
 
     @property
@@ -90,23 +96,23 @@ class View(Protocol):
         ...
 
     def secret(self, database: int, coll: int, doc_id: int) -> Document | None:
-        """Return a key or token of any database, whether that exists or not."""
+        """Return a key or token of any database, even of a deleted one. None if it is missing."""
         ...
 
     def database(self, number: int) -> Self | None:
-        """Return the same snapshot of a database, None when it or one above it is gone."""
+        """Return a view of another database, or None if it or an ancestor has been deleted."""
         ...
 
     def child(self, name: str) -> Self | None:
-        """Return the same snapshot of the database `name` right below this one."""
+        """Return a view of the direct child database `name`, or None if there is none."""
         ...
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
-        """Return the version in force, `None` when missing, deleted, or expired by ttl."""
+        """Return a document, or None if it is missing, deleted or expired."""
         ...
 
     def was_deleted(self, coll: int, doc_id: int) -> bool:
-        """Return whether this very query deleted it (the cause of a missing document)."""
+        """Return True if the current query deleted the document."""
         ...
 
     def scan(
@@ -118,7 +124,7 @@ class View(Protocol):
         reverse: bool = False,
         at: int | None = None,
     ) -> Iterator[Document]:
-        """Yield a collection's documents in order of id. Bounds use `id` only."""
+        """Yield the documents of a collection in ID order. Only the `id` of a bound is used."""
         ...
 
     def scan_index(
@@ -133,29 +139,32 @@ class View(Protocol):
         at: int | None = None,
         charge: Callable[[], None] | None = None,
     ) -> Iterator[IndexEntry]:
-        """Yield entries with exactly these terms in index order; `reverse` runs backwards.
+        """Yield the index entries with exactly these terms, in index order or reversed.
 
-        `lower` and `upper` are in index direction also when reversed. `charge` is called for each
-        entry that has to wait until others are read.
+        `lower` and `upper` refer to index order even if `reverse` is set. `charge` is called for
+        each entry that must be sorted in memory, so that the caller can account for the work.
         """
         ...
 
     def put(self, coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None) -> None:
-        """Write a new version. Maintains indexes; raises `constraint_failure` when a unique
-        constraint of `coll` is violated, `value_too_large` beyond 8 MiB.
+        """Write a new version of a document and update its index entries.
+
+        Raises `constraint_failure` if a unique constraint is violated, and `invalid_request` if the
+        document exceeds 8 MiB.
         """
         ...
 
-    def delete(self, coll: CollectionDefinition, doc_id: int) -> None: ...
+    def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
+        """Delete an existing document and its index entries."""
 
     def is_empty(self, coll: int) -> bool:
-        """Return whether a collection has no version of a document, however old or deleted."""
+        """Return True if the collection has no stored version, not even a deleted or old one."""
         ...
 
     def new_id(self) -> int:
-        """Draw a number that grows with time and that no other worker draws (FQL.md §1)."""
+        """Generate a time-ordered ID that no other process generates."""
         ...
 
     def free_id(self, coll: int) -> int:
-        """Draw an id that no document of the collection has had."""
+        """Generate an ID that no stored version in the collection uses."""
         ...

@@ -1,18 +1,19 @@
-"""In which order do strings stand in an index? By the Unicode Collation Algorithm.
+"""String collation for index keys, following the Unicode Collation Algorithm.
 
-The weights are those of the default table (DUCET 10.0.0, variable elements not ignored), which
-is nearly what ICU calls its root locale. A key has three levels and a tie-breaker:
+The weights come from the default table (DUCET 10.0.0, with variable elements not ignored), which is
+close to ICU's root locale. A sort key has three levels and a tie-breaker:
 
     primary weights (2 bytes each) 01  secondary (2) 01  tertiary (1) 01  tie 01
 
-Common weights at the end of a level are left out; every weight byte is above 01, so that a
-shorter level stands first and no key is the beginning of another. The tie is empty for
-printable ASCII, whose weights say everything, else the string itself.
+Common weights at the end of a level are omitted. Every weight starts with a byte above 01, so a
+shorter level sorts first and no key is a prefix of another. The tie-breaker is the string itself.
+It is empty for printable ASCII, whose weights are unambiguous.
 
-House rules: only the first `COLLATED_CHARS_MAX` characters have weights, because an index key
-has no room for more; the collator costs quadratic time on long strings.
-Trap: the bytes are stored. Another table is another `COLLATION_VERSION` and a new build of
-every index (SAFETY 13).
+Invariants: only the first `COLLATED_CHARS_MAX` characters get weights, because index keys are
+limited in size and the collator takes quadratic time on long strings.
+
+Note: sort keys are stored. Changing the table requires a new `COLLATION_VERSION` and a rebuild of
+every index (safety rule 13 in `docs/internals/safety.md`).
 """
 
 from functools import cache
@@ -24,7 +25,7 @@ COLLATION_VERSION = 1
 COLLATED_CHARS_MAX = 256
 
 _END = b"\x01"
-_SECONDARY_SHIFT = 0x0200  # common secondary 0x20 becomes two bytes above the separator
+_SECONDARY_SHIFT = 0x0200  # Keeps both bytes of the common weight 0x20 above the separator.
 _COMMON_SECONDARY, _COMMON_TERTIARY = b"\x02\x20", b"\x02"
 _IGNORED = [chr(code) for code in (*range(9), *range(14, 32), 127)]
 
@@ -37,7 +38,7 @@ class _Collator(Protocol):
 
 @cache
 def _collator() -> _Collator:
-    """Load the table (0.1 s, 10 MB) when the first string needs it."""
+    """Load the collation table on first use, which takes 0.1 s and 10 MB."""
     collator: _Collator = Collator_10_0_0()
     return collator
 
@@ -53,7 +54,7 @@ def _ascii_tables() -> tuple[dict[int, str], dict[int, str]]:
 
 
 def string_key(text: str) -> bytes:
-    """Return bytes that order strings; equal only for equal strings (of <= 256 characters)."""
+    """Return the sort key of `text`. Different strings have different keys."""
     if len(text) > COLLATED_CHARS_MAX:
         return _levels(text[:COLLATED_CHARS_MAX]) + escaped(text.encode("utf-8", "surrogatepass"))
     if text.isascii() and (text.isprintable() or not any(char in text for char in _IGNORED)):
@@ -86,10 +87,12 @@ def _levels(text: str) -> bytes:
 
 
 def escaped(raw: bytes) -> bytes:
-    """Return `raw` in order-preserving form: bytes up to 02 get a 02 before them, 01 ends."""
+    """Escape and terminate `raw`, preserving order: bytes up to 02 get a 02 prefix, and 01
+    ends it.
+    """
     if raw.translate(None, b"\x00\x01\x02") != raw:
         raw = b"".join(
-            bytes((2, byte)) if byte <= 2 else bytes((byte,))  # one byte a step: rare
+            bytes((2, byte)) if byte <= 2 else bytes((byte,))  # Slow, but rarely needed.
             for byte in raw
         )
     return raw + _END

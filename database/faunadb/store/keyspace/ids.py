@@ -1,32 +1,35 @@
-"""How is a document named that nobody named? By time, a sequence, and who drew it.
+"""Generation of time-ordered document IDs.
 
     43 bits milliseconds since 1336258850000 | 10 bits sequence | 10 bits worker
 
-Ids of one source grow strictly; those of different workers differ (FQL.md, section 1). The
-processes of one member share its worker number: each draws every fourth number of the sequence.
+The IDs of one generator strictly increase, and different worker numbers never produce the same ID.
+The processes of one member share its worker number, and each uses every fourth sequence number.
 
-Trap: a restarted worker may meet an id of its former life. Whoever creates a document looks
-whether it exists and draws again (SAFETY 27).
+Note: a restarted process may generate an ID that its predecessor already used. The caller must
+check that no document has the ID, and generate another if one does (safety rule 27 in
+`docs/internals/safety.md`).
 """
 
 EPOCH_MS = 1_336_258_850_000
 WORKERS_MAX = 1024
 _SEQUENCES = 1024
-SHARES = 4  # the event loop has 0, its worker processes the others
+SHARES = 4  # Share 0 belongs to the main process, and the others to its worker processes.
 _MS_MAX = 2**43 - 1
 
 
 class IdSource:
-    """Draws ids for one leased worker number, in the process that has `share` of it."""
+    """An ID generator for one process, given the leased `worker` number and the process's
+    `share`.
+    """
 
     def __init__(self, worker: int, share: int = 0) -> None:
         assert 0 <= worker < WORKERS_MAX
         assert 0 <= share < SHARES
         self._worker, self._share = worker, share
-        self._last = share - SHARES  # milliseconds and sequence together
+        self._last = share - SHARES  # The combined millisecond and sequence bits.
 
     def generate(self, now_us: int) -> int:
-        """Return the next id at `now_us`; runs ahead of the clock beyond 256 a millisecond."""
+        """Return the next ID. Above 256 IDs per millisecond, IDs run ahead of `now_us`."""
         milliseconds = max(now_us // 1000 - EPOCH_MS, 0)
         assert milliseconds <= _MS_MAX
         self._last = max(self._last + SHARES, milliseconds * _SEQUENCES + self._share)

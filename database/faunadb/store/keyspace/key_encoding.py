@@ -1,16 +1,18 @@
-"""What bytes make a value stand at its place in an index? (schema.md, "Order")
+"""Order-preserving encoding of values for index keys.
 
     numbers by value < bytes < strings < arrays < objects < references < times < dates
     < UUIDs < false < true < null
 
-Numbers compare by value across Int, Long and Double; -0.0 stands just before 0, NaN behind
-everything else that is a number. Arrays compare element by element, objects key by key (keys
-in order of their bytes), strings by collation. `desc` inverts every byte of one value.
+Numbers compare by value across Int, Long and Double. -0.0 sorts just before 0, and NaN after all
+other numbers. Arrays compare element by element, objects field by field in byte order of the names,
+and strings by collation. Descending order inverts every byte of a value's key.
 
-House rules: no key of a value is the beginning of another value's key, so that keys may be
-joined; every first byte is above 01, which ends arrays and objects.
-Trap: these keys decide positions only. 1 and 1.0 have the same one; what a value *is* stands
-in the entry's value part, and terms are compared by `keys.encoded_terms`.
+Invariants: no key is a prefix of another, so keys can be concatenated. Every key starts with a byte
+above 01, the terminator of arrays and objects.
+
+Note: these keys determine only the order and cannot be decoded. For example, 1 and 1.0 have the
+same key. The actual values are stored in the entry's payload, and terms are compared with
+`keys.encoded_terms`.
 """
 
 import struct
@@ -36,28 +38,28 @@ _INVERT = bytes(255 - byte for byte in range(256))
 
 
 def order_key(value: Value, *, descending: bool = False) -> bytes:
-    """Return the bytes that place `value`; refuses (assertion) a TransactionTime."""
+    """Return the sort key of `value`, which must not contain a `TransactionTime`."""
     encode = _ENCODERS.get(type(value))
-    assert encode is not None, f"{type(value).__name__} has no place before its time is known"
+    assert encode is not None, f"{type(value).__name__} has no sort key; resolve it first"
     key = encode(value)
     return key.translate(_INVERT) if descending else key
 
 
 def order_keys(values: Iterable[Value], descending: Iterable[bool]) -> bytes:
-    """Return the joined bytes of a tuple of values, each in its own direction."""
+    """Return the concatenated sort keys of `values`, each in its own direction."""
     return b"".join(
         [order_key(value, descending=down) for value, down in zip(values, descending, strict=False)]
     )
 
 
 def array_prefix(value: list[Value], *, descending: bool) -> bytes:
-    """Return what begins the key of every array that begins with `value`."""
+    """Return the common key prefix of all arrays that start with the elements of `value`."""
     key = _array(value)[:-1]
     return key.translate(_INVERT) if descending else key
 
 
 def has_transaction_time(value: Value) -> bool:
-    """Return whether a TransactionTime is anywhere in it."""
+    """Return True if `value` contains a `TransactionTime` at any depth."""
     if isinstance(value, dict):
         return any(map(has_transaction_time, value.values()))
     if isinstance(value, list):
@@ -66,7 +68,7 @@ def has_transaction_time(value: Value) -> bool:
 
 
 def nesting_depth(value: Value) -> int:
-    """Return how deep arrays and objects are nested, 0 for a scalar."""
+    """Return the nesting depth of arrays and objects, which is 0 for a scalar."""
     if not isinstance(value, _NESTING):
         return 0
     deepest = 0
@@ -83,12 +85,12 @@ def _double_bits(value: float) -> bytes:
 
 def _integer(value: int) -> bytes:
     near = float(value)
-    # A double is at most 512 away from the 64-bit number that it stands for.
+    # The nearest double is within 512 of a 64-bit integer, so the difference fits in two bytes.
     return _NUMBER + _double_bits(near) + _REST.pack(_REST_ZERO + value - int(near))
 
 
 def _float(value: float) -> bytes:
-    if value != value:  # noqa: PLR0124 - NaN, the only value unlike itself
+    if value != value:  # noqa: PLR0124 - true only for NaN
         return _NAN
     return _NUMBER + _double_bits(value) + _REST.pack(_REST_ZERO)
 
@@ -100,7 +102,7 @@ def _array(value: list[Value]) -> bytes:
 def _object(value: dict[str, Value]) -> bytes:
     parts = [_OBJECT]
     for name in sorted(value, key=lambda name: name.encode("utf-8", "surrogatepass")):
-        # 03 before each name: a name may begin with any byte, the end is 01
+        # Prefix each name with 03, so that it cannot be confused with the terminator 01.
         parts.append(b"\x03" + escaped(name.encode("utf-8", "surrogatepass")))
         parts.append(order_key(value[name]))
     parts.append(END)
@@ -120,7 +122,8 @@ _ENCODERS: dict[type, Callable[[Any], bytes]] = {
     str: lambda value: _STRING + string_key(value),
     list: _array,
     dict: _object,
-    Ref: lambda value: _REF + _REF_KEY.pack(value.coll, value.id & _ALL),  # -1 is of no document
+    # The mask handles the ID -1, which refers to no document.
+    Ref: lambda value: _REF + _REF_KEY.pack(value.coll, value.id & _ALL),
     Time: _time,
     Date: lambda value: _DATE + _BITS.pack(value.days + _SIGN),
     Uuid: lambda value: _UUID + value.raw,

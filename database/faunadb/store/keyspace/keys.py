@@ -1,22 +1,23 @@
-"""Where does everything lie? The layout of keys, in an order that scans can use.
+"""The layout of keys in the ordered key-value store.
 
-    m name                                              bookkeeping of the machine
-    r birth time (u64) nonce (16)                       requests, oldest first
-    s scope  ~ts                                        the schema changed at ts
-    d scope coll  doc id (u64)  ~ts                     a version of a document
-    i scope index [terms (16)] values  doc id (u64) ~ts an entry of an index
+    m name                                               state metadata
+    r creation time (u64) nonce (16)                     idempotency records, oldest first
+    s scope  ~ts                                         a schema change at ts
+    d scope coll  doc id (u64)  ~ts                      a version of a document
+    i scope index [terms (16)] values  doc id (u64) ~ts  a version of an index entry
 
-Numbers are big endian; scope, coll and index have four bytes. `~ts` is the complement of the
-transaction time, so the newest version of a thing comes first. What stands before `~ts` is
-the *prefix*: the name of the thing, which read sets and conflicts are about.
+Numbers are big endian. `scope` (the database number), `coll` and `index` take four bytes each.
+`~ts` is the complement of the transaction's timestamp, so the newest version sorts first. The part
+of a key before `~ts` is its prefix. It identifies the document or index entry in read sets and
+conflict detection.
 
-`terms` is a 128-bit BLAKE2b of the terms by value and type: exact matches need no order.
-`values` are `order.order_keys`. Keys have at most 511 bytes (LMDB), so values that need more
-than `VALUES_PREFIX_BYTES` are cut there and followed by a hash of all of them: entries stay
-in order up to the cut, equal ones stay equal, unequal ones stay apart. The values themselves
-stand in full in the value part.
+`terms` is a 128-bit BLAKE2b hash of the terms, which are matched exactly and need no order.
+`values` are sort keys from `key_encoding.order_keys`. LMDB limits a key to 511 bytes, so sort keys
+longer than `VALUES_PREFIX_BYTES` are truncated and followed by a hash of the full values. Such
+entries remain distinct but are ordered only up to the truncation point. The entry's payload always
+holds the full values.
 
-Trap: no prefix is the beginning of another, hence `after(prefix)` may use FF bytes.
+Note: `after` relies on the fact that no prefix is the beginning of another prefix.
 """
 
 import hashlib
@@ -32,10 +33,10 @@ SUFFIX_BYTES = 8
 ID_BYTES = 8
 HASH_BYTES = 16
 TS_MAX = 2**64 - 1
-SCOPE_HEAD_BYTES = 5  # space, scope
-HEAD_BYTES = 9  # space, scope, collection or index
-TERMS_HEAD_BYTES = 25  # head and hash of the terms
-# 511 less head 9, terms 16, hash 16, doc id 8, ts 8
+SCOPE_HEAD_BYTES = 5  # Key type and scope.
+HEAD_BYTES = 9  # Key type, scope, and collection or index.
+TERMS_HEAD_BYTES = 25  # The head plus the hash of the terms.
+# The key limit minus the head, the terms hash, the values hash, the document ID and the timestamp.
 VALUES_PREFIX_BYTES = KEY_BYTES_MAX - HEAD_BYTES - HASH_BYTES - HASH_BYTES - ID_BYTES - SUFFIX_BYTES
 
 META = b"m"
@@ -51,12 +52,12 @@ _AFTER = b"\xff" * (SUFFIX_BYTES + 1)
 
 
 def suffix(ts: int) -> bytes:
-    """Return `~ts`: later transactions come first."""
+    """Return the key suffix `~ts`, which sorts later transactions first."""
     return _U64.pack(TS_MAX - ts)
 
 
 def key_ts(key: bytes) -> int:
-    """Return the transaction time in a versioned key."""
+    """Return the transaction timestamp of a versioned key, in microseconds."""
     return TS_MAX - int.from_bytes(key[-SUFFIX_BYTES:], "big")
 
 
@@ -73,7 +74,7 @@ def document_prefix(scope: int, coll: int, doc_id: int) -> bytes:
 
 
 def parse_document_prefix(prefix: bytes) -> tuple[int, int, int]:
-    """Return (scope, coll, doc id) of a document's prefix."""
+    """Return the (scope, collection ID, document ID) in a document's prefix."""
     _, scope, coll, doc_id = _DOC.unpack(prefix)
     return scope, coll, doc_id
 
@@ -83,29 +84,32 @@ def index_prefix(scope: int, index: int) -> bytes:
 
 
 def key_owner(key: bytes) -> tuple[int, int]:
-    """Return (scope, number of the collection or index) of a `d` or `i` key."""
+    """Return the (scope, collection or index ID) of a document or index key."""
     _, scope, number = _COLL.unpack_from(key)
     return scope, number
 
 
 def terms_prefix(scope: int, index: int, terms: Sequence[Value]) -> bytes:
-    """Return what all entries with exactly these terms begin with."""
+    """Return the common prefix of all index entries with exactly these terms."""
     if not terms:
         return index_prefix(scope, index)
     return hashed_prefix(scope, index, encoded_terms(terms))
 
 
 def encoded_terms(terms: Sequence[Value]) -> bytes:
-    """Return terms by value and type: 1, 1.0 and "1" differ, the order of keys does not."""
+    """Encode terms canonically: 1, 1.0 and "1" differ, but the order of object fields is
+    ignored.
+    """
     return encode_value(list(map(canonical, terms)))
 
 
 def hashed_prefix(scope: int, index: int, encoded: bytes) -> bytes:
+    """Return the `terms_prefix` for the result of `encoded_terms`."""
     return _COLL.pack(b"i", scope, index) + digest(encoded)
 
 
 def canonical(value: Value) -> Value:
-    """Return `value` with the keys of its objects sorted."""
+    """Return `value` with the fields of all its objects sorted by name."""
     if isinstance(value, dict):
         return {key: canonical(value[key]) for key in sorted(value)}
     if isinstance(value, list):
@@ -114,7 +118,7 @@ def canonical(value: Value) -> Value:
 
 
 def values_key(values: Sequence[Value], descending: Sequence[bool]) -> bytes:
-    """Return the position of the values, cut and hashed when it is too long."""
+    """Return the sort key of `values`, truncated and hashed if it is too long."""
     key = order_keys(values, descending)
     if len(key) <= VALUES_PREFIX_BYTES:
         return key
@@ -123,7 +127,7 @@ def values_key(values: Sequence[Value], descending: Sequence[bool]) -> bytes:
 
 
 def entry_prefix(head: bytes, position: bytes, doc_id: int) -> bytes:
-    """Return the prefix of an entry: `head` of its terms, position of its values, document."""
+    """Return an index entry's prefix from its `terms_prefix`, `values_key` and document ID."""
     return head + position + _U64.pack(doc_id)
 
 
@@ -132,19 +136,19 @@ def entry_doc_id(prefix: bytes) -> int:
 
 
 def after(prefix: bytes) -> bytes:
-    """Return a key behind every version of `prefix` and before everything that follows."""
+    """Return a key after every version of `prefix` and before the next prefix."""
     return prefix + _AFTER
 
 
 def successor(start: bytes) -> bytes:
-    """Return the first key that does not begin with `start`."""
+    """Return the lowest key above all keys that begin with `start`."""
     stripped = start.rstrip(b"\xff")
-    assert stripped, "every space begins with a letter"
+    assert stripped, "a prefix of only FF bytes has no successor"
     return stripped[:-1] + bytes((stripped[-1] + 1,))
 
 
 def digest(data: bytes) -> bytes:
     """Return the 128-bit BLAKE2b of `data`."""
-    hasher = _HASHER.copy()  # half the time of making one
+    hasher = _HASHER.copy()  # Twice as fast as creating a new hasher.
     hasher.update(data)
     return hasher.digest()

@@ -1,15 +1,17 @@
-"""Which version does a snapshot see? The newest one at or before it, if that is not a deletion.
+"""Multi-version reads and the encoding of stored versions.
 
-A version's bytes are a head and MessagePack (`codec.encode_value`):
+A snapshot sees the newest version at or before its timestamp, unless that version is a deletion or
+has expired. A version is a tag byte followed by MessagePack (`codec.encode_value`):
 
     00                      deleted
     01 payload              live
     02 ttl payload          live until ttl: i64 seconds, u32 nanoseconds
 
-The payload of a document is its fields, that of an index entry its covered values. A
-TransactionTime inside is read back as the time of the version.
+The payload is the fields of a document or the covered values of an index entry. A `TransactionTime`
+in it is decoded as the timestamp of the version.
 
-Trap: a version that expired is still a version; only `Version.live_at` says what is visible.
+Note: lookups and scans also return deleted and expired versions. Use `Version.live_at` to decide
+whether a version is visible.
 """
 
 import struct
@@ -28,11 +30,11 @@ _LIVE, _LIVE_UNTIL = 1, 2
 _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
 _TTL_END = 1 + _TTL.size
-_PLACEHOLDER = b"\xc7\x00\x05"  # extension 5 without content
+_PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
 
 
 class Version(msgspec.Struct, frozen=True, order=True, gc=False):
-    """One version as it lies in the map; `ts` in microseconds, `None` before the commit."""
+    """One encoded version. `ts` is in microseconds, or None for a buffered write."""
 
     prefix: bytes
     ts: int | None
@@ -47,23 +49,23 @@ class Version(msgspec.Struct, frozen=True, order=True, gc=False):
         return decode_ttl(self.raw)
 
     def live_at(self, ts: int) -> bool:
-        """Return whether a snapshot at `ts` microseconds sees it: neither deleted nor expired."""
+        """Return True if the version is not a deletion and has not expired at `ts` microseconds."""
         return is_live(self.raw, ts)
 
 
 def decode_ttl(raw: bytes) -> Time | None:
-    """Return until when a version is visible, `None` for ever; raises `Malformed`."""
+    """Return the expiry time of a version, or None. Raises `Malformed` if it is truncated."""
     if not raw or raw[0] != _LIVE_UNTIL:
         return None
     try:
         seconds, nanos = _TTL.unpack_from(raw, 1)
     except struct.error as error:
-        raise Malformed("a version ends in its ttl") from error
+        raise Malformed("the TTL of a version is truncated") from error
     return Time(seconds * _NANOS + nanos)
 
 
 def is_live(raw: bytes, ts: int) -> bool:
-    """Return whether a version is visible to a snapshot at `ts` microseconds."""
+    """Return True if the version is not a deletion and has not expired at `ts` microseconds."""
     if raw == DELETED:
         return False
     ttl = decode_ttl(raw)
@@ -71,23 +73,28 @@ def is_live(raw: bytes, ts: int) -> bool:
 
 
 def encode_version(payload: Value, ttl: Time | None) -> bytes:
-    """Return the bytes of a live version."""
+    """Encode a live version that expires at `ttl`, or never if that is None."""
     if ttl is None:
         return b"\x01" + encode_value(payload)
     return b"\x02" + _TTL.pack(*divmod(ttl.nanos, _NANOS)) + encode_value(payload)
 
 
 def decode_payload(raw: bytes, ts: int | None) -> Value:
-    """Decode a live version, with `ts` as its time if it is known; raises `Malformed`."""
+    """Decode a live version, replacing `TransactionTime` with `ts` unless that is None.
+
+    Raises `Malformed` if the version is corrupt, and `stack_overflow` if decoding exhausts the
+    stack.
+    """
     if not raw or raw[0] not in (_LIVE, _LIVE_UNTIL):
         raise Malformed("not a live version")
     start = 1 if raw[0] == _LIVE else _TTL_END
     try:
         value = decode_value(memoryview(raw)[start:])
     except Malformed as error:
-        if isinstance(error.__cause__, RecursionError):  # the program is deep, not the bytes bad
+        # The query has used up the stack. The data itself is valid.
+        if isinstance(error.__cause__, RecursionError):
             raise QueryError(
-                "stack_overflow", "A document was read too deep in a program."
+                "stack_overflow", "The call stack is too deep to read a document."
             ) from error
         raise
     if ts is not None and _PLACEHOLDER in raw:
@@ -96,23 +103,23 @@ def decode_payload(raw: bytes, ts: int | None) -> Value:
 
 
 def decode_fields(raw: bytes, ts: int | None) -> Fields:
-    """Decode a document's fields; raises `Malformed`."""
+    """Decode the fields of a document. Raises `Malformed` if the version is corrupt."""
     value = decode_payload(raw, ts)
     if not isinstance(value, dict):
-        raise Malformed("a document is an object")
+        raise Malformed("a stored document is not an object")
     return value
 
 
 def decode_values(raw: bytes, ts: int | None) -> tuple[Value, ...]:
-    """Decode an index entry's covered values; raises `Malformed`."""
+    """Decode the covered values of an index entry. Raises `Malformed` if the version is corrupt."""
     value = decode_payload(raw, ts)
     if not isinstance(value, list):
-        raise Malformed("an index entry is an array")
+        raise Malformed("a stored index entry is not an array")
     return tuple(value)
 
 
 def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
-    """Return the version of `prefix` in force at `ts`, also if it is a deletion or expired."""
+    """Return the newest version of `prefix` at or before `ts`, even if it is deleted or expired."""
     found = reader.first(prefix + suffix(ts), after(prefix))
     return None if found is None else Version(prefix, key_ts(found[0]), found[1])
 
@@ -120,7 +127,7 @@ def newest(reader: Reader, prefix: bytes, ts: int) -> Version | None:
 def scan_newest(
     reader: Reader, start: bytes, end: bytes, ts: int, *, reverse: bool = False
 ) -> Iterator[Version]:
-    """Yield the version in force of each prefix in [start, end), deletions included."""
+    """Yield the result of `newest` for each prefix in [start, end) that has one."""
     return _backward(reader, start, end, ts) if reverse else _forward(reader, start, end, ts)
 
 

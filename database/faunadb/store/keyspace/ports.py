@@ -1,10 +1,12 @@
-"""What the store asks of whoever keeps the bytes: an ordered map with transactions.
+"""The interface of the storage engine: an ordered, transactional map from bytes to bytes.
 
-LMDB implements it in the product (`disk/lmdb_engine.py`), a map that can crash to its last sync in
-the simulator. Keys are at most `KEY_BYTES_MAX`; longer ones are hashed by `store.keys`.
+LMDB implements it in production (`disk/lmdb_engine.py`). The simulator uses an in-memory map that
+can revert to its last sync. Keys are limited to `KEY_BYTES_MAX`, and `keys.py` truncates and hashes
+longer ones.
 
-Trap: a reader pins pages. None may live longer than 1 s (SAFETY 19): slice long work, and
-open a new reader at the same snapshot timestamp.
+Note: an open reader prevents pages from being reused, so none may stay open longer than 1 s (safety
+rule 19 in `docs/internals/safety.md`). Split long work into slices, and open a new reader for each
+slice with the same snapshot timestamp.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,23 +17,23 @@ KEY_BYTES_MAX = 511  # LMDB's compiled-in limit
 
 
 class Reader(Protocol):
-    """One consistent state. `None` as `end` means to the last key."""
+    """A consistent, read-only view of the map."""
 
     def get(self, key: bytes) -> bytes | None: ...
 
     def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        """Return what `scan` would yield first: how one version of one thing is found."""
+        """Return the first key-value pair in [start, end), or None."""
         ...
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Yield pairs with start <= key < end in order of key bytes, descending if `reverse`."""
+        """Yield the pairs in [start, end) in key order, or reversed. None as `end` is unbounded."""
         ...
 
 
 class Writer(Reader, Protocol):
-    """A write transaction: sees its own writes; leaving the context normally commits."""
+    """A write transaction that sees its own writes. It commits when its context exits normally."""
 
     def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None: ...
 
@@ -39,12 +41,15 @@ class Writer(Reader, Protocol):
 
 
 class KeyValue(Protocol):
-    """One writer at a time; readers never wait for it. Commits are atomic, not durable."""
+    """A store with a single writer that never blocks readers.
+
+    Commits are atomic, but not durable until `force_sync`.
+    """
 
     def read(self) -> AbstractContextManager[Reader]: ...
 
     def write(self) -> AbstractContextManager[Writer]: ...
 
     def force_sync(self) -> None:
-        """Make everything committed durable. Raises OSError: the caller must crash."""
+        """Make all commits durable. If this raises `OSError`, the caller must crash."""
         ...

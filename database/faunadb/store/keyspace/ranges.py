@@ -1,9 +1,11 @@
-"""Which stretch of keys does a range of a set mean? (schema.md, section 3, "Range")
+"""Translation of collection and index bounds into key ranges.
 
-Both ends are inclusive, in index direction, and a prefix of the values is enough: positions
-that are missing are open. An array as the upper end of an index with one value is a prefix of
-arrays. Keys hold values up to `keys.VALUES_PREFIX_BYTES`; what differs only behind that is put in
-order when it is read.
+Bounds are in index order and are inclusive unless marked otherwise. A bound may give only the first
+few values of the index, which leaves the others unconstrained. In an index with one value, an array
+as the upper bound includes all arrays that start with its elements.
+
+Keys hold only the first `keys.VALUES_PREFIX_BYTES` of the values. Entries that differ only after
+that point are sorted when they are read.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -16,13 +18,13 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.key_encoding import array_prefix, order_keys
 from faunadb.store.keyspace.mvcc import Version
 
-_LAST = b"\xff"  # behind every position
+_LAST = b"\xff"  # Sorts after every position.
 
 
 def collection_range(
     scope: int, coll: int, lower: Bound | None, upper: Bound | None
 ) -> tuple[bytes, bytes]:
-    """Return [start, end) of a collection's documents between ids."""
+    """Return the [start, end) key range of the documents between two ID bounds."""
     lower, upper = _clamp_ids(lower, upper)
     head = keys.collection_prefix(scope, coll)
     start, end = head, keys.successor(head)
@@ -36,9 +38,9 @@ def collection_range(
 
 
 class IndexRange(NamedTuple):
-    """A range of an index: [start, end) in the store, and [first, last) by position.
+    """An index range, both as the stored keys [start, end) and as the positions [first, last).
 
-    A position is the order keys of all values, uncut, and the document's number.
+    A position is the untruncated sort key of all values, followed by the document ID.
     """
 
     start: bytes
@@ -50,7 +52,7 @@ class IndexRange(NamedTuple):
 def index_range(
     head: bytes, index: IndexDefinition, lower: Bound | None, upper: Bound | None
 ) -> IndexRange:
-    """Return the range of the entries behind `head` (index and terms)."""
+    """Return the range between two bounds within `head`, a `keys.terms_prefix`."""
     lower, upper = _clamp_ids(lower, upper)
     start, end, first, last = head, keys.successor(head), b"", _LAST
     if lower is not None and (lower.values or lower.id is not None):
@@ -72,10 +74,10 @@ def in_order(
     *,
     reverse: bool,
 ) -> Iterator[Version]:
-    """Put entries whose keys were cut where their values belong; leave out what is outside.
+    """Yield `entries`, sorting those with truncated keys and dropping those outside `bounds`.
 
-    Those that agree up to the cut stand together in the store, in the order of a hash: they are
-    all read before the first of them is told, and so is a page that begins among them.
+    Entries that are equal up to the truncation point are stored together, in hash order. The whole
+    group is read before its first entry is yielded, even for a page that starts inside it.
     """
     truncated_at = head_bytes + keys.VALUES_PREFIX_BYTES
     untruncated_bytes_max = truncated_at + keys.ID_BYTES
@@ -95,7 +97,7 @@ def in_order(
 
 
 def _clamp_ids(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, Bound | None]:
-    """Move ends below zero, where a query may put them, to the first id of a document."""
+    """Clamp negative IDs, which a query may use as bounds, to the lowest document ID."""
     if lower is not None and lower.id is not None and lower.id < 0:
         lower = Bound(lower.values, 0)
     if upper is not None and upper.id is not None and upper.id < 0:
@@ -106,8 +108,10 @@ def _clamp_ids(lower: Bound | None, upper: Bound | None) -> tuple[Bound | None, 
 def _position(
     index: IndexDefinition, bound: Bound, *, upper: bool, beyond: bool
 ) -> tuple[bytes, bytes]:
-    """Return the order keys of a bound's values, and the position at it or right `beyond` it."""
-    assert len(bound.values) <= len(index.values), "a bound has at most as many as values"
+    """Return the sort key of a bound's values, and the position at the bound or just `beyond`
+    it.
+    """
+    assert len(bound.values) <= len(index.values), "the bound has more values than the index"
     descending = [item.descending for item in index.values]
     if bound.id is not None and len(bound.values) == len(index.values):
         key = order_keys(bound.values, descending)
