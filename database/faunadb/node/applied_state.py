@@ -1,15 +1,14 @@
-"""The applied state of a member and the language over it.
+"""A member's applied state, and the evaluation of reads against it.
 
-    apply       committed entries, in one transaction of the store
-    tip         what a new leader evaluates against
-    read_at     a read-only program at a timestamp, in a worker when it is long
+`AppliedState` applies committed entries, evaluates read-only queries at a timestamp, and creates
+the tip for a new leader.
 
-What was applied lies in the log, so the store may have it later: `flush` puts what waits into it
-in one transaction. It runs before a query looks into the store, and with every tick. A client that
-writes alone does not wait for a commit of the store, and many writes share one.
+Applied entries are already durable in the log, so writing them to the store can be deferred.
+`flush` writes them in one transaction, on every tick and before a query reads the applied state. A
+write's response therefore does not wait for a store commit, and many writes share one.
 
-Trap: after a snapshot is installed the store is another one; everything that was derived from
-the old one (machine, schemas) is made anew by `reopen`.
+Note: installing a snapshot replaces the store. `reopen` must then rebuild everything derived from
+the old one, such as the state machine and the schema caches.
 """
 
 from collections.abc import Callable
@@ -57,11 +56,11 @@ from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
 HASHES_KEPT_MAX = 64
-UNFLUSHED_ENTRIES_MAX = 256  # for the store: some 5 ms of the event loop
+UNFLUSHED_ENTRIES_MAX = 256  # flushing this many blocks the event loop for about 5 ms
 
 
 class AppliedState:
-    """Implements `member.State`."""
+    """The implementation of `member.State`. `process` identifies this run of the program."""
 
     def __init__(
         self,
@@ -85,13 +84,13 @@ class AppliedState:
         self.reopen(kv)
 
     def reopen(self, kv: KeyValue) -> None:
-        """Go on with another store: a snapshot was installed."""
+        """Switch to the store `kv`, for example after a snapshot was installed."""
         self._kv = kv
         self._machine = StateMachine(kv, self.supported_feature_level)
         self._applied = Index(self._machine.record.applied[1])
         assert not self._unflushed, "flush before replacing the store"
         self._schemas = SchemaCache()
-        self._latest_schemas: dict[int, Schema] = {}  # by database, as of what is applied
+        self._latest_schemas: dict[int, Schema] = {}  # keyed by database
         self.subscriptions.state_replaced()
         self._change_cache.forget()
 
@@ -117,7 +116,7 @@ class AppliedState:
 
     @property
     def _metadata(self) -> StateMetadata:
-        """Return what the state says of itself as of `applied`."""
+        """The state's metadata as of `applied`. Reading it flushes."""
         self.flush()
         return self._machine.record
 
@@ -130,7 +129,8 @@ class AppliedState:
     def flush(self) -> None:
         if not self._unflushed:
             return
-        outcomes = self._machine.apply(self._unflushed)  # what fails here is fatal: all still waits
+        # A failure here is fatal, and leaves all the entries unflushed.
+        outcomes = self._machine.apply(self._unflushed)
         self._unflushed = []
         for outcome in outcomes:
             if isinstance(outcome, Applied):
@@ -175,20 +175,21 @@ class AppliedState:
 
     @property
     def configuration(self) -> Configuration | None:
-        """Return the applied configuration."""
+        """The applied Raft configuration, or None if none has been applied yet."""
         raw = self._metadata.configuration
         return decode_configuration(raw) if raw else None
 
     @property
     def worker_number(self) -> int:
-        """Return the leased number of this process, 0 while it draws no ids."""
+        """The worker number that this process has leased for document IDs, or 0 if it has none."""
         lease = self._lease(self._process)
         return lease.worker if lease is not None else 0
 
     def is_read_only(self, query: Query) -> bool:
         schema = self._schema_for(query.caller)
         if schema is None:
-            return True  # a wrong secret costs no compilation; `read_at` knows for certain
+            # Do not compile for an invalid secret. `read_at` makes the authoritative check.
+            return True
         if query.feed is not None:
             return True
         if query.schema is not None:
@@ -199,7 +200,7 @@ class AppliedState:
         try:
             prepared = self._engine.programs.prepare(query, schema)
         except OverBudget:
-            return False  # as for a large one
+            return False  # too long to compile here, so the leader passes it to a worker
         return isinstance(prepared, QueryResponse) or prepared.program.read_only
 
     def read_at(
@@ -222,7 +223,7 @@ class AppliedState:
             done(outcome)
 
     def read_here(self, query: Query, done: Callable[[Outcome], None]) -> None:
-        """Answer a query for events as of the last transaction that is applied here."""
+        """Serve a feed request as of the last locally applied transaction, without a read point."""
         assert query.feed is not None, "only feed requests may skip the read point"
 
         def on_outcome(outcome: Outcome | NotReadOnly) -> None:
@@ -234,7 +235,6 @@ class AppliedState:
         )
 
     def take_hashes(self) -> list[tuple[Index, bytes]]:
-        """Hand over the state hashes that were computed since the last call."""
         hashes, self._new_hashes = self._new_hashes, []
         return hashes
 
@@ -256,7 +256,7 @@ class AppliedState:
                 )
                 return self._engine.feed(query, schema_of, reader, params)
             try:
-                answer = self._answer(
+                response = self._execute_read(
                     query, self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
                 )
             except NotReadOnly as not_read_only:
@@ -264,9 +264,9 @@ class AppliedState:
             except INTERNAL_ERRORS as error:
                 self._engine.on_internal_error(error)
                 return fill_txn_time(INTERNAL_ERROR_RESPONSE, ts)
-            return fill_txn_time(answer, ts) if isinstance(answer, QueryResponse) else answer
+            return fill_txn_time(response, ts) if isinstance(response, QueryResponse) else response
 
-    def _answer(self, query: Query, root: QueryView) -> QueryResponse | NotReadOnly:
+    def _execute_read(self, query: Query, root: QueryView) -> QueryResponse | NotReadOnly:
         budget = Budget(STEPS_ON_LOOP)
         entered = self._engine.enter(query, root, budget)
         if isinstance(entered, QueryResponse):
@@ -290,12 +290,12 @@ class AppliedState:
         key_range: KeyRange,
         after: EventPosition,
         through_ts: int,
-        tick: Callable[[int], None],
+        spend: Callable[[int], None],
     ) -> tuple[list[Change], bool] | None:
-        return self._change_cache.changes(key_range, after, self.last_ts, through_ts, tick)
+        return self._change_cache.changes(key_range, after, self.last_ts, through_ts, spend)
 
     def _schema_for(self, caller: Caller) -> Schema | None:
-        """Return the schema of the database that a caller acts in; None when he is refused."""
+        """Return the schema of the caller's database, or None if the caller cannot access it."""
         if caller.claim is None and not caller.path and ROOT in self._latest_schemas:
             return self._latest_schemas[ROOT]
         self.flush()
@@ -311,7 +311,9 @@ class AppliedState:
                 return None
 
     def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
-        """Return the schema of a database at `ts`, by habit the newest that is applied."""
+        """Return a database's schema at `ts`. This is usually the latest schema, which is
+        cached.
+        """
         schema = self._latest_schemas.get(scope)
         if schema is None:
             if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
@@ -334,7 +336,7 @@ class AppliedState:
 
 
 def _never_late() -> bool:
-    """What fits into a turn of the loop takes no time."""
+    """Report no timeout. On the event loop, the step budget already limits the time."""
     return False
 
 
@@ -343,10 +345,10 @@ def _payload(entry: Entry) -> Payload | None:
 
 
 def _defer_id_to_leader(_: int) -> int:
-    """Leave it to the leader, who may draw ids: a cursor or a computed field can want one."""
+    """Reroute a read that needs a new ID, as a cursor or computed field may, to the leader."""
     raise NotReadOnly
 
 
 def _defer_id_to_worker(_: int) -> int:
-    """Leave it to a worker: an event has no leader to ask."""
+    """Move a feed request that needs a new ID to a worker, since feeds never go to the leader."""
     raise OverBudget

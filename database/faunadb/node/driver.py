@@ -1,11 +1,10 @@
-"""The asyncio driver of a member: ticks, turns, and nothing else.
+"""The asyncio driver of a `Member`, which delivers its events and timer ticks.
 
-Everything that happens to the member in one turn of the event loop is one batch: the first
-event of a turn schedules its end with `call_soon`, so a busy loop makes bigger batches and a
-single client pays no delay (RAFT.md §6).
+All events in one iteration of the event loop form a batch. The first event schedules the flush with
+`call_soon`, so batches grow under load and a single client sees no added latency.
 
-Trap: an exception of the member is a broken invariant. It ends the process: nothing that this
-member would say afterwards can be believed.
+Note: an exception from the member means that an invariant is broken. It terminates the process,
+because the member's later messages could not be trusted.
 """
 
 import asyncio
@@ -23,13 +22,13 @@ from faunadb.raft.messages import Message
 
 Arguments = TypeVarTuple("Arguments")
 
-CATCH_UP_TICKS_MAX = 5  # a loop that was blocked does not make up for all of the time it lost
+CATCH_UP_TICKS_MAX = 5  # the most ticks delivered at once after the event loop was blocked
 
 _STOPPED_MESSAGE = "This member has left the cluster. Send the query to another member."
 
 
 class MemberDriver:
-    """Carries events to `member` on the running loop; `fatal` ends the process."""
+    """Runs `member` on the current event loop. `fatal` must terminate the process."""
 
     def __init__(
         self, member: Member, clock: Clock, fatal: Callable[[BaseException], None]
@@ -39,10 +38,10 @@ class MemberDriver:
         self._loop = asyncio.get_running_loop()
         self._flush_scheduled = False
         self._stopped = False
-        self.heartbeat_s = clock.monotonic_s()  # when the loop last ticked: liveness
-        self.delays = Histogram()  # of ticks
+        self.heartbeat_s = clock.monotonic_s()  # time of the last tick, for the liveness probe
+        self.delays = Histogram()  # how late each tick was, in seconds
 
-    # ------------------------------------------------------------ events, each a callback
+    # ------------------------------------------------------------ events
 
     def submit(self, query: Query, reply: Reply) -> None:
         if self._stopped:
@@ -63,16 +62,19 @@ class MemberDriver:
         self.act(self.member.disconnected, member)
 
     def persisted(self, tokens: Sequence[Token]) -> None:
-        """The log synced these writes; the newest says it of all."""
+        """Report synced log writes. Only the last token is passed on, as it implies the others."""
         self.act(self.member.persisted, tokens[-1])
 
     def act(self, event: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
-        """Let `event` happen to the member within this turn."""
+        """Call `event` as part of the current batch. Every change to the member must use this.
+
+        Does nothing once the driver has stopped.
+        """
         if self._stopped:
             return
         try:
             event(*arguments)
-        except Exception as error:  # noqa: BLE001 - whatever it is, it is fatal
+        except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
             return
         if not self._flush_scheduled:
@@ -82,7 +84,7 @@ class MemberDriver:
     # ------------------------------------------------------------ time
 
     async def run_ticker(self) -> None:
-        """Tick every `TICK_S`; a loop that was blocked catches up by a few ticks only."""
+        """Tick the member every `TICK_S` until the driver stops."""
         due_s = self.heartbeat_s = self._clock.monotonic_s()
         while not self._stopped:
             now_s = self._clock.monotonic_s()
@@ -95,7 +97,7 @@ class MemberDriver:
             await asyncio.sleep(max(0.001, due_s + TICK_S - self._clock.monotonic_s()))
 
     def stop(self) -> None:
-        """Take no more events, and answer all who wait."""
+        """Stop accepting events, and fail all pending queries."""
         self._stopped = True
         self.member.router.close()
 
@@ -105,7 +107,7 @@ class MemberDriver:
             return
         try:
             self.member.flush_batch()
-        except Exception as error:  # noqa: BLE001 - whatever it is, it is fatal
+        except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
 
     def _crash(self, error: BaseException) -> None:

@@ -1,13 +1,14 @@
-"""The one place that does what the core decided, in the order of the fields of `Update`.
+"""Execution of the Raft core's decisions.
 
-Effects may lead to further events (an answer frees a queue, an applied entry starts a read):
-those wait in line until the present update is done to its end.
+The core is a pure state machine that returns an `Update` for each event. `EffectRunner` carries out
+the update in the order of its fields. An effect can raise further events, for example when an
+applied entry unblocks a read. Those are queued until the current update is complete.
 
-The core hears what was applied with the next event from outside, and then may have more to
-apply: a member that starts far behind stays responsive.
+The core is notified of applied entries only with the next external event, and may then return more
+entries to apply. A member that is far behind therefore catches up in steps and stays responsive.
 
-Trap: `messages_after_sync` wait for the write of their own update *and* for every earlier one;
-the log syncs in order, so one token says both.
+Note: `messages_after_sync` must wait for the log write of their own update and for every earlier
+write. The log syncs in order, so the token of the latest write covers both.
 """
 
 from collections import deque
@@ -32,14 +33,14 @@ from faunadb.raft.events import (
     Update,
 )
 
-EVENTS_WAITING_MAX = 100_000  # far more than one turn can cause; beyond it something loops
+EVENTS_WAITING_MAX = 100_000  # far more than one batch can cause, so exceeding it indicates a loop
 
 
 class EffectHandler(Protocol):
-    """What the core's decisions mean to the member around it."""
+    """The effects that are not log writes or Raft messages. Implemented by `Member`."""
 
     def take_payloads(self) -> list[bytes]:
-        """Return what was evaluated since the last call: proposed before the next event."""
+        """Return the payloads evaluated since the last call, to propose before the next event."""
         ...
 
     def apply(self, entries: tuple[Entry, ...]) -> None: ...
@@ -56,24 +57,24 @@ class EffectHandler(Protocol):
 
     def configuration_changed(self, configuration: Configuration) -> None: ...
 
-    def change_answered(self, answer: ChangeResult) -> None: ...
+    def change_finished(self, result: ChangeResult) -> None: ...
 
     def proposals_refused(self) -> None: ...
 
 
 class EffectRunner:
-    """Steps the core and acts."""
+    """Feeds events to the Raft core and carries out the resulting updates."""
 
     def __init__(self, core: Core, log: Log, peers: Peers, handler: EffectHandler) -> None:
         self._core, self._log, self._peers, self._handler = core, log, peers, handler
         self._events: deque[Event] = deque()
         self._running = False
-        self._submitted: Token | None = None  # the newest write that is not synced yet
+        self._submitted: Token | None = None  # the latest log write, until it is synced
         self._awaiting_sync: deque[tuple[Token, tuple[Outgoing, ...]]] = deque()
         self._applied: Applied | None = None
 
     def step(self, event: Event) -> None:
-        """Give the core an event and do all that follows from it."""
+        """Process an event and all its consequences. A reentrant call only queues the event."""
         self._events.append(event)
         if self._running:
             assert len(self._events) <= EVENTS_WAITING_MAX
@@ -91,7 +92,7 @@ class EffectRunner:
             self._running = False
 
     def flush(self) -> None:
-        """Propose what was evaluated since the last event."""
+        """Propose the payloads evaluated since the last event."""
         assert not self._running
         self._running = True
         try:
@@ -102,16 +103,16 @@ class EffectRunner:
             self.step(self._events.popleft())
 
     def _propose(self) -> None:
-        """Propose until nothing is left: what follows from it may have evaluated more.
+        """Propose payloads until none are left. Proposing can trigger further evaluation.
 
-        The leader knows its writes by their place in the log, and the next event may be one to
-        which the core appends an entry of its own.
+        This must run before each event. The leader identifies its writes by log index, and an event
+        may make the core append an entry of its own.
         """
         while payloads := self._handler.take_payloads():
             self._run_update(self._core.step(Proposed(payloads)))
 
     def persisted(self, token: Token) -> None:
-        """A write, and with it all before it, is synced."""
+        """Send the messages that waited for the log write `token`, then notify the core."""
         if self._submitted is not None and token.sequence >= self._submitted.sequence:
             self._submitted = None
         while self._awaiting_sync and self._awaiting_sync[0][0].sequence <= token.sequence:
@@ -153,8 +154,8 @@ class EffectRunner:
             handler.role_changed(update.role)
         if update.configuration is not None:
             handler.configuration_changed(update.configuration[1])
-        for answer in update.changes:
-            handler.change_answered(answer)
+        for result in update.changes:
+            handler.change_finished(result)
         if update.proposal_dropped:
             handler.proposals_refused()
 

@@ -1,18 +1,21 @@
-"""What a member does while it leads: evaluate at the tip, issue timestamps, hold answers.
+"""The leader's write path: evaluating writes, issuing timestamps and releasing responses.
 
-One `Leader` exists for one term and is dropped with it. It evaluates and appends in one turn of
-the event loop: nothing can have changed in between, nothing is validated (SAFETY 1). What needs
-more than the step budget goes to a worker; its effects are validated against the conflict
-window, or evaluated again, five times in all.
+A `Leader` exists for one term. It evaluates a write at the tip (the applied state plus all later
+log entries) and appends the result without yielding to the event loop. No other write can
+intervene, so no validation is needed (safety rule 1). A query that exceeds the step budget runs in
+a worker process instead. Its effects are checked for conflicts with the writes made meanwhile, and
+it is evaluated again on a conflict, by default up to five times in total.
 
-    write ── retry of a known id ──────────────► held answer
-      │
-      ├── at the tip ── no effects ────────────► held until round and view are proven (SAFETY 4)
-      │        └─────── effects ── seal ───────► payload of this turn ── committed ──► answer
-      └── over budget ── worker ── validated ──► payload of this turn
+    write ─┬─ known request ID ─────────────► stored response, after ReadIndex
+           ├─ at the tip ─┬─ no effects ────► response after ReadIndex (safety rule 4)
+           │              └─ effects ───────► log entry ──► response after commit
+           └─ over budget ── worker ── conflict check ──► log entry
 
-House rules: no asyncio, no I/O of its own; `Member` proposes the payloads at the end of a turn.
-Trap: `payloads` holds entries that the log does not know yet; `last` counts them.
+The safety rules are listed in `docs/internals/safety.md`.
+
+Invariants: no asyncio and no I/O. `Member` proposes the collected payloads to Raft.
+
+Note: `Leader.last` includes the payloads of the current batch, which are not in the log yet.
 """
 
 from collections.abc import Callable
@@ -50,8 +53,9 @@ from faunadb.store.effects import Effects
 from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
 
 PROPOSALS_PENDING_MAX = 8192
-RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # it travels in one message, if another member was asked
-BACKLOG_BYTES_MAX = 32 * 1024 * 1024  # half of what the core takes: it refuses a whole turn
+RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # a forwarded response must fit in one peer message
+# Half of Raft's limit on uncommitted bytes. At that limit Raft would refuse a whole batch.
+BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 
 NO_SPACE = (
     "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
@@ -90,28 +94,31 @@ _RESPONSE_NOT_STORED = (
 
 
 class Evaluated(msgspec.Struct, frozen=True):
-    """What an evaluation came to. `answer.txn_ts` is 0 and its transaction time a placeholder."""
+    """The result of evaluating a query, before it has a timestamp.
 
-    answer: QueryResponse
+    `response.txn_ts` is 0, and the response data holds placeholders for the transaction time.
+    """
+
+    response: QueryResponse
     effects: Effects
 
     @property
     def writes(self) -> bool:
-        """Return whether it needs an entry: an error writes nothing, whatever came before it."""
-        return self.answer.http_status == 200 and not self.effects.read_only
+        """Whether there are writes to commit. A query that ends in an error writes nothing."""
+        return self.response.http_status == 200 and not self.effects.read_only
 
 
 class KnownRequest(msgspec.Struct, frozen=True):
-    """A request id that was seen before, with the answer if it was kept."""
+    """A request ID that is already in the log. `response` is None if it was not stored."""
 
-    answer: QueryResponse | None
+    response: QueryResponse | None
 
 
 class Tip(Protocol):
-    """The applied state plus every later entry of the log (SAFETY 2)."""
+    """The applied state plus every later log entry (safety rule 2). Implemented in `tip.py`."""
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
-        """Evaluate within the step budget. Raises `fql.budget.OverBudget`."""
+        """Evaluate a query on the event loop. Raises `OverBudget` if it takes too many steps."""
         ...
 
     def evaluate_in_worker(
@@ -121,59 +128,67 @@ class Tip(Protocol):
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
     ) -> None:
-        """Evaluate against the applied state in a worker process, which may take long."""
+        """Evaluate a long query in a worker process, against the applied state."""
         ...
 
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
-        """Return whether nothing after the base of its effects touched what they read."""
+        """Return whether no entry appended since the evaluation conflicts with what it read."""
         ...
 
     def seal(self, evaluated: Evaluated, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:
-        """Fill the transaction time in and return the physical writes."""
+        """Return the key-value writes with the timestamp filled in. A None value is a deletion."""
         ...
 
     def expired(self, evaluated: Evaluated, ts: int) -> bool:
-        """Return whether something that was seen has expired by `ts` (SAFETY 12)."""
+        """Return whether data that the query read has expired by `ts` (safety rule 12)."""
         ...
 
     def append(self, index: Index, payload: Payload) -> None:
-        """Make an entry of this turn part of the tip."""
+        """Add a proposed entry to the tip."""
         ...
 
     def end_view(self) -> None:
-        """Something was applied, or the turn ends: the next view is a new one."""
+        """Release the store reader. Called when entries are applied and when a batch ends."""
         ...
 
     def close(self) -> None:
-        """Leadership is lost: forget what only this view has seen."""
+        """Discard everything derived from uncommitted entries, after leadership is lost."""
         ...
 
     def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
-        """Return the next step of building an index or of removing history, if one is due."""
+        """Return the next step of an index build or of history removal, or None if none is due.
+
+        Index builds need disk space and are skipped unless `may_grow` is set.
+        """
         ...
 
-    def find(self, query: Query) -> KnownRequest | None: ...
+    def find(self, query: Query) -> KnownRequest | None:
+        """Look up the query's request ID in the tip. Return None if the ID is new."""
 
-    def fill_txn_time(self, answer: QueryResponse, ts: int) -> QueryResponse:
-        """Fill the transaction time into an answer."""
+    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
+        """Return `response` with the transaction time set to `ts`."""
         ...
 
     @property
     def is_open(self) -> bool:
-        """Return whether clients may write (SAFETY 26)."""
+        """Whether client writes are enabled (safety rule 26)."""
         ...
 
 
 class _Proposal(msgspec.Struct):
     term: Term
     request: RequestId | None
-    answer: QueryResponse
+    response: QueryResponse
     waiting: list[Done]
     deadline_s: float
 
 
 class Leader:
-    """The leadership of one term."""
+    """The state of a leader during one term.
+
+    `log_last` returns the last index of the Raft log, and `backlog_bytes` the size of its
+    uncommitted entries. `ceiling_us` is the highest timestamp or ceiling that the leader inherited.
+    """
 
     def __init__(
         self,
@@ -192,20 +207,20 @@ class Leader:
         self.read_index = ReadIndexBatcher()
         self._counter, self._tip, self._clock = counter, tip, clock
         self._cluster_clock, self._admission = cluster_clock, admission
-        self._ceiling_us = ceiling_us  # the highest that is proposed in this term
+        self._ceiling_us = ceiling_us  # the highest ceiling inherited or proposed
         self._log_last, self._backlog_bytes = log_last, backlog_bytes
         self._payloads: list[bytes] = []
         self._payload_bytes = 0
         self._proposals: dict[Index, _Proposal] = {}
-        self._requests: dict[RequestId, Index] = {}  # of the proposals
+        self._requests: dict[RequestId, Index] = {}  # the index of each uncommitted request
         self._waiting_for_lease: list[Callable[[], None]] = []
         self._has_lease = False
         self._resigned = False
 
-    # -------------------------------------------------------------- what clients want
+    # -------------------------------------------------------------- client requests
 
     def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        """Evaluate `query` at the tip and propose its effects; `done` is called once."""
+        """Evaluate `query` at the tip and propose its effects. `done` is called exactly once."""
         if self._resigned:
             done(NotLeader())
         elif self._clock.monotonic_s() >= deadline_s:
@@ -220,9 +235,10 @@ class Leader:
     def read_point(
         self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
     ) -> None:
-        """Issue `count` timestamps; `done(first, index)` once proven, ts 0 to ask again.
+        """Issue `count` consecutive read timestamps, all greater than `last_txn_ts`.
 
-        Raises `InvalidRequest` for a `last_txn_ts` from the future.
+        Calls `done(first_ts, index)` once leadership is confirmed. A `first_ts` of 0 means that the
+        caller must retry. Raises `InvalidRequest` if `last_txn_ts` is too far in the future.
         """
         if not self._advance_past(last_txn_ts):
             done(0, Index(0))
@@ -233,10 +249,10 @@ class Leader:
             lambda confirmed: self._finish_read_point(done, first, index, confirmed=confirmed)
         )
 
-    # -------------------------------------------------------------- what the member drives
+    # -------------------------------------------------------------- called by `Member`
 
     def propose(self, payload: Payload) -> Index:
-        """Append a payload to this turn's entries and to the tip; return its index."""
+        """Add a payload to the current batch and to the tip, and return its log index."""
         encoded = encode_payload(payload)
         self._payloads.append(encoded)
         self._payload_bytes += len(encoded)
@@ -245,18 +261,18 @@ class Leader:
         return index
 
     def lease(self, member: int, process: bytes) -> None:
-        """Ask, through the log, for the worker number that document ids carry (SAFETY 27)."""
+        """Propose to lease a worker number, which makes document IDs unique (safety rule 27)."""
         self.propose(LeaseWorker(member, process))
 
     def lease_granted(self) -> None:
-        """The number is applied: evaluation may draw ids from now on."""
+        """Record that the worker number is leased, and resume the writes that waited for it."""
         self._has_lease = True
         waiting, self._waiting_for_lease = self._waiting_for_lease, []
         for resume in waiting:
             resume()
 
     def run_background_step(self) -> None:
-        """Propose one step of what keeps the state in order."""
+        """Propose one step of an index build or of history removal, if one is due."""
         if not self._has_lease:
             return
         ts = self._counter.issue(self._cluster_clock.now_us())
@@ -273,39 +289,43 @@ class Leader:
 
     @property
     def time_us(self) -> int:
-        """Return what time it is for request ids: never before a timestamp that was issued.
+        """The time used to check the age of request IDs. It is never below an issued timestamp.
 
-        The table of requests forgets by timestamps; a clock that is behind must not let in what
-        was forgotten, nor refuse what is new (SAFETY 5, 11).
+        Idempotency records expire by transaction timestamp. A clock behind those timestamps would
+        accept an ID whose record has expired, and would reject a new ID (safety rules 5 and 11).
         """
         return max(self._cluster_clock.now_us() or 0, self._counter.last_us)
 
     @property
     def last(self) -> Index:
-        """Return the last index of log and this turn together."""
+        """The last log index, including the payloads of the current batch."""
         return Index(self._log_last() + len(self._payloads))
 
     def take_payloads(self) -> list[bytes]:
-        """Hand over what this turn appends."""
+        """Remove and return the encoded payloads of the current batch."""
         payloads, self._payloads, self._payload_bytes = self._payloads, [], 0
         return payloads
 
     def committed(self, index: Index, term: Term) -> None:
-        """The entry at `index` is applied here."""
+        """Respond to the write proposed at `index`, now that an entry of `term` is applied
+        there.
+        """
         proposal = self._proposals.pop(index, None)
         if proposal is None:
             return
         if proposal.request is not None:
             del self._requests[proposal.request]
         for done in proposal.waiting:
-            done(proposal.answer if proposal.term == term else NotLeader())
+            done(proposal.response if proposal.term == term else NotLeader())
 
     def end_view(self) -> None:
-        """The next evaluation sees what was applied meanwhile."""
+        """Release the tip's store reader, so that the next evaluation sees newly applied
+        entries.
+        """
         self._tip.end_view()
 
     def tick(self) -> None:
-        """Say "unknown" to those whose deadline passed after their write was proposed."""
+        """Fail proposed writes that are past their deadline with `OutcomeUnknown`."""
         now = self._clock.monotonic_s()
         for proposal in self._proposals.values():
             if proposal.waiting and now >= proposal.deadline_s:
@@ -314,7 +334,7 @@ class Leader:
                     done(OutcomeUnknown(_COMMIT_TIMED_OUT))
 
     def resign(self) -> None:
-        """Leadership is lost: all that waits is told, and may be sent again under its id."""
+        """Fail all waiting requests after leadership is lost. The router may then resend them."""
         self._tip.close()
         self.read_index.resign()
         proposals, self._proposals = self._proposals, {}
@@ -338,7 +358,10 @@ class Leader:
     # -------------------------------------------------------------- evaluation
 
     def _handle_retry(self, query: Query, deadline_s: float, done: Done) -> bool:
-        """Answer a request id that is old or known; look in the state and in the tail."""
+        """Handle a request whose ID is already known or is outside the deduplication window.
+
+        Return False if the request is new and must be evaluated.
+        """
         if query.request is None:
             return False
         time_us = self.time_us
@@ -346,7 +369,8 @@ class Leader:
             query.request, time_us, max(time_us, self._cluster_clock.latest_us() or 0)
         ):
             if self._cluster_clock.now_us() is None and query.request.created_us > time_us:
-                done(NotLeader())  # it may be of today; ask again when the clocks were heard
+                # The ID may be current. The router retries once the cluster time is known.
+                done(NotLeader())
                 return True
             if query.attempt > 1 and query.request.created_us < time_us:
                 done(OutcomeUnknown(_RETRY_TOO_OLD))
@@ -360,10 +384,10 @@ class Leader:
         if proposal is not None:
             proposal.waiting.append(done)
             proposal.deadline_s = max(proposal.deadline_s, deadline_s)
-        elif known.answer is None:
+        elif known.response is None:
             done(OutcomeUnknown(_RESPONSE_NOT_STORED))
         else:
-            self._reply_when_confirmed(known.answer, done)
+            self._reply_when_confirmed(known.response, done)
         return True
 
     def _evaluate(self, query: Query, deadline_s: float, done: Done) -> None:
@@ -401,7 +425,7 @@ class Leader:
                     done(DeadlineExceeded(_WRITE_TOO_SLOW))
                     return
                 if self._handle_retry(query, deadline_s, done):
-                    return  # another sending of it was faster
+                    return  # another attempt with this request ID finished first
                 if self._tip.still_valid(outcome, self.term) and not self._tip.expired(
                     outcome, now
                 ):
@@ -419,8 +443,8 @@ class Leader:
     ) -> None:
         if not evaluated.writes and not _needs_idempotency_record(query):
             self._ensure_ceiling_above(ts)
-            self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.answer, ts), done)
-        elif _is_too_large(evaluated.answer):
+            self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.response, ts), done)
+        elif _is_too_large(evaluated.response):
             done(InvalidRequest(_RESPONSE_TOO_LARGE))
         elif not self._tip.is_open:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
@@ -432,7 +456,7 @@ class Leader:
             self._propose_write(query, evaluated, ts, deadline_s, done)
 
     def _admission_error(self, evaluated: Evaluated) -> TooManyPending | None:
-        """Return why log or disk cannot take a write now; nothing of it is proposed."""
+        """Return the error for a write that the log backlog or disk space rules out, else None."""
         if self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
             return TooManyPending(BACKLOG_FULL, retry_after_s=1)
         if self._admission.may_write(only_deletes=False):
@@ -445,10 +469,10 @@ class Leader:
         self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
     ) -> None:
         writes = self._tip.seal(evaluated, ts) if evaluated.writes else ()
-        answer = self._tip.fill_txn_time(evaluated.answer, ts)
+        response = self._tip.fill_txn_time(evaluated.response, ts)
         self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
-        stored_answer, digest = (
-            (None, b"") if query.request is None else response_to_store(answer, evaluated.effects)
+        stored_response, digest = (
+            (None, b"") if query.request is None else response_to_store(response, evaluated.effects)
         )
         index = self.propose(
             Transaction(
@@ -456,17 +480,20 @@ class Leader:
                 ceiling=self._ceiling_us,
                 writes=writes,
                 request=query.request,
-                response=stored_answer,
+                response=stored_response,
                 response_digest=digest,
             )
         )
-        self._proposals[index] = _Proposal(self.term, query.request, answer, [done], deadline_s)
+        self._proposals[index] = _Proposal(self.term, query.request, response, [done], deadline_s)
         if query.request is not None:
             self._requests[query.request] = index
 
-    def _reply_when_confirmed(self, answer: QueryResponse, done: Done) -> None:
-        """Release an answer without an entry of its own once its view is proven (SAFETY 4)."""
-        self.read_index.join(lambda confirmed: done(answer if confirmed else NotLeader()))
+    def _reply_when_confirmed(self, response: QueryResponse, done: Done) -> None:
+        """Send a response that has no log entry of its own (safety rule 4).
+
+        It is delayed until leadership is confirmed and every entry that it could see is applied.
+        """
+        self.read_index.join(lambda confirmed: done(response if confirmed else NotLeader()))
 
     # -------------------------------------------------------------- time
 
@@ -476,16 +503,19 @@ class Leader:
         return first
 
     def _ensure_ceiling_above(self, ts: int) -> None:
-        """Have a ceiling above `ts` committed before anybody hears of `ts` (SAFETY 9)."""
+        """Propose a ceiling above `ts` if needed. It commits before `ts` is used (safety rule
+        9).
+        """
         if ts >= self._ceiling_us:
             self._ceiling_us = ts + CEILING_AHEAD_US
             self.propose(RaiseCeiling(self._ceiling_us))
 
     def _advance_past(self, last_txn_ts: int) -> bool:
-        """Let all later timestamps follow one that a client knows.
+        """Make all later timestamps greater than `last_txn_ts`, which a client has already seen.
 
-        False while no majority of the clocks was heard: the time may be of today, and even of the
-        next leader, of which this one has not heard. Raises `InvalidRequest` for the future.
+        Return False if that cannot be validated because the cluster time is still unknown. The
+        timestamp may be legitimate, and may even come from a newer leader. Raises `InvalidRequest`
+        if it is too far in the future.
         """
         if last_txn_ts > self._counter.last_us:
             now_us = self._cluster_clock.now_us()
@@ -496,21 +526,21 @@ class Leader:
 
 
 def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
-    """Return an evaluation whose answer tells how many before it met conflicting writes."""
+    """Return `evaluated` with `contention_retries` set in the statistics of its response."""
     if not retries:
         return evaluated
     old, new = b'"contention_retries":0', b'"contention_retries":%d' % retries
-    answer = evaluated.answer
-    answer = msgspec.structs.replace(answer, stats=answer.stats.replace(old, new))
-    return msgspec.structs.replace(evaluated, answer=answer)
+    response = evaluated.response
+    response = msgspec.structs.replace(response, stats=response.stats.replace(old, new))
+    return msgspec.structs.replace(evaluated, response=response)
 
 
-def _is_too_large(answer: QueryResponse) -> bool:
-    return len(answer.data) + 4 * len(answer.summary) > RESPONSE_BYTES_MAX
+def _is_too_large(response: QueryResponse) -> bool:
+    return len(response.data) + 4 * len(response.summary) > RESPONSE_BYTES_MAX
 
 
 def _is_request_id_expired(query: Query, now_us: int) -> bool:
-    """Return whether nobody can say any more that this first sending was applied just once."""
+    """Return whether a first attempt ran for so long that its ID can no longer be deduplicated."""
     request = query.request
     return (
         request is not None
@@ -528,9 +558,9 @@ def _request_id_out_of_range(request: RequestId, time_us: int) -> InvalidRequest
 
 
 def _needs_idempotency_record(query: Query) -> bool:
-    """Return whether an answer without effects needs an entry nevertheless.
+    """Return whether a query without writes still needs a log entry to record its request ID.
 
-    An earlier sending of this request may still arrive: without an entry it would be evaluated
-    again, and might write what the client was told has not happened.
+    An earlier attempt of a retried request may still arrive. Without the record it would be
+    evaluated, and could write after the client received a response saying that nothing was written.
     """
     return query.request is not None and query.attempt > 1

@@ -1,12 +1,16 @@
-"""One member of the cluster, whole: consensus, state, queries. Synchronous; ports do the I/O.
+"""The synchronous core of a cluster member, which connects Raft, the state and query routing.
 
-The asyncio shell (`node.py`) and the simulator drive the very same object: every call below is
-one event, `flush_batch` comes after the events of one turn. What came in one turn is one batch:
-one append, one message per peer, one fsync, one ReadIndex round.
+The asyncio driver (`driver.py`) and the simulator run the same `Member`. They deliver each event
+with one method call, and call `flush_batch` after a group of events. A batch shares one log append,
+one message per peer, one fsync and one ReadIndex round.
 
-House rules: no asyncio, no clock and no chance but the ports.
-Trap: entries that this turn's evaluation made are proposed before the core sees another event,
-so that their indexes are what the tip took them for.
+The cluster-wide policies in `node/cluster/` return decisions, and `Member` sends the resulting
+messages. The safety rules cited here are listed in `docs/internals/safety.md`.
+
+Invariants: this module does not use asyncio. Time, randomness and I/O come only from the ports.
+
+Note: the entries produced by evaluation must be proposed before Raft receives another event.
+Otherwise they would not get the log indexes that the tip has already assigned to them.
 """
 
 from collections.abc import Callable
@@ -68,65 +72,65 @@ from faunadb.raft.messages import Message
 from faunadb.raft.state import NO_MEMBER
 
 TICK_S = 0.01
-CAMPAIGN_TICKS_MAX = 200  # more than any election timeout
+CAMPAIGN_TICKS_MAX = 200  # longer than any election timeout
 STATUS_EVERY_TICKS = 100
 TIMEOUT_CHECK_EVERY_TICKS = 10
 HASH_EVERY_TICKS = 3000
 
 
 class State(Protocol):
-    """The applied state and the language over it: `node/applied_state.py`."""
+    """The applied state and query evaluation on it. Implemented in `node/applied_state.py`."""
 
     @property
     def applied(self) -> Index: ...
 
     @property
     def is_open(self) -> bool:
-        """Return whether clients may write (SAFETY 26)."""
+        """Whether client writes are enabled (safety rule 26)."""
         ...
 
     @property
     def feature_level(self) -> int:
-        """Return what all members understand, as far as it is applied."""
+        """The cluster's feature level as of the last applied entry."""
         ...
 
     @property
     def supported_feature_level(self) -> int:
-        """Return the feature level of this program."""
+        """The highest feature level that this version of the program supports."""
         ...
 
     @property
     def last_ts(self) -> int:
-        """Return the highest transaction time that is applied, in microseconds."""
+        """The timestamp of the last applied transaction, in microseconds."""
         ...
 
     @property
     def ceiling_us(self) -> int:
-        """Return the highest committed ceiling of timestamps."""
+        """The highest committed timestamp ceiling."""
         ...
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
-        """Apply committed entries; the store has them after `flush`, or when somebody looks."""
+        """Apply committed entries. They reach the store on `flush` or before the next read."""
         ...
 
     def flush(self) -> None:
-        """Put all that was applied into the store, in one transaction."""
+        """Write all applied entries to the store in one transaction."""
         ...
 
     def tip(self, term: Term, tail: tuple[Entry, ...]) -> Tip:
-        """Make the view of a new leader: the applied state and its inherited tail."""
+        """Create a new leader's tip from the applied state and `tail`, the unapplied entries."""
         ...
 
     def highest_us(self, tail: tuple[Entry, ...]) -> int:
-        """Return the highest timestamp or ceiling in state and tail."""
+        """Return the highest timestamp or ceiling in the applied state and in `tail`."""
         ...
 
     def has_lease(self, process: bytes) -> bool:
-        """Return whether this process holds a worker number for document ids."""
+        """Return whether `process` has leased a worker number for generating document IDs."""
         ...
 
     def is_read_only(self, query: Query) -> bool:
-        """Return whether the program is proven to write nothing. Raises `InvalidRequest`."""
+        """Return whether the query is known not to write. Raises `InvalidRequest`."""
         ...
 
     def read_at(
@@ -136,20 +140,20 @@ class State(Protocol):
         deadline_s: float,
         done: Callable[[Outcome | NotReadOnly], None],
     ) -> None:
-        """Evaluate a read-only program at `ts`, in a worker when it is long."""
+        """Evaluate a read-only query at `ts`. A long query is passed to a worker process."""
         ...
 
     def take_hashes(self) -> list[tuple[Index, bytes]]:
-        """Hand over the state hashes that were computed since the last call."""
+        """Return the (index, state hash) pairs computed since the last call."""
         ...
 
     def hash_at(self, index: Index) -> bytes | None:
-        """Return the state hash that a `HashPoint` at `index` recorded."""
+        """Return the state hash of the `HashPoint` at `index`, or None if it is not available."""
         ...
 
 
 class SnapshotService(LocalDisk, Protocol):
-    """Copies of the state and their transfers: `server/snapshot_manager.py`."""
+    """Creates, sends and installs snapshots. Implemented in `server/snapshot_manager.py`."""
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None: ...
 
@@ -159,12 +163,16 @@ class SnapshotService(LocalDisk, Protocol):
     def stage(self) -> SnapshotStage: ...
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
-        """Take a copy that is due, in turn; return up to where the log should leave memory."""
+        """Start a due snapshot if `may_start`, and return the index to compact the log through."""
         ...
 
 
 class Member:
-    """See the module's docstring. `process` is 16 random bytes of this start of the program."""
+    """A cluster member, driven by events.
+
+    `process` is 16 random bytes that identify this run of the program. `leadership` is None unless
+    the member is the leader and is ready to evaluate writes.
+    """
 
     def __init__(
         self,
@@ -199,13 +207,13 @@ class Member:
         self._ticks = 0
         self._stall_ticks = 0
         self._replies = ReplyQueue(self.send, clock.monotonic_s)
-        self.diverged: set[MemberId] = set()  # members whose state differed from ours
+        self.diverged: set[MemberId] = set()  # members whose state hash differed from ours
         peers.set_peers(core.configuration[1])
 
-    # ------------------------------------------------------------ what happens to a member
+    # ------------------------------------------------------------ events
 
     def tick(self) -> None:
-        """Ten milliseconds passed."""
+        """Advance the timers by `TICK_S` and run the periodic work that is due."""
         self._ticks += 1
         self._flush_state()
         if self.leadership is None and self.core.role is Role.LEADER:
@@ -233,25 +241,28 @@ class Member:
             self.leadership.propose(HashPoint())
 
     def received(self, nonce: bytes, message: Message) -> None:
-        """A verified peer sent a message of consensus."""
+        """Handle a Raft message from an authenticated peer, whose data directory has `nonce`."""
         self._effects.step(Received(message, nonce))
 
     def received_node_message(self, sender: MemberId, kind: int, body: bytes | memoryview) -> None:
-        """A verified peer sent a message of the node; of a later version it may be unknown."""
+        """Handle a non-Raft message from an authenticated peer.
+
+        Unknown messages are ignored, because the peer may run a later version.
+        """
         if kind != NODE_MESSAGE_KIND:
             return
         try:
             message = decode_node_message(body)
         except Malformed:
-            return  # who sent it hears nothing, as if it had been lost
+            return  # to the sender this looks like a lost message
         self._on_node_message(sender, message)
 
     def _on_node_message(self, sender: MemberId, message: NodeMessage) -> None:
         match message:
             case Forward() as forward:
                 self._on_forward(sender, forward)
-            case Forwarded() as answer:
-                self.router.on_forwarded(answer)
+            case Forwarded() as response:
+                self.router.on_forwarded(response)
             case ReadPointRequest() as request:
                 self._on_read_point_request(sender, request)
             case ReadPoint() as point:
@@ -266,43 +277,43 @@ class Member:
                 self._snapshot_scheduler.record_ticket(sender, ticket, self._clock.monotonic_s())
 
     def peer_lost(self, member: MemberId) -> None:
-        """The connection to `member` was reset and a new one refused."""
+        """Handle a peer that is down: its connection was reset and reconnecting was refused."""
         self._effects.step(PeerLost(member, self._random.random()))
 
     def disconnected(self, member: MemberId) -> None:
-        """A link to or from `member` broke; what was on its way may be lost."""
+        """Handle a broken connection to or from `member`. Messages in flight may be lost."""
         self._replies.forget(member)
         self.router.disconnected(member)
 
     def persisted(self, token: Token) -> None:
-        """The log synced a write and all before it."""
+        """Handle the fsync of the log write `token` and of all earlier writes."""
         self._effects.persisted(token)
 
     def submit(self, query: Query, reply: Reply) -> None:
-        """A client asks; `reply` is called once."""
+        """Accept a client's query. `reply` is called exactly once."""
         self.router.submit(query, reply)
 
     def change_membership(
         self, make_request: Callable[[int], ChangeRequested], done: Callable[[ChangeResult], None]
     ) -> None:
-        """An operator asks for a change of membership: `make_request` gets the token to use."""
+        """Propose a membership change. `make_request` builds the request for a given token."""
         self._change_tokens += 1
         self._changes[self._change_tokens] = done
         self._effects.step(make_request(self._change_tokens))
 
     def transfer_leadership(self, to: MemberId = NO_MEMBER) -> None:
-        """Hand leadership over, to the most caught-up voter when 0."""
+        """Transfer leadership to `to`, or by default to the most up-to-date voter."""
         self._effects.step(TransferRequested(to))
 
     @property
     def clock_skewed_voters(self) -> frozenset[int]:
-        """Return, on the leader, the voters whose clock is more than one second off (SAFETY 11)."""
+        """The voters whose clock is over one second from the median. Empty except on the leader."""
         if self.leadership is None:
             return frozenset()
         return self._cluster_clock.skewed_voters()
 
     def campaign_now(self) -> None:
-        """Let an election timeout pass at once: who is alone need not wait for anybody."""
+        """Start an election without waiting for the election timeout. Requires a sole voter."""
         assert len(self.core.configuration[1].voters) == 1, "only a sole voter may skip the wait"
         for _ in range(CAMPAIGN_TICKS_MAX):
             if self.core.role in {Role.CANDIDATE, Role.LEADER}:
@@ -310,12 +321,12 @@ class Member:
             self._effects.step(Tick(0.0))
 
     def enable_writes(self) -> None:
-        """Let clients write from here on (SAFETY 26); nothing when this member does not lead."""
+        """Propose to enable client writes (safety rule 26). Does nothing except on the leader."""
         if self.leadership is not None:
             self.leadership.propose(EnableWrites())
 
     def flush_batch(self) -> None:
-        """Propose, and begin the rounds, for all that came in this turn."""
+        """End the current batch: propose its entries and start its ReadIndex round."""
         self.router.flush_batch()
         self._effects.flush()
         leadership = self.leadership
@@ -328,14 +339,14 @@ class Member:
 
     @property
     def pending_read_count(self) -> int:
-        """Return how many reads wait until their point is applied here."""
+        """The number of reads waiting for this member to apply their read point."""
         return len(self._pending_reads)
 
-    # ------------------------------------------------------------ what the gateway asks
+    # ------------------------------------------------------------ `router.LocalMember`
 
     @property
     def leader(self) -> MemberId:
-        """Return who leads; this member only once it can evaluate."""
+        """The current leader, or `NO_MEMBER`. This member counts only once it can evaluate."""
         leader = self.core.leader
         if leader == self.own_id and self.leadership is None:
             return NO_MEMBER
@@ -361,9 +372,10 @@ class Member:
             self._pending_reads.add(point.index, deadline_s, resume)
 
     def now_us(self) -> int:
-        """Return the time that request ids of this member carry: the cluster's, 0 while unknown.
+        """Return the cluster time for new request IDs, or 0 while it is unknown.
 
-        Its own clock may be wrong; ids that it draws must not be refused for that.
+        A follower does not use its own wall clock, because the leader would reject the IDs if that
+        clock were wrong.
         """
         if self.leadership is not None:
             return self.leadership.time_us or self._clock.wall_us()
@@ -372,7 +384,7 @@ class Member:
     def send(self, to: MemberId, message: NodeMessage) -> bool:
         return self._peers.send_node(to, NODE_MESSAGE_KIND, encode_node_message(message))
 
-    # ------------------------------------------------------------ what the core decides
+    # ------------------------------------------------------------ `effects.EffectHandler`
 
     def take_payloads(self) -> list[bytes]:
         return self.leadership.take_payloads() if self.leadership is not None else []
@@ -427,15 +439,15 @@ class Member:
     def configuration_changed(self, configuration: Configuration) -> None:
         self._peers.set_peers(configuration)
 
-    def change_answered(self, answer: ChangeResult) -> None:
-        done = self._changes.pop(answer.token, None)
+    def change_finished(self, result: ChangeResult) -> None:
+        done = self._changes.pop(result.token, None)
         if done is not None:
-            done(answer)
+            done(result)
 
     def proposals_refused(self) -> None:
-        """The core took nothing of this turn: the tip is not the log's any more.
+        """Discard the leader state, because Raft refused a batch that the tip already contains.
 
-        The next tick starts over; what would be proposed before it is refused as well.
+        The next tick builds a new tip. Writes that arrive before then are refused too.
         """
         if self.leadership is not None:
             resigned, self.leadership = self.leadership, None
@@ -496,6 +508,7 @@ class Member:
     # ------------------------------------------------------------ helpers
 
     def _flush_state(self) -> None:
+        """Flush the applied entries, and send any new state hashes to the leader."""
         self.state.flush()
         for index, state_hash in self.state.take_hashes():
             if self.core.leader not in {NO_MEMBER, self.own_id}:
@@ -583,7 +596,7 @@ class Member:
             resume()
 
     def _compare_hash(self, sender: MemberId, report: HashReport) -> None:
-        """Two members that differ at the same entry: one is corrupt, and a person must look."""
+        """Record a hash mismatch. It means that one of the two members has a corrupt state."""
         own = self.state.hash_at(Index(report.index))
         if own is not None and own != report.state_hash:
             self.diverged.add(sender)
@@ -594,4 +607,4 @@ def _forward_response(call: int, outcome: Outcome | NotLeader) -> Forwarded:
         return Forwarded(call, not_leader=True)
     if isinstance(outcome, FaunaError):
         return Forwarded(call, error=encode_refusal(outcome))
-    return Forwarded(call, answer=outcome)
+    return Forwarded(call, response=outcome)

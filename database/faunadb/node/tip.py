@@ -1,11 +1,12 @@
-"""The applied state plus every later entry of the log, as one leadership sees it (SAFETY 2).
+"""The leader's tip: the applied state plus every later log entry.
 
-A view is one pair taken together: a reader, whose applied index is read from inside it, and the
-overlay of all later entries. The reader lives for one turn; it is given back as soon as
-something is applied or the turn ends.
+Writes are evaluated at the tip so that each one sees all earlier writes, whether or not they have
+committed (safety rule 2 in `docs/internals/safety.md`). A view of the tip combines a store reader
+with an overlay of the unapplied entries. The applied index is read through that same reader, so the
+two always fit together. The reader is released when entries are applied or the batch ends.
 
-Trap: `append` is told of this member's own proposals only. Entries that the core appends by
-itself (the first of a term, configurations) are gaps that hold no writes.
+Note: `append` is called only for this member's own proposals. Entries that Raft appends itself (the
+first entry of a term, configuration changes) appear as gaps and contain no writes.
 """
 
 from collections.abc import Callable
@@ -32,18 +33,20 @@ from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
-SWEEP_S_MAX = 0.005  # of the event loop, to read a slice of history: each page may be on the disk
-NO_ANSWER = QueryResponse(200, b"null", "", 0, 0)
+# Time limit for one scan for expired history. It blocks the event loop, and each page may need a
+# disk read.
+SWEEP_S_MAX = 0.005
+EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
 
 
 class Workers(Protocol):
-    """Processes that evaluate what is too long for the event loop: `node/workers/pool.py`."""
+    """Worker processes for long queries. Implemented in `node/workers/pool.py`."""
 
     def write(
         self, query: Query, ts: int, term: int, deadline_s: float, done: EvaluationDone
     ) -> None:
-        """Evaluate against the applied state; the effects say at which base."""
+        """Evaluate a write against the applied state. The effects record which state was used."""
         ...
 
     def read(
@@ -58,7 +61,11 @@ class Workers(Protocol):
 
 
 class LeaderTip:
-    """Implements `leader.Tip`."""
+    """The implementation of `leader.Tip` for one term.
+
+    `flush` writes the applied entries to the store. `generate_id` returns a new document ID for a
+    time in microseconds.
+    """
 
     def __init__(
         self,
@@ -75,11 +82,12 @@ class LeaderTip:
         self._term, self._kv, self._overlay = term, kv, overlay
         self._engine, self._workers, self._generate_id = engine, workers, generate_id
         self._clock = clock
-        self._flush = flush  # a worker sees the store only
+        self._flush = flush  # workers see only what is in the store
         self._schemas = SchemaCache()
         self._latest_schemas: dict[
             int, Schema
-        ] = {}  # by database; the tip changes by `append` alone
+            # Keyed by database. Only `append` changes the tip, so only `append` invalidates this.
+        ] = {}
         self._removals = RemovalPlanner(self._schemas.at)
         self._open_view: _TipView | None = None
 
@@ -88,16 +96,15 @@ class LeaderTip:
             raise OverBudget
         root, budget = self._root(ts), Budget(STEPS_ON_LOOP)
         base = self._overlay.last
-        return Evaluated(*self._engine.answer_and_effects(query, root, budget, base, self._term))
+        return Evaluated(*self._engine.execute_with_effects(query, root, budget, base, self._term))
 
     def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
         try:
             view = self._root(ts).catalog.advance_index_build() if may_grow else None
             if view is not None:
-                return Evaluated(NO_ANSWER, view.effects(self._overlay.last, self._term))
-        except (
-            INTERNAL_ERRORS
-        ) as error:  # a computed field runs here: it may not end one leader after another
+                return Evaluated(EMPTY_RESPONSE, view.effects(self._overlay.last, self._term))
+        except INTERNAL_ERRORS as error:
+            # Index builds evaluate computed fields. A bug there must not crash every new leader.
             self._engine.on_internal_error(error)
         now_s = self._clock.monotonic_s
         until_s = now_s() + SWEEP_S_MAX
@@ -138,21 +145,19 @@ class LeaderTip:
         known = self._overlay.find_request(self._view().reader, query.request)
         return None if known is None else KnownRequest(known.response)
 
-    def fill_txn_time(self, answer: QueryResponse, ts: int) -> QueryResponse:
-        return fill_txn_time(answer, ts)
+    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
+        return fill_txn_time(response, ts)
 
     @property
     def is_open(self) -> bool:
         return self._overlay.open_for_clients
 
     def end_view(self) -> None:
-        """Give the reader back: something was applied, or the turn ends."""
         if self._open_view is not None:
             self._open_view.close()
             self._open_view = None
 
     def close(self) -> None:
-        """Leadership is lost, and with it perhaps what this view has seen."""
         self.end_view()
         self._engine.programs.clear()
 
@@ -169,7 +174,7 @@ class LeaderTip:
         return self._open_view
 
     def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
-        """Return the newest schema; `ts` is later than all that was appended."""
+        """Return the latest schema of a database. `ts` must be later than every appended entry."""
         schema = self._latest_schemas.get(scope)
         if schema is None:
             if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
@@ -179,7 +184,7 @@ class LeaderTip:
 
 
 class _TipView:
-    """A reader of the state that stays open until it is closed."""
+    """An open store reader (`reader`) and the overlay on top of it (`tip`)."""
 
     def __init__(self, kv: KeyValue, overlay: Overlay) -> None:
         self._context = kv.read()

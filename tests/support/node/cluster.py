@@ -143,7 +143,7 @@ class HeldWorkers:
                 schema_of = partial(schemas.at, reader, ts=ts)
                 view = self._language.view(reader, schema_of, ts, at.generate_id)
                 if query.feed is None:
-                    answer = self._language.answer(query, view, budget)[0]
+                    answer = self._language.execute(query, view, budget)[0]
                 else:
                     answer = self._language.feed(query, schema_of, reader, at)
                 found = answer, view.effects((0, 0), term)

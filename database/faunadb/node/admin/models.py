@@ -1,10 +1,12 @@
-"""What a member says about itself and is told to do, as values: the bodies of the admin API.
+"""Request and response bodies of the admin API.
 
-Field names are the JSON of `docs/reference/admin-api.md`. `api/admin.py` encodes them, the node fills them;
-neither knows the other. Ids of 16 bytes are 32 lower-case hex digits here.
+The field names are the JSON keys documented in `docs/admin-api.md`. `MemberAdmin` creates these
+values and `api/admin.py` encodes them, so neither depends on the other. 16-byte IDs are written as
+32 lowercase hex digits.
 
-Trap: `configuration` and `members` are only ever *committed* truth, read after a confirmed
-round (SAFETY 24); who cannot confirm says None.
+Note: `ClusterReport.configuration` and `ClusterReport.members` describe only the committed
+configuration, read after a ReadIndex round (safety rule 24 in `docs/internals/safety.md`). They are
+None on a member that cannot confirm that it is the leader.
 """
 
 from typing import Literal
@@ -25,7 +27,7 @@ class PositionReport(msgspec.Struct, frozen=True):
 
 
 class ConfigurationId(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Names one committed configuration; `salt` None (left out by a caller) compares with any."""
+    """The identity of a committed configuration. In a request, a `salt` of None matches any."""
 
     incarnation: int
     term: int
@@ -34,13 +36,15 @@ class ConfigurationId(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PeerReport(msgspec.Struct, frozen=True):
+    """A member of a configuration. `nonce` identifies its data directory, if that is recorded."""
+
     id: int
     name: str
     nonce: str | None
 
 
 class ConfigurationReport(msgspec.Struct, frozen=True):
-    """The committed configuration; `pending` says that a later one is in the log."""
+    """The committed configuration. `pending` is true if the log contains a later one."""
 
     id: ConfigurationId
     pending: bool
@@ -51,7 +55,7 @@ class ConfigurationReport(msgspec.Struct, frozen=True):
 
 
 class ProgressReport(msgspec.Struct, frozen=True):
-    """What the leader knows of one member; None is "not heard in this term"."""
+    """The leader's view of one member. A field is None if the leader has no such information."""
 
     id: int
     name: str
@@ -72,7 +76,10 @@ class DiskReport(msgspec.Struct, frozen=True):
 
 
 class PeerRejectionReport(msgspec.Struct, frozen=True):
-    """Member `id` does not talk to this one, since its last try; `reason` is one of a few."""
+    """The rejection of this member's last connection attempt by member `id`.
+
+    `reason` is a fixed code and `detail` is text for humans.
+    """
 
     id: int
     reason: str
@@ -80,12 +87,12 @@ class PeerRejectionReport(msgspec.Struct, frozen=True):
 
 
 class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer of `GET /cluster`."""
+    """The response of `GET /cluster`."""
 
     format: int = REPORT_FORMAT
     version: str
-    feature_level: int  # that this member understands
-    cluster_feature_level: int  # that all do, as applied here; 0 while it waits
+    feature_level: int  # the highest level that this member supports
+    cluster_feature_level: int  # the level in use, as applied here; 0 in state "waiting"
     state: Literal["waiting", "member", "removed"]
     cluster_id: str
     incarnation: int
@@ -96,11 +103,12 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     role: str | None  # a value of `raft.events.Role`
     term: int
     leader: MemberName | None
-    leader_silent_ms: int | None  # since a leader was heard, or since the start; None: waiting
+    # Time since the last contact with a leader, or since startup. None in state "waiting".
+    leader_silent_ms: int | None
     applied: int
     commit: int
     last: int
-    last_term: int  # of the entry at `last`: who has most is decided by (last_term, last)
+    last_term: int  # term of the entry at `last`; logs are compared by (last_term, last)
     open: bool
     txn_ts: int
     ts_ceiling: int
@@ -112,6 +120,8 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class InitReport(msgspec.Struct, frozen=True):
+    """The response of `POST /cluster/init`."""
+
     cluster_id: str
     incarnation: int
     incarnation_salt: str
@@ -119,11 +129,11 @@ class InitReport(msgspec.Struct, frozen=True):
     nonce: str
 
 
-# ---------------------------------------------------------------- what clients are told
+# ---------------------------------------------------------------- responses on the client port
 
 
 class ClientMember(msgspec.Struct, frozen=True):
-    """A member as clients reach it; `endpoint` is the URL of its client port."""
+    """A member as seen by clients. `endpoint` is the URL of its client port."""
 
     id: int
     name: str
@@ -133,29 +143,33 @@ class ClientMember(msgspec.Struct, frozen=True):
 
 
 class ClientCluster(msgspec.Struct, frozen=True):
-    """The answer of `GET /cluster/1` on the client port: the applied configuration."""
+    """The response of `GET /cluster/1` on the client port: the applied configuration."""
 
     cluster_id: str
     voters: int
     learners: int
     members: tuple[ClientMember, ...]
-    time_us: int  # since 1970, by the cluster's clock; 0 while it is not known
+    time_us: int  # cluster time since the Unix epoch; 0 while unknown
 
 
-# ---------------------------------------------------------------- what a member is told to do
+# ---------------------------------------------------------------- requests
 
 
 class InitRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to bootstrap a cluster. The values must match the member's command line."""
+
     cluster_id: str
     incarnation: int
 
 
 class OpenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to enable client writes, provided that there are at least `voters` voters."""
+
     voters: int
 
 
 class MemberSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`name` for add_learner; `nonce` for promote and swap."""
+    """The subject of a change. add_learner needs `name`; promote and swap need `nonce`."""
 
     id: int
     name: str | None = None
@@ -163,7 +177,10 @@ class MemberSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class MembershipRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One change, valid only while `expected` is the committed configuration."""
+    """A membership change that applies only if `expected` is the committed configuration.
+
+    `outgoing` is the ID of the voter that a swap replaces.
+    """
 
     op: Literal["add_learner", "promote", "remove", "swap"]
     member: MemberSpec
@@ -172,6 +189,8 @@ class MembershipRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 
 
 class TransferLeaderRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to transfer leadership to member `to`, or if None to the most up-to-date voter."""
+
     to: int | None = None
 
 
@@ -191,7 +210,7 @@ AdminErrorCode = Literal[
 
 
 class AdminError(Exception):
-    """An administrative request was not done; the codes are those of `docs/reference/admin-api.md`."""
+    """A failed admin request. The codes are documented in `docs/admin-api.md`."""
 
     def __init__(
         self,
@@ -207,4 +226,4 @@ class AdminError(Exception):
         self.message = message
         self.leader = leader
         self.configuration = configuration
-        self.first = first  # of `log_gone`: the first entry that is still there
+        self.first = first  # for `log_gone`: the oldest index still in the log

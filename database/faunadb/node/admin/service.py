@@ -1,10 +1,11 @@
-"""What an operator is told by a member, and what it may tell a member to do (docs/reference/admin-api.md).
+"""The admin operations of a member: status, bootstrap, membership and leadership transfer.
 
-The configuration that is shown is only ever the committed one, read after a confirmed round
-(SAFETY 24); who cannot confirm says so with None. Compare-and-set is the core's: here it is
-only put into words.
+The HTTP interface is documented in `docs/admin-api.md`. Status reports show only the committed
+configuration, read after a ReadIndex round (safety rule 24 in `docs/internals/safety.md`). The Raft
+core performs the compare-and-set of a membership change, and this module translates its result.
 
-Trap: a member that waits (an empty directory) has no `Member` behind it; `member` is None then.
+Note: a process with an empty data directory has no `Member` until it is bootstrapped or added to a
+cluster. `MemberAdmin.node` is None until then.
 """
 
 import asyncio
@@ -40,9 +41,7 @@ from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, MemberId, Peer, SnapshotMeta, Term
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
 
-CONFIRM_TIMEOUT_S = (
-    1.0  # a leader that cannot reach a majority for so long says nothing of the cluster
-)
+CONFIRM_TIMEOUT_S = 1.0  # without a quorum by then, the report omits the configuration
 CHANGE_TIMEOUT_S = 10.0
 TRANSFER_TIMEOUT_S = 2.0
 POLL_S = 0.005
@@ -56,7 +55,7 @@ _NOT_COMMITTED = "the change was proposed but has not committed; check GET /clus
 
 
 class StartupIdentity(msgspec.Struct, frozen=True):
-    """What a member was started as, before it has any directory: ids as on the command line."""
+    """A member's identity from its command line, known before it has a data directory."""
 
     cluster_id: bytes
     incarnation: int
@@ -66,7 +65,7 @@ class StartupIdentity(msgspec.Struct, frozen=True):
 
 
 class PeerInfo(msgspec.Struct, frozen=True):
-    """What a peer said in its hello."""
+    """The details that a peer sent in its connection handshake."""
 
     nonce: bytes
     version: str
@@ -74,7 +73,7 @@ class PeerInfo(msgspec.Struct, frozen=True):
 
 
 class ServerContext(Protocol):
-    """What the program around a member knows: its directory, its disk, its peers' hellos."""
+    """The server's data directory, disk and peer connections, as admin operations need them."""
 
     def peer_info(self, member: MemberId) -> PeerInfo | None: ...
 
@@ -83,30 +82,34 @@ class ServerContext(Protocol):
     def newest_snapshot(self) -> SnapshotMeta | None: ...
 
     async def bootstrap(self, request: InitRequest) -> Identity:
-        """Form the cluster in the empty directory and start the member. Raises `AdminError`."""
+        """Create a cluster in the empty directory and start the member. Raises `AdminError`."""
         ...
 
     def receiving_snapshot(self, member: MemberId) -> bool: ...
 
     def refused_by(self) -> tuple[PeerRejectionReport, ...]:
-        """Return who does not talk to this member, and why (SAFETY 22, 24, 25)."""
+        """Return the peers that reject this member, and why (safety rules 22, 24 and 25)."""
         ...
 
 
 class MemberAdmin:
-    """Answers `GET /cluster` and does what an operator asks."""
+    """Carries out admin requests. The async methods raise `AdminError` on failure.
+
+    The server sets `node`, `removed` and `recovering` as the member's life cycle advances.
+    """
 
     def __init__(self, startup: StartupIdentity, server: ServerContext) -> None:
         self._startup, self._server = startup, server
         self.node: MemberDriver | None = None
         self.removed = False
-        self.recovering = False  # what lies in the directory is not known yet
+        self.recovering = False  # true while the data directory is being read
 
     @property
     def _member(self) -> Member | None:
         return self.node.member if self.node is not None else None
 
     async def cluster(self) -> ClusterReport:
+        """Return this member's status. Only a confirmed leader includes the configuration."""
         self._require_recovered()
         member = self._member
         if member is None:
@@ -146,6 +149,7 @@ class MemberAdmin:
         )
 
     async def init(self, request: InitRequest) -> InitReport:
+        """Bootstrap a one-member cluster. Repeating the request returns the same identity."""
         self._require_recovered()
         cluster_id = _parse_hex_id(request.cluster_id)
         if (cluster_id, request.incarnation) != (
@@ -174,6 +178,7 @@ class MemberAdmin:
         )
 
     async def open(self, request: OpenRequest) -> None:
+        """Enable client writes, once the committed configuration has enough voters."""
         node, member = self._require_leader()
         if member.state.is_open:
             return
@@ -188,6 +193,7 @@ class MemberAdmin:
         await self._wait_until(lambda: member.state.is_open, CHANGE_TIMEOUT_S, "outcome_unknown")
 
     async def membership(self, request: MembershipRequest) -> ConfigurationReport:
+        """Carry out one membership change, and return the committed configuration."""
         node, member = self._require_leader()
         expected = request.expected
         identity = member.identity
@@ -229,6 +235,7 @@ class MemberAdmin:
         return report
 
     async def transfer(self, request: TransferLeaderRequest) -> MemberName:
+        """Transfer leadership, and return the new leader."""
         node, member = self._require_leader()
         own_id = member.own_id
         node.act(lambda: member.transfer_leadership(MemberId(request.to or 0)))
@@ -240,9 +247,9 @@ class MemberAdmin:
         return leader
 
     async def catch_up(self) -> None:
-        """Wait until all that was committed before the call is applied here. Raises `AdminError`.
+        """Wait until this member has applied everything that was committed before the call.
 
-        It is a read like any other: a read point of the leader's, and its index applied.
+        It runs an empty read, which waits for a read point like any other.
         """
         self._require_recovered()
         if self.node is None:
@@ -259,9 +266,10 @@ class MemberAdmin:
             raise AdminError("unavailable", f"cannot catch up with the leader: {outcome}")
 
     def ready(self) -> str:
-        """Return "" when this member serves, else why not, in a word.
+        """Return "" if this member is ready to serve, otherwise a short reason code.
 
-        Loss of the leader does not flip it: Services would empty and drains block.
+        Losing the leader does not make a member unready. That would remove every endpoint from the
+        Kubernetes Services and block node drains.
         """
         member = self._member
         if self.recovering:
@@ -280,7 +288,7 @@ class MemberAdmin:
     # ------------------------------------------------------------ helpers
 
     def _require_recovered(self) -> None:
-        """Say nothing of a directory that is still being read: who has data must not seem empty."""
+        """Reject requests during recovery, so that a member with data never appears to be empty."""
         if self.recovering:
             raise AdminError(
                 "unavailable", "the state is being rebuilt from snapshot and log; retry later"
@@ -337,7 +345,8 @@ class MemberAdmin:
         assert leadership is not None
         confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
-        def on_confirmed(ok: bool) -> None:  # noqa: FBT001 - the shape of `ReadIndexBatcher.join`
+        # signature required by `ReadIndexBatcher.join`
+        def on_confirmed(ok: bool) -> None:  # noqa: FBT001
             if not confirmed.done():
                 confirmed.set_result(ok)
 

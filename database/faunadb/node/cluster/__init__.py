@@ -1,5 +1,6 @@
-"""Cluster-wide policies outside Raft: the clock, disk-space admission, feature levels, snapshot
-scheduling and linearizable reads.
+"""Cluster-wide policies outside Raft.
 
-These classes return values and perform no I/O.
+These are the cluster clock, disk-space admission, feature levels, snapshot scheduling and
+linearizable reads. Each class owns the state of one policy and returns its decisions as values.
+`Member` sends the resulting messages.
 """

@@ -1,11 +1,14 @@
-"""Which timestamp comes next: one counter, on the leader (SAFETY 8 to 11).
+"""The cluster clock and the leader's timestamp counter.
 
-A read timestamp is issued only below a committed ceiling, so that a new leader, which starts
-above every ceiling and timestamp in its log, never issues it again. Writes carry their own.
-All times are microseconds since 1970.
+All timestamps come from one counter on the leader, which follows the median of the voters' wall
+clocks. A read timestamp is used only below a committed ceiling, and a write's timestamp is stored
+in its log entry. A new leader starts above every ceiling and timestamp in its log, so none is
+issued twice. See safety rules 8 to 11 in `docs/internals/safety.md`.
 
-Trap: `now_us` of one clock must never move the counter: only the lower median of a majority
-of the voters' clocks may, so that one clock an hour ahead is harmless.
+Times are microseconds since the Unix epoch, except for `monotonic_us`.
+
+Note: a single member's clock must never advance the counter. Only the lower median of a majority of
+the voters' clocks may, so that one clock running an hour ahead is harmless.
 """
 
 from collections.abc import Iterable, Mapping
@@ -23,28 +26,33 @@ CLOCK_SKEW_MAX_US = 1_000_000
 
 
 class ClockMedian:
-    """The voters' wall clocks as offsets to this member's monotonic clock, of one term."""
+    """The wall clocks reported in one term, stored as offsets from the local monotonic clock."""
 
     def __init__(self) -> None:
         self._offset_us: dict[int, int] = {}
         self._sorted: tuple[tuple[int, ...], list[int] | None] | None = None  # (voters, offsets)
 
     def reset(self) -> None:
-        """Forget what was heard: a new term began."""
+        """Discard all recorded clocks."""
         self._offset_us.clear()
         self._sorted = None
 
     def record(self, member: int, wall_us: int, monotonic_us: int) -> None:
+        """Record that `member` reported `wall_us` at the local time `monotonic_us`."""
         self._offset_us[member] = wall_us - monotonic_us
         self._sorted = None
 
     def now_us(self, voters: Iterable[int], monotonic_us: int) -> int | None:
-        """Return the lower median of a majority's clocks, `None` before a majority was heard."""
+        """Return the lower median of the voters' clocks, or None until a majority has reported."""
         offsets = self._sorted_offsets(voters)
         return None if offsets is None else monotonic_us + offsets[(len(offsets) - 1) // 2]
 
     def latest_us(self, voters: Iterable[int], monotonic_us: int) -> int | None:
-        """Return the upper median: of two clocks nobody can say which one is wrong."""
+        """Return the upper median, or None until a majority has reported.
+
+        It differs from `now_us` for an even number of clocks, where either middle value may be the
+        correct one.
+        """
         offsets = self._sorted_offsets(voters)
         return None if offsets is None else monotonic_us + offsets[len(offsets) // 2]
 
@@ -62,7 +70,7 @@ class ClockMedian:
         )
 
     def _sorted_offsets(self, voters: Iterable[int]) -> list[int] | None:
-        """Asked several times for each write, heard anew once a second."""
+        """Cache the offsets. They are read several times per write but change once a second."""
         cached = self._sorted
         if cached is not None and cached[0] is voters:
             return cached[1]
@@ -135,23 +143,26 @@ class ClusterClock:
 
 
 class TimestampCounter:
-    """The leader's counter. `start_above` everything that the log and the state hold."""
+    """The leader's source of strictly increasing timestamps.
+
+    `start_above` must be the highest timestamp or ceiling in the log and the state.
+    """
 
     def __init__(self, start_above: int) -> None:
         self.last_us = start_above
 
     def issue(self, now_us: int | None, count: int = 1) -> int:
-        """Issue `count` consecutive timestamps and return the first."""
+        """Issue `count` consecutive timestamps, none before `now_us`, and return the first."""
         first = max(self.last_us + 1, now_us or 0)
         self.last_us = first + count - 1
         return first
 
     def raise_to(self, last_txn_ts: int, now_us: int) -> None:
-        """Make later timestamps greater than `last_txn_ts`.
+        """Make all later timestamps greater than `last_txn_ts`.
 
-        Refuses, as `InvalidRequest`, a time beyond the counter that is more than one minute ahead
-        of the clocks: no member of this cluster has issued it. It is measured against clocks and
-        not against the counter, which many such requests would drive ahead without end.
+        Raises `InvalidRequest` if it is above the counter and more than a minute ahead of `now_us`,
+        because this cluster cannot have issued it. The limit is relative to the clock. If it were
+        relative to the counter, repeated requests could push the counter ahead without bound.
         """
         if last_txn_ts > max(self.last_us, now_us + LAST_TXN_TS_AHEAD_MAX_US):
             formatted = format_time(Time.from_micros(last_txn_ts))

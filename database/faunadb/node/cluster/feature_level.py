@@ -1,11 +1,12 @@
-"""What may be written to the log? Only what every member can read.
+"""Feature level negotiation, which keeps the log readable by every member during an upgrade.
 
-Each member says which feature level its program understands, to the leader of each term. When all
-of them understand more than is in use, the leader raises the level of the cluster through the log.
-It never falls: a program that understands less does not start on such data, and is not let in.
+Each member reports the highest level that it supports to the current leader. When all members
+support a level above the cluster's, the leader raises the cluster's level with a log entry. The
+level never decreases. A program that supports only a lower level refuses to start on the data and
+cannot join the cluster.
 
-Trap: "all" are those of the latest configuration in the log, also of one that is not committed,
-and a leader that is not in it: it applies what it proposes until its removal commits.
+Note: "all members" means the latest configuration in the log, even if it is uncommitted, plus the
+leader. A leader that is being removed still applies its own proposals until the removal commits.
 """
 
 from collections.abc import Iterable
@@ -14,20 +15,21 @@ from faunadb.raft.entries import Configuration, MemberId
 
 
 class FeatureLevels:
-    """What the members said in this term."""
+    """The feature levels that the members reported in the current term."""
 
     def __init__(self) -> None:
         self._reported: dict[int, int] = {}
 
     def reset(self) -> None:
-        """Forget what was heard: a new term began."""
+        """Discard the reported levels when this member gains or loses leadership."""
         self._reported.clear()
 
     def record(self, member: int, level: int) -> None:
+        """Record the highest level that `member` supports."""
         self._reported[member] = level
 
     def common(self, members: Iterable[int]) -> int:
-        """Return what all of these members understand; 0 while one of them has not spoken.
+        """Return the highest level that all `members` support, or 0 if one has not reported.
 
         >>> levels = FeatureLevels()
         >>> levels.record(1, 3), levels.record(2, 2)

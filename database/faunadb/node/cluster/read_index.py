@@ -1,10 +1,12 @@
-"""What waits until this leader has proven that it still leads: read points and held answers.
+"""Batching of ReadIndex rounds, which confirm that this member is still the leader.
 
-Everything that came in one turn shares one ReadIndex round (dissertation 6.4) and is released
-when the round is confirmed *and* the log is applied up to the last index of its view, in the
-leader's own term (SAFETY 4, 8). When leadership ends first, all are told so.
+Read points, and responses that have no log entry of their own, must wait for that confirmation. All
+requests of one batch share a round (Raft dissertation, section 6.4). They are released when a
+quorum has confirmed the round and the leader has applied, in its own term, the last entry that they
+could see. If leadership ends first, they fail. See safety rules 4 and 8 in
+`docs/internals/safety.md`.
 
-Trap: a round serves only what arrived before its first message left.
+Note: a round may serve only requests that arrived before its first message was sent.
 """
 
 from collections.abc import Callable
@@ -13,55 +15,56 @@ import msgspec
 
 from faunadb.raft.entries import Index
 
-Waiter = Callable[[bool], None]  # True: proven; False: no longer leader, nothing was said
+Waiter = Callable[[bool], None]  # called with True if leadership was confirmed, otherwise False
 
 
 class _Round(msgspec.Struct):
-    index: Index  # the last index of the views of this round
+    index: Index  # the last log index that the waiters could see
     waiting: list[Waiter]
     confirmed: bool = False
 
 
 class ReadIndexBatcher:
-    """The rounds of one leadership."""
+    """The ReadIndex rounds in progress during one term."""
 
     def __init__(self) -> None:
         self._next_round: list[Waiter] = []
         self._rounds: dict[int, _Round] = {}
 
     def join(self, waiter: Waiter) -> None:
-        """Wait for the round that begins at the end of this turn."""
+        """Add a waiter to the round that starts at the end of the current batch."""
         self._next_round.append(waiter)
 
     def has_waiters(self) -> bool:
+        """Return whether any waiter needs a new round."""
         return bool(self._next_round)
 
     def begin(self, token: int, last: Index) -> None:
-        """Begin the round `token` for all that gathered; their views end at `last`."""
+        """Start round `token` for the new waiters, which could see the log up to `last`."""
         self._rounds[token] = _Round(last, self._next_round)
         self._next_round = []
 
     def confirmed(self, token: int, applied: Index) -> None:
-        """The round is confirmed by a quorum."""
+        """Record that a quorum confirmed the round, and release it if `applied` covers it."""
         if token in self._rounds:
             self._rounds[token].confirmed = True
             self.applied(applied)
 
     def failed(self, token: int) -> None:
-        """The core could not confirm the round."""
+        """Fail the waiters of a round that Raft could not confirm."""
         round_ = self._rounds.pop(token, None)
         for waiter in round_.waiting if round_ else ():
             waiter(False)  # noqa: FBT003
 
     def applied(self, applied: Index) -> None:
-        """Release what was confirmed and is covered by `applied`."""
+        """Release the confirmed rounds whose index is at most `applied`."""
         ready = [t for t, r in self._rounds.items() if r.confirmed and r.index <= applied]
         for token in ready:
             for waiter in self._rounds.pop(token).waiting:
                 waiter(True)  # noqa: FBT003
 
     def resign(self) -> None:
-        """Tell everything that waits that leadership is lost."""
+        """Fail all waiters after leadership is lost."""
         waiting, self._next_round = self._next_round, []
         for round_ in self._rounds.values():
             waiting.extend(round_.waiting)

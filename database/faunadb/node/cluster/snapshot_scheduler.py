@@ -1,28 +1,29 @@
-"""Whose turn is it to take a snapshot? One voter's at a time (SAFETY 21).
+"""Scheduling of snapshots, one voter at a time, and of log compaction checks.
 
-All voters apply the same log, so their snapshots are due in the same moment; taken together they
-leave no majority with a quiet disk. Who has one due draws a ticket above all that it sees and
-shows it every second. The lowest (ticket, member) begins, as in Lamport's bakery (1974).
+All voters apply the same log, so their snapshots become due together. Taking them at once would
+load the disks of a majority and delay commits (safety rule 21 in `docs/internals/safety.md`). A
+member with a snapshot due takes a ticket higher than any it has seen and announces it every second.
+The lowest (ticket, member ID) goes first, as in Lamport's bakery algorithm (1974).
 
-Trap: this is courtesy, never safety. Members that do not hear each other copy at once, and nobody
-waits for ever.
+Note: this is an optimization, and correctness never depends on it. Members that cannot reach each
+other take snapshots concurrently, and every wait has a time limit.
 """
 
 from enum import Enum, auto
 
 from faunadb.raft.entries import Configuration, Index, MemberId
 
-GRANTED = 0  # the ticket of who has the turn: before all others
-PROPAGATION_S = 0.5  # for a ticket to reach the others
-TICKET_TTL_S = 2.5  # a ticket that is not shown again is void
-WAIT_S_MAX = 1800.0  # behind a copy that hangs
+GRANTED = 0  # the ticket of a member that may take its snapshot; lower than all others
+PROPAGATION_S = 0.5  # time allowed for a ticket to reach the other voters
+TICKET_TTL_S = 2.5  # a ticket expires unless it is announced again
+WAIT_S_MAX = 1800.0  # the longest wait, in case another member's snapshot hangs
 # Check for log compaction early once this many bytes were applied. A member that is catching up
 # can apply 100 MB between two regular checks.
 COMPACT_EVERY_BYTES = 4 * 1024 * 1024
 
 
 class SnapshotStage(Enum):
-    """Where a member is with its next snapshot."""
+    """The progress of a member's next snapshot."""
 
     IDLE = auto()
     DUE = auto()
@@ -30,7 +31,7 @@ class SnapshotStage(Enum):
 
 
 class SnapshotScheduler:
-    """One member's view of the queue. Times are seconds of its monotonic clock."""
+    """One member's view of the snapshot queue. Times are seconds on its monotonic clock."""
 
     def __init__(self, own: MemberId) -> None:
         self._own_id = own
@@ -40,11 +41,11 @@ class SnapshotScheduler:
         self._applied_bytes = 0  # since the last compaction check
 
     def record_ticket(self, member: MemberId, ticket: int, now_s: float) -> None:
-        """Another member showed its ticket."""
+        """Record the ticket that another member announced."""
         self._peer_tickets[member] = (ticket, now_s)
 
     def ticket(self, stage: SnapshotStage, now_s: float) -> int | None:
-        """Return what to show now: `GRANTED` when it is our turn, None when we want none."""
+        """Return the ticket to announce: `GRANTED` if a snapshot may run, None if none is due."""
         self._peer_tickets = {
             member: seen
             for member, seen in self._peer_tickets.items()
@@ -60,7 +61,7 @@ class SnapshotScheduler:
         )
         if now_s - taken_s < (PROPAGATION_S if is_first else WAIT_S_MAX):
             return own
-        self._own_ticket = None  # after a copy that fails, the others come first
+        self._own_ticket = None  # if the snapshot fails, queue again behind the others
         return GRANTED
 
     def ticket_recipients(self, configuration: Configuration) -> list[MemberId]:

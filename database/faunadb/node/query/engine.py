@@ -1,9 +1,11 @@
-"""Where language and store meet: one query, one snapshot, one answer.
+"""The query engine, which runs FQL against a snapshot of the store.
 
-The language knows a `View`, the store implements it, and here they are put together. An error
-of the query is an answer like any other: it is computed at a view and held like one (SAFETY 4).
+The FQL implementation depends only on the `View` protocol, which the store implements. This module
+connects the two: it authenticates the caller, compiles and evaluates the query, and builds the
+response. The event loop and the worker processes use the same engine.
 
-Trap: a program is cached with the schema version that its proof of reading only stands on.
+An FQL error is an ordinary response. It depends on the data that the query saw, so it is released
+under the same conditions as a result (safety rule 4 in `docs/internals/safety.md`).
 """
 
 from collections.abc import Callable
@@ -51,19 +53,24 @@ _ROLES_THAT_SEE_FUNCTION_BODIES = frozenset({"admin", "server", "server-readonly
 
 
 class EvaluationParams(msgspec.Struct, frozen=True):
-    """A snapshot, what may be spent on it, and whether it is time to stop."""
+    """The snapshot timestamp and the limits of one evaluation.
+
+    `is_late` returns true when a feed page should end. `generate_id` returns a new document ID for
+    a time in microseconds.
+    """
 
     ts: int
     budget: Budget
     is_late: Callable[[], bool]
     generate_id: Callable[[int], int]
-    cached_changes: CachedChanges | None = None  # of this member, if it remembers
+    cached_changes: CachedChanges | None = None  # the member's change cache; None in a worker
 
 
 class QueryEngine:
-    """Compiles and evaluates. `cursor_key` and `incarnation` are the cluster's.
+    """Evaluates queries, feed requests and schema requests.
 
-    `on_internal_error` is told of each mistake of our own that a query meets, and may raise it.
+    `cursor_key` and `incarnation` are the same on all members. `on_internal_error` is called with
+    each bug that a query triggers, and may re-raise it.
     """
 
     def __init__(
@@ -90,9 +97,10 @@ class QueryEngine:
         generate_id: Callable[[int], int],
         complete_through_us: int | None = None,
     ) -> QueryView:
-        """Return what one query sees and writes, at `ts` microseconds: at first the root.
+        """Return a query's view of the root database at `ts` microseconds.
 
-        `complete_through_us`: up to when the reader knows every transaction, if not up to `ts`.
+        `complete_through_us` is the time up to which `reader` contains every transaction. None
+        means `ts`.
         """
         return QueryView(
             reader,
@@ -112,23 +120,24 @@ class QueryEngine:
         params: EvaluationParams,
         term: int,
     ) -> tuple[QueryResponse, Effects]:
-        """Evaluate a write away from the leader's tip, on a stored state that may be behind it.
+        """Evaluate a write in a worker, against a stored state that may be behind the tip.
 
-        It was given its time when it was sent, and sees all that was applied by now. Raises as
-        `answer_and_effects`.
+        The timestamp in `params` was issued when the job was queued. It is advanced if necessary,
+        so that the write sees everything applied since then. Raises the same exceptions as
+        `execute`.
         """
         record = read_metadata(reader)
         ts = record.write_snapshot_ts(params.ts)
         schema_of = partial(schemas.at, reader, ts=ts)
         root = self.view(reader, schema_of, ts, params.generate_id, record.last_ts)
-        return self.answer_and_effects(query, root, params.budget, record.applied, term)
+        return self.execute_with_effects(query, root, params.budget, record.applied, term)
 
     def feed(
         self, query: Query, schema_of: SchemaOf, reader: Reader, params: EvaluationParams
     ) -> QueryResponse:
-        """Return a page of events, or how a source is followed; a 401 as `enter` does.
+        """Return a page of events, an encoded `OpenedStream`, or a 401 response.
 
-        Raises `InvalidRequest`, `OverBudget`.
+        Raises `InvalidRequest` and `OverBudget`.
         """
         try:
             return self._feed(query, schema_of, reader, params)
@@ -164,13 +173,13 @@ class QueryEngine:
     def enter(
         self, query: Query, view: QueryView, budget: Budget
     ) -> tuple[QueryView, Context] | QueryResponse:
-        """Return the database that `query` acts in, and who asks with which rights; else a 401.
+        """Authenticate the caller, and return the view and context of its database, or a 401.
 
-        `view` is of the root. What was read of it counts as read by the query in its database.
+        `view` is a view of the root database. Reads made through it count as reads of the query.
+        Like any other response, a 401 is released only once its view is confirmed (safety rule 4).
+        A stream authenticates again for each later view.
 
-        The refusal is an answer like others: it counts when its view is proven (SAFETY 4). What
-        goes on for long (a stream) asks again at each later view. Raises `OverBudget` when the
-        predicates of memberships need more.
+        Raises `OverBudget` if role membership predicates exceed the budget.
         """
         caller = query.caller
         is_root_builtin = caller.claim is None and caller.role in BUILT_IN_ROLES
@@ -194,32 +203,35 @@ class QueryEngine:
             context = msgspec.structs.replace(context, payload=jwt_payload(caller.claim))
         return with_inherited_settings(context, view.ancestors) if view.ancestors else context
 
-    def answer(
+    def execute(
         self, query: Query, view: QueryView, budget: Budget
     ) -> tuple[QueryResponse, QueryView]:
-        """Authenticate, compile and evaluate: `enter`, `prepare`, `evaluate`.
+        """Authenticate, compile and evaluate a query, starting from a view of the root database.
 
-        `view` is of the root; return also the view whose effects count. Raises `OverBudget`,
+        Return the response and the view that holds the query's effects. Raises `OverBudget` and
         `InvalidRequest`.
         """
         try:
-            return self._answer(query, view, budget)
+            return self._execute(query, view, budget)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
             return INTERNAL_ERROR_RESPONSE, view
 
-    def answer_and_effects(
+    def execute_with_effects(
         self, query: Query, view: QueryView, budget: Budget, base: tuple[int, int], term: int
     ) -> tuple[QueryResponse, Effects]:
-        """Answer, and return also what the query read and would write, from a view at `base`."""
-        answer, used = self.answer(query, view, budget)
+        """Run `execute`, and return the response with the query's reads and writes.
+
+        `base` is the (term, index) of the last log entry that `view` includes.
+        """
+        response, used = self.execute(query, view, budget)
         try:
-            return answer, used.effects(base, term)
+            return response, used.effects(base, term)
         except INTERNAL_ERRORS as error:
             self.on_internal_error(error)
             return INTERNAL_ERROR_RESPONSE, Effects(base, term, view.snapshot_ts, ReadSet())
 
-    def _answer(
+    def _execute(
         self, query: Query, view: QueryView, budget: Budget
     ) -> tuple[QueryResponse, QueryView]:
         entered = self.enter(query, view, budget)
@@ -238,9 +250,9 @@ class QueryEngine:
     def schema(
         self, request: SchemaRequest, view: View, budget: Budget, context: Context
     ) -> QueryResponse:
-        """Answer for the schema's files; what has files to read is for a worker.
+        """Handle a schema API request. The response's `stats` report whether the schema changed.
 
-        `stats` says whether a version of the schema was made. Raises `OverBudget`.
+        On the event loop, every action except "keys" raises `OverBudget` so that a worker runs it.
         """
         if budget.steps_max <= STEPS_ON_LOOP and request.action != "keys":
             raise OverBudget
@@ -259,9 +271,9 @@ class QueryEngine:
     def evaluate(
         self, prepared: PreparedQuery, view: QueryView, budget: Budget, context: Context
     ) -> QueryResponse:
-        """Evaluate; an error of the query is an answer too. Raises `OverBudget`.
+        """Evaluate a prepared query. An FQL error is returned as a response.
 
-        The time of the transaction stays a placeholder: see `fill_txn_time`.
+        The transaction time remains a placeholder until `fill_txn_time`. Raises `OverBudget`.
         """
         text, schema = prepared.text, view.schema
         sees_functions = context.role in _ROLES_THAT_SEE_FUNCTION_BODIES
@@ -288,15 +300,15 @@ class QueryEngine:
             storage_bytes_read=view.bytes_read,
             storage_bytes_write=view.bytes_written,
         )
-        answer = QueryResponse(200, data, summary_text, 0, schema.version, _json(stats))
+        response = QueryResponse(200, data, summary_text, 0, schema.version, _json(stats))
         checked = prepared.checked
         if checked is None:
-            return answer
+            return response
         warnings = limit_output(
             render_diagnostic(warning, SourceText(text), "warning") for warning in checked.warnings
         )
         summary_text = "\n\n".join([*warnings, summary_text] if summary_text else warnings)
-        return msgspec.structs.replace(answer, summary=summary_text, static_type=checked.type)
+        return msgspec.structs.replace(response, summary=summary_text, static_type=checked.type)
 
 
 def _computer(schema: Schema) -> Compute:

@@ -1,16 +1,19 @@
-"""What a client asks of a source of events, on its way through the members of a cluster.
+"""The internal request for an event feed or stream, and the result of opening a stream.
 
-Values only: `feeds` answers them, `query` carries them.
+A `Query` carries the request, and `feeds` evaluates it.
 """
 
 import msgspec
 
 
 class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A page of a source's events behind `start` (time, ordinal); None begins where the token says.
+    """A request for one page of events from the event source `token`.
 
-    `page_size` 0 only opens it. `changes` (time, ordinal, document) are what a stream was told of;
-    None looks into history.
+    `start` is the (timestamp, ordinal) position to resume after. If it is None, the page starts at
+    the token's own time. A `page_size` of 0 only opens the source.
+
+    `changes` lists the (timestamp, ordinal, document ID) changes that a live stream was notified
+    of. If it is None, the changes are read from history.
     """
 
     token: str
@@ -21,7 +24,9 @@ class FeedRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OpenedStream(msgspec.Struct, frozen=True):
-    """Which keys a stream has to be woken for, and the place where it begins."""
+    """The key range that a stream must subscribe to, and its (timestamp, ordinal) start
+    position.
+    """
 
     start: bytes
     end: bytes

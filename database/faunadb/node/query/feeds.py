@@ -1,14 +1,15 @@
-"""Which events does a source give behind a place, up to a time? One page, as JSON.
+"""Construction of one page of an event feed or stream, as JSON.
 
-The store says which documents were written (`store.changes`), the language what that did to the
-set (`fql.following`), and here both are put together, event by event, each with one view just
-before its transaction and one at it. A feed and the beginning of a stream look into history; a
-stream that follows brings the changes of the commits that it was told of.
+`store.changes` lists the documents that were written. For each change, `fql.executor.set_events`
+compares the views just before and at its transaction to determine the event. Feeds, and streams
+that are catching up, read the changes from history. A live stream supplies the changes that its
+subscription received.
 
-A page ends with what it was asked for, with its bytes, with its time or with an error; the place
-in its cursor is behind the last change that was looked at, also when that is the one that failed.
+A page ends when it reaches its event count, size or time limit, or after an error. Its cursor
+points after the last change processed, even if that change failed.
 
-Trap: the page of a time that is over has no events and yet moves on: filtered changes are work.
+Note: a page can contain no events and still advance the cursor, because changes that the source
+filters out also take time to process.
 """
 
 from collections.abc import Callable
@@ -49,26 +50,26 @@ from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ports import Reader
 from faunadb.store.transaction import QueryView
 
-PAGE_BYTES_MAX = 8 * 1024 * 1024  # a page that has as much is full; one event may have that alone
-STREAM_PAGE_BYTES_MAX = 256 * 1024  # of what a stream sends before it looks whether it was taken
-DEADLINE_FRACTION = 0.95  # of its time after which a page ends with what it has (schema.md §9)
+PAGE_BYTES_MAX = 8 * 1024 * 1024  # a page ends at this size; its last event may exceed it
+STREAM_PAGE_BYTES_MAX = 256 * 1024  # a stream checks for backpressure after this many bytes
+DEADLINE_FRACTION = 0.95  # a page ends after this fraction of the request's timeout
 
-CHANGE_STEPS = 150  # two looks at a document and the encoding of an event
+CHANGE_STEPS = 150  # the budget for reading a document twice and encoding one event
 
 _encode = msgspec.json.Encoder().encode
 ViewAt = Callable[[int], QueryView]
-Changes = tuple[list[Change], bool]  # and whether those are all
+Changes = tuple[list[Change], bool]  # the changes, and whether the list is complete
 CachedChanges = Callable[[KeyRange, EventPosition, int, Callable[[int], None]], Changes | None]
 
 
 class FeedContext(msgspec.Struct, frozen=True):
-    """Under which circumstances a page is made; `is_late` says when to end it."""
+    """The snapshot, caller and limits for one page. `is_late` returns true when time is up."""
 
     reader: Reader
     schema: Schema
     context: Context
     view_at: ViewAt
-    ts: int  # the snapshot: everything up to here is in the reader
+    ts: int  # `reader` contains every transaction up to this timestamp
     budget: Budget
     is_late: Callable[[], bool]
     cached_changes: CachedChanges | None
@@ -79,13 +80,14 @@ class _ResolvedSource(msgspec.Struct, frozen=True):
     key_range: KeyRange
     position: EventPosition
     index: IndexDefinition | None
-    head: bytes  # of the index's entries
+    head: bytes  # key prefix of the matching index entries; empty without an index
 
 
 def build_feed_response(request: FeedRequest, feed: FeedContext) -> bytes:
-    """Return a page of events, or for `page_size` 0 an `OpenedStream` in MessagePack.
+    """Return a page of events as JSON, or if `page_size` is 0 an `OpenedStream` as MessagePack.
 
-    Raises `InvalidRequest` for a source that cannot be followed (any more), and `OverBudget`.
+    Raises `InvalidRequest` if the event source is invalid or no longer accessible, and
+    `OverBudget`.
     """
     try:
         source = _open(request, feed)
@@ -134,14 +136,14 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
 
 
 def _permission_message(rt: Runtime, parts: SourceParts) -> str:
-    """Say to who may read nothing of a source what making it would have said."""
+    """Return the message that the caller would have received when creating this event source."""
     if isinstance(parts.base, SingleSet):
         return "Insufficient privileges to create a stream on the source document."
     return permission_denied(collection_name(rt, parts.coll)).message
 
 
 def _resolve_source(rt: Runtime, parts: SourceParts, position: EventPosition) -> _ResolvedSource:
-    """Find the keys that the source's base stands for."""
+    """Determine the key range of the source's base set."""
     scope, base = rt.schema.scope, parts.base
     match base:
         case IndexSet():
@@ -161,7 +163,7 @@ def _resolve_source(rt: Runtime, parts: SourceParts, position: EventPosition) ->
 
 
 class _Page:
-    """The page that is being made."""
+    """A page of events under construction."""
 
     def __init__(self, request: FeedRequest, feed: FeedContext, source: _ResolvedSource) -> None:
         self._request, self._feed, self._source = request, feed, source
@@ -173,7 +175,7 @@ class _Page:
         self._compute = index_field_evaluator(feed.schema, self._compiler)
 
     def fill(self) -> None:
-        """Look at one change after the other until the page is full or nothing is left."""
+        """Process changes in order until the page is full or none are left."""
         horizon = collection_horizon(self._collection(), self._feed.ts)
         if self._request.changes is None and self._position.ts < horizon:
             text = (
@@ -201,7 +203,7 @@ class _Page:
             self._position = max(self._position, EventPosition(self._feed.ts, ORDINAL_MAX))
 
     def encoded(self) -> bytes:
-        """Return the answer of `/feed/1`."""
+        """Return the response body for `/feed/1`."""
         return b'{"events":[%s],"cursor":%s,"has_next":%s,"stats":%s}' % (
             b",".join(self._events),
             _encode(encode_position(*self._position)),
@@ -218,9 +220,10 @@ class _Page:
         )
 
     def _should_yield(self) -> bool:
-        """Return whether it is better to be asked again.
+        """Return whether to end a page that has made progress and used half its step budget.
 
-        A stream does rather than wait for a worker; and in a worker there is no more to be had.
+        For a stream, a short page is faster than moving to a worker. In a worker, there is no
+        larger budget to fall back on.
         """
         budget = self._feed.budget
         advanced = self._position > self._source.position
@@ -231,7 +234,7 @@ class _Page:
         )
 
     def _changes(self) -> Changes:
-        """Return changes behind the place, and whether those are all."""
+        """Return the next changes after the current position, and whether they are the last."""
         notified = self._request.changes
         if notified is not None:
             changes = [Change(*change) for change in notified]
@@ -248,7 +251,7 @@ class _Page:
         )
 
     def _process_change(self, change: Change) -> None:
-        """Add the event of a change, if it is one. Raises `QueryError`, `OverBudget`."""
+        """Add the event for a change, if it produces one. Raises `QueryError` and `OverBudget`."""
         self._spend(CHANGE_STEPS)
         feed, before_spent = self._feed, self._feed.budget.spent
         views = feed.view_at(change.ts - 1), feed.view_at(change.ts)
@@ -287,7 +290,7 @@ class _Page:
         self._bytes += len(encoded)
 
     def _add_error(self, error: QueryError, ts: int) -> None:
-        """End the page with an error at `ts`."""
+        """Add an error event with the transaction time `ts`."""
         encoded = fill_transaction_time(encode_error(error, Format.TAGGED), ts)
         self._events.append(b'{"type":"error","error":%s,"stats":%s}' % (encoded, _stats(0, 0, 0)))
 
@@ -299,7 +302,7 @@ class _Page:
         return rt
 
     def _in_base_set(self, document: Document) -> bool:
-        """Return whether a version is in the set that the source is built on."""
+        """Return whether a document version belongs to the source's base set."""
         source, feed = self._source, self._feed
         if source.index is None:
             return True

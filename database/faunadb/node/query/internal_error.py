@@ -1,11 +1,12 @@
-"""What becomes of a query on which the language itself breaks?
+"""Containment of bugs that a query triggers in the FQL implementation.
 
-It is refused, with status 500, and the member lives: evaluation changes nothing but the view of
-this one query, which is thrown away. Otherwise whoever sends such a query again and again would
-end one member after the other.
+The query fails with HTTP 500 and the member keeps running. This is safe because evaluation changes
+only the query's own view, which is discarded. If the member crashed instead, a client that retried
+the query would bring down one member after another.
 
-Trap: only what a mistake in our code raises is caught. What a disk, the store's checksums or its
-engine say ends the member as before (SAFETY 18).
+Note: only exception types that indicate a programming error are caught. Disk errors, checksum
+failures and storage engine errors still terminate the member (safety rule 18 in
+`docs/internals/safety.md`).
 """
 
 import struct
@@ -23,7 +24,7 @@ INTERNAL_ERRORS = (
     RuntimeError,
     TypeError,
     ValueError,
-    struct.error,  # a number that does not fit its place in a key
+    struct.error,  # a number too large for its field in a key
 )
 _BODY = msgspec.json.encode(
     {
@@ -33,4 +34,4 @@ _BODY = msgspec.json.encode(
     }
 )
 INTERNAL_ERROR_RESPONSE = QueryResponse(500, _BODY, "", 0, 0)
-"""The answer to such a query."""
+"""The response to a query that raised one of `INTERNAL_ERRORS`."""

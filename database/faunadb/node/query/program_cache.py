@@ -1,4 +1,12 @@
-"""x"""
+"""Decoding and compilation of queries, with two caches.
+
+Compiled programs are cached by query text, argument names and schema version. In addition, the
+decoded request is kept from its first use to its second: a member prepares each query once to route
+it and once to evaluate it.
+
+Note: whether a program is read-only depends on the schema, for example on the bodies of the
+functions that it calls. The schema version must therefore be part of every cache key.
+"""
 
 import string
 from collections import OrderedDict
@@ -23,34 +31,36 @@ from faunadb.node.query.request import Query
 from faunadb.node.query.responses import error_response
 
 PROGRAMS_CACHED_MAX = 4096
-PREPARED_KEPT_MAX = 256  # reads that wait for their read point: 16 MiB of bodies at most
-BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger one takes longer than the step budget
-TEXT_MARKS_ON_LOOP_MAX = 4096  # commas, dots, brackets: compiling takes microseconds for each
+PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point; at most 16 MiB of bodies
+BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger body would exceed the step budget
+PUNCTUATION_ON_LOOP_MAX = 4096  # each comma, dot or bracket takes microseconds to compile
 _FORMATS = {form.value: form for form in Format}
-_NO_MARKS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_ "))
+_DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_ "))
 
 
 class PreparedQuery(msgspec.Struct, frozen=True):
-    """A query that is compiled for one schema, with its values."""
+    """A query compiled for one schema version, with its decoded values and arguments."""
 
     text: str
     program: Program
     values: tuple[Any, ...]
     arguments: dict[str, Any]
     format: Format
-    checked: TypeCheckResult | None = None  # where types are checked
+    checked: TypeCheckResult | None = None  # None if type checking is off
 
 
 _Entry = tuple[bytes, tuple[Any, ...], PreparedQuery | QueryResponse]  # body, key, result
 
 
 class ProgramCache:
+    """Prepares queries for evaluation. `on_internal_error` is called if the compiler crashes."""
+
     def __init__(self, on_internal_error: Callable[[Exception], object]) -> None:
         self._on_internal_error = on_internal_error
         self._compile = lru_cache(PROGRAMS_CACHED_MAX)(_compile)
-        # By the id of the body, which is held here and so keeps its id.
+        # Keyed by `id(body)`. Each entry references its body, so the ID cannot be reused.
         self._prepared: OrderedDict[int, _Entry] = OrderedDict()
-        self._schema_key = _SchemaKey.of(EMPTY_SCHEMA)  # of the schema that was asked for last
+        self._schema_key = _SchemaKey.of(EMPTY_SCHEMA)  # for the most recently used schema
 
     def prepare(
         self,
@@ -60,37 +70,37 @@ class ProgramCache:
         *,
         typechecked: bool = False,
     ) -> PreparedQuery | QueryResponse:
-        """Decode and compile; what does not compile is answered.
+        """Decode and compile a query, or return an error response if it does not compile.
 
-        Raises `InvalidRequest`, and `OverBudget` for a text that is too long for the event loop.
-
-        `typechecked` is the database's setting, for a query that says nothing itself.
-
-        The member that takes a query asks twice, whether it only reads and then to evaluate it:
-        the answer is kept for the second time.
+        `typechecked` is the database's setting, which applies if the query does not specify one.
+        Raises `InvalidRequest` for a malformed body, and `OverBudget` for a query that is too long
+        to compile on the event loop.
         """
         typecheck = typechecked if query.typecheck_unspecified else query.typecheck
         key = (query.format, typecheck, schema.scope, schema.version)
         body = query.body
-        known = self._prepared.pop(id(body), None)
-        if known is not None and known[1] == key:
-            return known[2]
+        cached = self._prepared.pop(id(body), None)
+        if cached is not None and cached[1] == key:
+            return cached[2]
         try:
             prepared = self._prepare(query, schema, steps_max, typecheck=typecheck)
         except INTERNAL_ERRORS as error:
-            # Routing compiles a query before `QueryEngine.answer` and its handler are involved.
+            # Routing compiles a query before `QueryEngine.execute` and its handler are involved.
             self._on_internal_error(error)
             prepared = INTERNAL_ERROR_RESPONSE
         if is_large(query):
-            return prepared  # in a worker, which asks once
+            return prepared  # large queries run in a worker, which prepares them only once
         if len(self._prepared) >= PREPARED_KEPT_MAX:
             self._prepared.popitem(last=False)
         self._prepared[id(body)] = body, key, prepared
         return prepared
 
     def clear(self) -> None:
-        """Forget all programs: those of schemas that never commit may share a version with one
-        that does, because the next leader may issue the same timestamp."""
+        """Discard all programs, after leadership is lost.
+
+        A program may have been compiled for a schema that never commits. The next leader can issue
+        the same timestamp, and therefore the same version, for a different schema.
+        """
         self._compile.cache_clear()
         self._prepared.clear()
 
@@ -117,26 +127,26 @@ class ProgramCache:
 
 
 def is_large(query: Query) -> bool:
-    """Return whether the mere decoding belongs into a worker."""
+    """Return whether the query's body is too large to decode on the event loop."""
     return len(query.body) > BODY_BYTES_ON_LOOP_MAX
 
 
 def _is_long(text: str) -> bool:
-    """Return whether compiling takes longer than a turn of the event loop; strings are quick."""
-    most = TEXT_MARKS_ON_LOOP_MAX
-    return len(text) > most and len(text.translate(_NO_MARKS)) > most
+    """Return whether compiling would block the event loop. Punctuation approximates the cost."""
+    limit = PUNCTUATION_ON_LOOP_MAX
+    return len(text) > limit and len(text.translate(_DELETE_WORD_CHARS)) > limit
 
 
-class _SchemaKey(tuple[int, int]):  # noqa: SLOT001 - a tuple cannot have any
-    """A schema as part of a cache key: equal for equal (scope, version)."""
+class _SchemaKey(tuple[int, int]):  # noqa: SLOT001 - tuple subclasses cannot have non-empty slots
+    """A cache key that carries a schema and compares by its (scope, version)."""
 
     schema: Schema
 
     @classmethod
     def of(cls, schema: Schema) -> "_SchemaKey":
-        made = cls((schema.scope, schema.version))
-        made.schema = schema
-        return made
+        key = cls((schema.scope, schema.version))
+        key.schema = schema
+        return key
 
 
 def _compile(text: str, key: _SchemaKey, names: tuple[str, ...]) -> Program:

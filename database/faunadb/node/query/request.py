@@ -1,8 +1,10 @@
-"""A query on its way through members: what the client asked, under which limits, and who asks.
+"""The internal form of a client request: its body, its limits and its caller.
 
-The body travels as it came (`body`): a member that forwards does not encode it again, and the
-leader decodes it as the first member did. Times here are of one member's monotonic clock; a
-forwarded query carries the time that is left instead (SAFETY 6).
+The body is kept as received, so forwarding does not re-encode it and every member decodes the same
+bytes. Monotonic clocks are not comparable between members, so a query carries its remaining timeout
+instead of a deadline (safety rule 6 in `docs/internals/safety.md`).
+
+Note: these structs are sent between members as arrays. Add new fields only at the end.
 """
 
 from collections.abc import Callable
@@ -20,41 +22,44 @@ HOLD_WITHOUT_LEADER_S = 5.0
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True):
-    """Whose rights apply: the root's, or those of a claim; and in which database.
+    """The credentials of a request and the database that it addresses.
 
-    A claim is proven only where the query is evaluated, by `QueryEngine.enter`, and there alone the
-    database is found: till then a caller with a claim has no rights, and `role` is "", which
-    nobody takes for a role.
+    The caller holds either the root secret or an unverified `claim`. `QueryEngine.enter` verifies
+    the claim and resolves the database where the query is evaluated. Until then the caller has no
+    privileges, and `role` is "", which matches no role.
     """
 
-    role: str = "admin"  # of the root secret: admin | server | .. | @role/Name | @doc/Coll/ID
-    path: tuple[str, ...] = ()  # names of databases, down from that of the secret
+    role: str = "admin"  # for the root secret: admin, server, ..., @role/Name or @doc/Coll/ID
+    path: tuple[str, ...] = ()  # database names, relative to the secret's database
     claim: SecretClaim | None = None
-    requested_role: str = ""  # the scope that a claim's secret came with, as `role`
+    requested_role: str = ""  # the role suffix of a claim's scoped secret, in the form of `role`
 
 
 class Query(msgspec.Struct, frozen=True, array_like=True):
-    """One request to `/query/1`, validated by the front."""
+    """A query, feed request or schema request whose headers the HTTP server has validated."""
 
     body: bytes  # JSON: {"query": …, "arguments": …}
     format: str = "tagged"  # tagged | simple | decorated
     caller: Caller = Caller()
-    timeout_ms: int = 120_000  # from arrival, or what was left when it was forwarded
+    timeout_ms: int = 120_000  # counted from arrival; forwarding reduces it to the remainder
     last_txn_ts: int = 0
     attempts_max: int = ATTEMPTS_DEFAULT
     typecheck: bool = False
     request: RequestId | None = None
-    attempt: int = 1  # above 1: an earlier sending may still be on its way somewhere
-    feed: FeedRequest | None = None  # events of a source instead of a program: `body` is empty
-    schema: SchemaRequest | None = None  # of the schema's files instead of a program
-    hints: bool = False  # tell what makes it read more than it needs
-    typecheck_unspecified: bool = False  # the database's setting counts; `typecheck` is False then
+    attempt: int = 1  # above 1, an earlier attempt may still be in flight
+    feed: FeedRequest | None = None  # set for a feed request, whose `body` is empty
+    schema: SchemaRequest | None = None  # set for a schema API request
+    hints: bool = False  # include performance hints in the summary
+    typecheck_unspecified: bool = False  # use the database's setting and ignore `typecheck`
 
 
 class NotReadOnly(Exception):
-    """At its read point the program writes, because the schema that it was judged by was not yet
-    the newest; or it wants a new id. Only a leader can do either."""
+    """A query that was routed as a read must be rerouted to the leader.
+
+    Either it was classified with an outdated schema and does write at its read point, or it needs a
+    new document ID.
+    """
 
 
-Outcome = QueryResponse | FaunaError  # errors of the query itself are answers
+Outcome = QueryResponse | FaunaError  # an FQL error is a response, not a FaunaError
 Reply = Callable[[Outcome], None]

@@ -1,4 +1,4 @@
-"""x"""
+"""Helpers that build query responses: statistics, errors and the transaction time."""
 
 import msgspec
 
@@ -10,9 +10,10 @@ _json = msgspec.json.Encoder().encode
 
 
 class Stats(msgspec.Struct):
-    """What an answer tells about its cost; field names are Fauna's.
+    """The cost of a query, with the field names of Fauna's protocol.
 
-    How long it took is known when it is sent, to whoever has a clock.
+    `query_time_ms` stays 0 here, because evaluation has no clock. It is set when the response is
+    sent.
     """
 
     compute_ops: int
@@ -32,7 +33,7 @@ def error_response(
     schema_version: int,
     stats: Stats | None = None,
 ) -> QueryResponse:
-    """Return the answer that an error of a query is; `summary_text` is its summary."""
+    """Return the response for an FQL error. `stats` defaults to all zeros."""
     return QueryResponse(
         error.http_status,
         encode_error(error, form),
@@ -44,10 +45,13 @@ def error_response(
 
 
 def unauthorized_response(error: Unauthorized) -> QueryResponse:
+    """Return the response for a failed authentication."""
     body = _json({"code": error.code, "message": str(error)})
     return QueryResponse(error.http_status, body, "", 0, 0)
 
 
-def fill_txn_time(answer: QueryResponse, ts: int) -> QueryResponse:
-    """Put the time of the transaction into an answer."""
-    return msgspec.structs.replace(answer, data=fill_transaction_time(answer.data, ts), txn_ts=ts)
+def fill_txn_time(response: QueryResponse, ts: int) -> QueryResponse:
+    """Return `response` with `txn_ts` and all transaction time placeholders set to `ts`."""
+    return msgspec.structs.replace(
+        response, data=fill_transaction_time(response.data, ts), txn_ts=ts
+    )

@@ -1,12 +1,12 @@
-"""A reader for long work: it never holds one state of the store for long.
+"""A store reader for long queries that reopens its read transaction every half second.
 
-One open reader makes LMDB's file grow while others write (SAFETY 19). This one gives it back
-every half second and goes on behind the last key. Versions at or before a query's timestamp do
-not change, so a read at an applied timestamp sees one state throughout; effects for the leader
-are validated anyway.
+While a read transaction is open, LMDB cannot reuse freed pages and its file grows (safety rule 19
+in `docs/internals/safety.md`). This reader reopens the transaction and resumes scans after the last
+key. Versions at or before an applied timestamp never change, so a read still sees one consistent
+snapshot. The effects of a write are validated by the leader in any case.
 
-Trap: a program may compute for minutes between two reads. Another thread has to call
-`release_if_expired` now and then; that, and nothing else here, may be called from there.
+Note: a query may compute for minutes between two reads, so another thread must call
+`release_if_expired` periodically. That thread must not call any other method.
 """
 
 import threading
@@ -20,11 +20,11 @@ SLICE_S = 0.5
 
 
 class SlicedReader:
-    """Implements `store.ports.Reader` over readers that live half a second each."""
+    """A `Reader` whose underlying read transactions last about `SLICE_S` each."""
 
     def __init__(self, kv: KeyValue, clock: Clock) -> None:
         self._kv, self._clock = kv, clock
-        self._lock = threading.Lock()  # around each single use of what is open
+        self._lock = threading.Lock()  # held for each operation on the open transaction
         self._context: AbstractContextManager[Reader] | None = None
         self._reader: Reader | None = None
         self._opened_s = 0.0
@@ -58,13 +58,15 @@ class SlicedReader:
                 start = pair[0] + b"\0"
 
     def release_if_expired(self) -> None:
-        """Give back what is open for too long; safe in any thread."""
+        """Close the read transaction if it is older than `SLICE_S`. Safe to call from any
+        thread.
+        """
         with self._lock:
             if self._is_expired():
                 self._close()
 
     def close(self) -> None:
-        """Give back what is open."""
+        """Close the read transaction, if one is open."""
         with self._lock:
             self._close()
 

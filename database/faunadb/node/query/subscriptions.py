@@ -1,9 +1,10 @@
-"""Who is to be told that a commit wrote what he watches?
+"""Event stream subscriptions.
 
-A follower watches one stretch of keys. Of each transaction that is applied here he gets the
-changes in it, computed once for all who watch the same; nobody else is woken.
+Each subscriber watches one key range and is notified when an applied transaction writes to it. The
+changes are computed once for all subscribers of the same range.
 
-Trap: a follower is told inside of the application of entries. He notes it and looks later.
+Note: subscribers are called while log entries are being applied. They must only record the
+notification and process it later.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,31 +15,33 @@ from faunadb.store.keyspace.keys import HEAD_BYTES
 
 
 class Subscriber(Protocol):
+    """The receiver of notifications for one event stream."""
+
     def on_changes(self, changes: Sequence[Change]) -> None:
-        """One transaction wrote these documents; must only take note of it."""
+        """Record the changes that one transaction made in the key range."""
         ...
 
     def on_state_replaced(self) -> None:
-        """The state is another one from here on: what was missed is not known."""
+        """Handle the end of the subscription: the state was replaced and changes may be missing."""
         ...
 
 
 class Subscriptions:
-    """All who follow at one member, by what they watch."""
+    """The subscribers on one member, indexed by key prefix and key range."""
 
     def __init__(self) -> None:
         self._by_prefix: dict[bytes, dict[KeyRange, dict[Subscriber, None]]] = {}
 
     def __bool__(self) -> bool:
-        """Return whether anybody follows."""
+        """Return whether there are any subscribers."""
         return bool(self._by_prefix)
 
     def add(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        """Tell `subscriber` of all transactions that are applied from now on."""
+        """Notify `subscriber` of writes to `key_range` that are applied from now on."""
         self._by_prefix.setdefault(key_range.head, {}).setdefault(key_range, {})[subscriber] = None
 
     def remove(self, key_range: KeyRange, subscriber: Subscriber) -> None:
-        """Tell him no more; nothing when he was not there."""
+        """Cancel a subscription. Does nothing if it does not exist."""
         key_ranges = self._by_prefix.get(key_range.head, {})
         subscribers = key_ranges.get(key_range, {})
         subscribers.pop(subscriber, None)
@@ -48,7 +51,7 @@ class Subscriptions:
             self._by_prefix.pop(key_range.head, None)
 
     def applied(self, ts: int, writes: Iterable[tuple[bytes, bytes | None]]) -> None:
-        """The transaction at `ts` microseconds is in the state."""
+        """Notify the subscribers affected by the transaction applied at `ts` microseconds."""
         if not self._by_prefix:
             return
         written: dict[bytes, list[bytes]] = {}
@@ -63,7 +66,7 @@ class Subscriptions:
                         subscriber.on_changes(changes)
 
     def state_replaced(self) -> None:
-        """The whole state was replaced."""
+        """Notify and remove all subscribers, after a snapshot replaced the state."""
         by_prefix, self._by_prefix = self._by_prefix, {}
         for key_ranges in by_prefix.values():
             for subscribers in key_ranges.values():

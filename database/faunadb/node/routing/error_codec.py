@@ -1,6 +1,8 @@
-"""How a refusal travels from the leader to the member that the client asked.
+"""Serialization of refusals: the errors that prevent a query from being evaluated or committed.
 
-Only errors that a client may see travel; everything else is a crash of the member that met it.
+A refusal is sent from the leader to the member that forwarded the query, or from a worker to its
+parent process. Only errors meant for clients are sent. Any other exception crashes the process in
+which it occurs. FQL errors do not use this codec, because they are ordinary responses.
 """
 
 import msgspec
@@ -26,13 +28,13 @@ _NAMES = {error_type: name for name, error_type in _ERROR_TYPES.items()}
 
 
 def encode_refusal(error: FaunaError) -> bytes:
-    """Encode a refusal; errors of queries travel as answers, already rendered."""
+    """Encode an error's type and message. An unlisted type is encoded as `OutcomeUnknown`."""
     name = next((n for error_type, n in _NAMES.items() if isinstance(error, error_type)), "unknown")
     return msgspec.msgpack.encode((name, str(error)))
 
 
 def decode_refusal(data: bytes) -> FaunaError:
-    """Undo `encode_refusal`; raises `Malformed`."""
+    """Decode the output of `encode_refusal`. Raises `Malformed`."""
     try:
         name, text = msgspec.msgpack.decode(data, type=tuple[str, str])
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -1,7 +1,10 @@
-"""What members say to each other beside consensus: forwarded queries, read points, clocks.
+"""Messages between members other than Raft's: forwarded queries, read points and status reports.
 
-Bodies are MessagePack of the structs below, told apart by `kind` in the peer frame. Decoders
-raise only `Malformed`. A link loses and reorders only when it breaks, and then both sides know.
+Each message is a tagged MessagePack array in a peer frame of kind `NODE_MESSAGE_KIND`. The tags and
+the field order are part of the wire format. A connection loses or reorders messages only when it
+breaks, and both sides are then notified.
+
+The safety rules cited here are listed in `docs/internals/safety.md`.
 """
 
 from typing import Annotated
@@ -15,23 +18,23 @@ from faunadb.node.query.request import Query
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Evaluate this as leader; `call` names it on this link."""
+    """A query for the leader to evaluate. `call` matches the response to the request."""
 
     call: int
     query: Query
 
 
 class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The leader's answer to `Forward`: an answer, an error of the query, or `NotLeader`."""
+    """The leader's response to `Forward`. Exactly one of the three outcome fields is set."""
 
     call: int
-    answer: QueryResponse | None = None
-    error: bytes = b""  # `node/routing/error_codec.py` encodes the exception
-    not_leader: bool = False  # nothing was proposed: ask again elsewhere
+    response: QueryResponse | None = None
+    error: bytes = b""  # a refusal, encoded by `error_codec`
+    not_leader: bool = False  # the receiver is not the leader, or no longer is; resend the query
 
 
 class ReadPointRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Issue `count` read timestamps, all above `last_txn_ts` (SAFETY 8, 10)."""
+    """A request for `count` read timestamps, all above `last_txn_ts` (safety rules 8 and 10)."""
 
     call: int
     count: int
@@ -39,7 +42,11 @@ class ReadPointRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class ReadPoint(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Timestamps `ts` to `ts + count - 1`, valid once `index` is applied; ts 0: ask elsewhere."""
+    """Consecutive read timestamps starting at `ts`, usable once `index` is applied.
+
+    A `ts` of 0 means that none were issued. The request is then retried, unless `error` holds an
+    encoded refusal.
+    """
 
     call: int
     ts: int
@@ -48,10 +55,10 @@ class ReadPoint(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A member's wall clock, said to the leader of `term` once a second (SAFETY 11).
+    """A member's status, sent to the leader of `term` once a second.
 
-    With it go what its program understands (`node/cluster/feature_level.py`) and its room
-    (`node/cluster/disk_admission.py`).
+    It carries the member's wall clock (safety rule 11), the highest feature level that it supports,
+    and the writes that its disk has space for (safety rule 21).
     """
 
     term: int
@@ -61,23 +68,21 @@ class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The state hash of the sender right after applying `index` (a `HashPoint`)."""
+    """The sender's state hash immediately after it applied the `HashPoint` at `index`."""
 
     index: int
     state_hash: bytes
 
 
 class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The leader's answer to `MemberStatus`: what time the cluster says it is (SAFETY 11)."""
+    """The leader's response to `MemberStatus`: the current cluster time (safety rule 11)."""
 
     term: int
     now_us: int
 
 
 class SnapshotTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """The sender's place in the queue for taking snapshots: see
-    `node/cluster/snapshot_scheduler.py`.
-    """
+    """The sender's position in the snapshot queue. See `node/cluster/snapshot_scheduler.py`."""
 
     ticket: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
@@ -102,7 +107,7 @@ def encode_node_message(message: NodeMessage) -> bytes:
 
 
 def decode_node_message(body: bytes | memoryview) -> NodeMessage:
-    """Undo `encode_node_message`; raises `Malformed` for anything else."""
+    """Decode the output of `encode_node_message`. Raises `Malformed` for any other input."""
     try:
         return _decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -1,7 +1,8 @@
-"""Answers to other members that found no way: kept for a while and sent again.
+"""A retry queue for responses to other members that could not be sent immediately.
 
-Who asked waits for them until its deadline; a full queue, or a link that is being made anew, is
-over long before. When the link breaks the other side asks again by itself.
+A send fails while the peer's queue is full or its connection is being re-established. Both usually
+end long before the request's deadline, so the response is worth retrying. If the connection breaks,
+queued responses are dropped, because the peer then resends its requests.
 """
 
 from collections import deque
@@ -10,14 +11,14 @@ from collections.abc import Callable
 from faunadb.node.routing.messages import NodeMessage
 from faunadb.raft.entries import MemberId
 
-QUEUED_MAX = 8192  # as many as a member may have queries in flight
+QUEUED_MAX = 8192  # the number of queries that one member may have in flight
 RETRY_FOR_S = 10.0
 
 Send = Callable[[MemberId, NodeMessage], bool]
 
 
 class ReplyQueue:
-    """Sends by `send`, which says whether the message was taken."""
+    """Sends responses with `send`, which returns whether the message was accepted."""
 
     def __init__(self, send: Send, now_s: Callable[[], float]) -> None:
         self._send, self._now_s = send, now_s
@@ -28,16 +29,18 @@ class ReplyQueue:
         return len(self._queue)
 
     def reply(self, to: MemberId, message: NodeMessage) -> None:
-        """Send `message`, now or as soon as `to` takes it."""
+        """Send `message`, or queue it for up to `RETRY_FOR_S`. It is dropped if the queue is
+        full.
+        """
         if not self._send(to, message) and len(self._queue) < QUEUED_MAX:
             self._queue.append((to, message, self._now_s() + RETRY_FOR_S))
 
     def forget(self, member: MemberId) -> None:
-        """The link to or from `member` broke: it asks again."""
+        """Drop the responses queued for `member` after its connection broke."""
         self._queue = deque(queued for queued in self._queue if queued[0] != member)
 
     def tick(self) -> None:
-        """Try again, in order; who does not take one is not asked to take the next."""
+        """Retry the queued responses in order, skipping a member after its first failed send."""
         if not self._queue:
             return
         now_s, queue = self._now_s(), self._queue

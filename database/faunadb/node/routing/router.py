@@ -1,13 +1,14 @@
-"""Who answers a query: this member, the leader, or nobody yet (SAFETY 1, 6, 7).
+"""Routing of each client query to the member that can evaluate it.
 
-Every query comes in here. A program that is proven read-only is evaluated by this member at a
-read point that the leader issues; all others go to the leader, which may be this very member.
-Nobody is ever redirected: a forwarded query carries its time left and a request id, so that
-this member's own retry is applied once.
+A read-only query is evaluated locally, at a read point issued by the leader. Every other query goes
+to the leader, which may be this member. Clients are never redirected. A forwarded query carries its
+remaining timeout and a request ID, so it is applied at most once even if the router resends it. See
+safety rules 1, 6 and 7 in `docs/internals/safety.md`.
 
-House rules: no asyncio, no I/O; everything happens in calls, answers in callbacks.
-Trap: once a query was handed to a leader its outcome may be unknown; only `NotLeader` and a
-refusal to take it say that nothing was proposed.
+Invariants: no asyncio and no I/O. Events arrive as method calls and results leave in callbacks.
+
+Note: once a write has been sent to a leader, its outcome may be unknown. A refusal shows only that
+this attempt was not applied. An earlier attempt may have been.
 """
 
 from collections.abc import Callable
@@ -36,13 +37,15 @@ from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
 
-QUERIES_PENDING_MAX = 8192  # queries of clients that this member has taken and not answered
-CALL_ID_BYTES = 7  # of the first number of a process: two processes never meet, none overflows
-OUTCOME_GRACE_S = 0.25  # a leader answers 440 or 503 itself; wait that much longer for it
+QUERIES_PENDING_MAX = 8192  # client queries accepted but not yet responded to
+# Size of the random first call ID: large enough that two processes do not collide, and small enough
+# that the 64-bit counter cannot overflow.
+CALL_ID_BYTES = 7
+OUTCOME_GRACE_S = 0.25  # extra wait past the deadline for the leader's own 440 or 503 response
 
 
 class NotLeader(Exception):
-    """This member does not lead (any more) and has proposed nothing of the query."""
+    """This member is not the leader, or no longer is. Resend the query with its request ID."""
 
 
 Done = Callable[[Outcome | NotLeader], None]
@@ -51,69 +54,70 @@ PointDone = Callable[[ReadPoint], None]
 
 
 class LocalMember(Protocol):
-    """What the gateway asks of the member that it belongs to."""
+    """The operations that the router needs from its own member. Implemented by `Member`."""
 
     @property
     def leader(self) -> MemberId:
-        """Return who leads as far as we know, 0 for nobody."""
+        """The leader as far as this member knows, or `NO_MEMBER`."""
         ...
 
     @property
     def own_id(self) -> MemberId: ...
 
     def is_read_only(self, query: Query) -> bool:
-        """Return whether the program is proven to write nothing. Raises `InvalidRequest`."""
+        """Return whether the query is known not to write. Raises `InvalidRequest`."""
         ...
 
     def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        """Evaluate as leader; `done(NotLeader())` when this member is none."""
+        """Evaluate a write as the leader. Calls `done(NotLeader())` on any other member."""
         ...
 
     def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
-        """Issue read timestamps as leader; ts 0 when this member is none."""
+        """Issue read timestamps as the leader. On any other member the point's `ts` is 0."""
         ...
 
     def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
-        """Evaluate a read-only program at `point` once its index is applied here."""
+        """Evaluate a read-only query at `point`, once this member has applied its index."""
         ...
 
     def now_us(self) -> int:
-        """Return the cluster's time, 0 while it is not known here."""
+        """Return the cluster time, or 0 while this member does not know it."""
         ...
 
     def send(self, to: MemberId, message: NodeMessage) -> bool: ...
 
 
 class _Pending(msgspec.Struct):
-    """A query that this member has taken and must answer."""
+    """An accepted query that has no response yet."""
 
     query: Query
     reply: Reply
     deadline_s: float
     read_only: bool
-    hold_until_s: float  # without a leader: give up then with 429
+    hold_until_s: float  # when to fail with HTTP 429 if there is still no leader
     sent_to: MemberId = NO_MEMBER
-    proposed: bool = False  # somebody may have proposed it: 440 and 429 are no longer true
-    send_count: int = 0  # to leaders; what a later one refuses an earlier one may have proposed
+    proposed: bool = False  # a leader may have proposed it, which rules out HTTP 440 and 429
+    send_count: int = 0  # attempts sent to a leader; above 1, a refusal is inconclusive
 
 
 class _ReadBatch(msgspec.Struct, frozen=True):
-    """Reads that wait for the read points that `leader` was asked for."""
+    """The call IDs of the reads that share one read point request to `leader`."""
 
     leader: MemberId
     reads: list[int]
 
 
 class Router:
-    """Takes queries, finds who can answer them, and answers exactly once."""
+    """Routes queries, retries them across leader changes, and responds to each exactly once."""
 
     def __init__(self, local: LocalMember, clock: Clock, random: Random) -> None:
         self._local, self._clock, self._random = local, clock, random
         self._pending: dict[int, _Pending] = {}
-        # A leader may answer what an earlier process of this member asked: no number comes twice.
+        # Start at a random call ID, because a leader may still respond to calls from this member's
+        # previous process.
         self._calls = int.from_bytes(random.bytes(CALL_ID_BYTES), "big")
-        self._unsent: list[int] = []  # no leader, or not connected to it
-        self._reads: list[int] = []  # want a read point at the end of this turn
+        self._unsent: list[int] = []  # calls waiting for a reachable leader
+        self._reads: list[int] = []  # calls that need a read point at the end of this batch
         self._read_batches: dict[int, _ReadBatch] = {}
 
     @property
@@ -121,7 +125,7 @@ class Router:
         return len(self._pending)
 
     def submit(self, query: Query, reply: Reply) -> None:
-        """Take a query and call `reply` once with its outcome."""
+        """Accept a query, and call `reply` exactly once with its outcome."""
         if len(self._pending) >= QUERIES_PENDING_MAX:
             message = f"This member has {QUERIES_PENDING_MAX} queries in flight. Retry later."
             reply(TooManyPending(message, retry_after_s=1))
@@ -144,7 +148,7 @@ class Router:
         self._dispatch(call)
 
     def flush_batch(self) -> None:
-        """Ask for the read points of all reads that came in this turn, at once."""
+        """Request the read points for all reads of the current batch in one message."""
         if not self._reads:
             return
         reads, self._reads = self._reads, []
@@ -166,23 +170,23 @@ class Router:
             del self._read_batches[call]
             self._unsent.extend(reads)
 
-    def on_forwarded(self, answer: Forwarded) -> None:
-        """The leader answered a query that this member forwarded."""
-        if answer.answer is not None:
-            self._finish(answer.call, answer.answer)
-        elif answer.not_leader:
-            self._retry(answer.call)
+    def on_forwarded(self, response: Forwarded) -> None:
+        """Handle the leader's response to a forwarded query."""
+        if response.response is not None:
+            self._finish(response.call, response.response)
+        elif response.not_leader:
+            self._retry(response.call)
         else:
-            self._finish(answer.call, _parse_refusal(answer.error))
+            self._finish(response.call, _parse_refusal(response.error))
 
     def on_read_point(self, point: ReadPoint) -> None:
-        """The leader issued (or refused) a read point."""
+        """Handle the leader's response to a read point request."""
         self._on_read_point(point.call, point)
 
     def leader_changed(self) -> None:
-        """Send again what waited for a leader, and what an earlier leader did not answer.
+        """Resend the queries that waited for a leader or that went to a previous leader.
 
-        A request id makes the second sending harmless.
+        Request IDs make it safe to resend writes.
         """
         leader = self._local.leader
         self._requeue(lambda target: target != leader)
@@ -190,11 +194,11 @@ class Router:
             self._resend()
 
     def disconnected(self, member: MemberId) -> None:
-        """A link to or from `member` broke: what it was asked, or its answer, may be lost."""
+        """Requeue the requests sent to `member`, because they or their responses may be lost."""
         self._requeue(lambda target: target == member)
 
     def _requeue(self, is_lost: Callable[[MemberId], bool]) -> None:
-        """Put what was handed to a member for whom `is_lost` holds back among what is unsent."""
+        """Mark as unsent every request that went to a member for which `is_lost` is true."""
         for call, batch in list(self._read_batches.items()):
             if is_lost(batch.leader):
                 del self._read_batches[call]
@@ -204,7 +208,7 @@ class Router:
                 self._retry(call)
 
     def tick(self) -> None:
-        """Answer what is late, and try again what could not be sent."""
+        """Fail the queries that timed out, and retry the unsent ones."""
         now = self._clock.monotonic_s()
         self._unsent = [call for call in self._unsent if call in self._pending]
         unsent = set(self._unsent)
@@ -220,7 +224,7 @@ class Router:
             self._resend()
 
     def close(self) -> None:
-        """Answer all who wait: this member has left the cluster, or ends."""
+        """Fail all pending queries, because this member was removed or is shutting down."""
         now = self._clock.monotonic_s()
         for call, pending in list(self._pending.items()):
             self._finish(call, _unanswered_error(pending, now, "This member has left the cluster."))
@@ -271,7 +275,8 @@ class Router:
         batch = self._read_batches.pop(call, None)
         reads = [read for read in batch.reads if read in self._pending] if batch else []
         if point.error and len(reads) > 1:
-            middle = len(reads) // 2  # one of them asks for too much; the others are not to blame
+            # One read has an invalid `last_txn_ts`. Bisect the batch so that only that read fails.
+            middle = len(reads) // 2
             self._request_read_points(reads[:middle])
             self._request_read_points(reads[middle:])
         elif point.error:
@@ -306,7 +311,8 @@ class Router:
             if pending.sent_to:
                 attempt = pending.query.attempt + 1
                 pending.query = msgspec.structs.replace(pending.query, attempt=attempt)
-                # What the earlier sending came to may be true no more when the later is applied.
+                # Use a new call ID so that a late response to the earlier attempt is ignored. It
+                # may no longer be true once the new attempt is applied.
                 del self._pending[call]
                 call = self._next_call()
                 self._pending[call] = pending
@@ -332,9 +338,10 @@ class Router:
         return self._calls
 
     def _ensure_request_id(self, pending: _Pending) -> bool:
-        """Give a write a request id of ours, so that our own retry of it is applied once.
+        """Give a write a request ID if it has none, so that resending it is safe.
 
-        False while the cluster's time is not known: our own clock may be wrong.
+        Return False while the cluster time is unknown. The local clock is not used for the ID
+        because it may be wrong.
         """
         if pending.query.request is None:
             now_us = self._local.now_us()
@@ -353,7 +360,7 @@ def _parse_refusal(data: bytes) -> FaunaError:
 
 
 def _unanswered_error(pending: _Pending, now_s: float, reason: str) -> FaunaError:
-    """Say what is true: never applied, or unknown."""
+    """Return the error for an abandoned query: outcome unknown, or definitely not applied."""
     if not pending.read_only and (pending.proposed or pending.sent_to):
         return OutcomeUnknown(
             f"{reason} The outcome is unknown: check whether the write was applied."

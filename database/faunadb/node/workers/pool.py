@@ -1,22 +1,26 @@
-"""Processes that evaluate what is too long for the event loop, so that no heartbeat waits.
+"""A pool of worker processes for long queries, which would otherwise delay Raft heartbeats.
 
-A worker opens the same LMDB file (LMDB is made for that), takes one job at a time, and is
-killed when the job's deadline passes or its memory limit is reached. It is spawned, never
-forked, and dies with this process.
+Each worker opens the member's LMDB file and runs one job at a time. It is killed when the job's
+deadline passes or it reaches its memory limit. Workers are spawned, not forked, and exit with the
+member.
 
-It runs in the scheduler's class for what is idle: whatever else wakes up takes its processor at
-once. Mere niceness lets it finish its slice of 3 ms (EEVDF), twice in each fdatasync; measured
-beside four of them: 0.2 ms instead of 5.9. Where others leave nothing for a second, the job begins
-anew with a fair share, as do all of the next minute (nobody may leave the idle class by himself).
-And one processor is never a worker's: where workers keep all of them busy the kernel no longer
-looks for a free one when somebody wakes up, and who wakes waits behind the slice of another.
+Scheduling:
 
-It is started by `subprocess` on a thread. The event loop's own way copies the page tables of the
-member first and lets nothing else happen: 15 ms with 150 MiB, a tenth of that here.
+- Workers run under `SCHED_IDLE`, so any other task preempts them immediately. With only a nice
+  value, EEVDF lets a worker finish its 3 ms slice, twice per fdatasync. With four busy workers, an
+  fdatasync measured 0.2 ms under `SCHED_IDLE` and 5.9 ms without it.
+- If a worker gets almost no CPU for a second, its job restarts at normal priority, which all jobs
+  then use for a minute. This takes a new process, because an unprivileged one cannot leave
+  `SCHED_IDLE`.
+- One CPU is kept free of workers. When all CPUs are busy, the kernel stops searching for a free
+  one, and a waking task waits for another task's slice to end.
 
-Trap: a killed worker has done nothing: effects count only once the leader has accepted them.
-But it leaves its reader behind, and LMDB keeps every page for it: `ended` must free the slot.
-And it dies with the *thread* that started it, so that thread lives as long as the pool.
+Workers are started with `subprocess` on a thread. Starting one from the event loop blocks the loop
+while the member's page tables are copied: 15 ms for 150 MiB, against a tenth of that here.
+
+Note: killing a worker is safe, because its effects count only once the leader accepts them.
+However, its LMDB reader slot remains and prevents page reuse, so `ended` must free the slot. A
+worker also exits with the thread that started it, so that thread must live as long as the pool.
 """
 
 import asyncio
@@ -52,7 +56,9 @@ from faunadb.ports import Clock
 WORKERS_COUNT = 2
 JOBS_WAITING_MAX = 512
 STARVATION_CHECK_S = 1.0
-CPU_SHARE_MIN = 0.05  # of a processor; six workers of three members on one have three times that
+# A worker with less than this fraction of a CPU is starved. Even six workers of three members on
+# one CPU get three times as much.
+CPU_SHARE_MIN = 0.05
 NORMAL_PRIORITY_S = 60.0
 T = TypeVar("T")
 _DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
@@ -62,7 +68,9 @@ _WORKER_DIED_MESSAGE = (
 
 
 def worker_cpus(cpus: set[int]) -> set[int]:
-    """Return where workers may run: all `cpus` of the member but the first, if it has two."""
+    """Return the CPUs that workers may use: all of `cpus` but the first, unless there is only
+    one.
+    """
     return cpus - {min(cpus)} if len(cpus) > 1 else cpus
 
 
@@ -75,7 +83,7 @@ class _Task(msgspec.Struct):
 
 
 class WorkerPool:
-    """Implements `tip.Workers` on the running loop; `run` is to be a task of its owner."""
+    """The asyncio implementation of `tip.Workers`. The owner must run `run` as a task."""
 
     def __init__(
         self,
@@ -87,10 +95,12 @@ class WorkerPool:
         *,
         ended: Callable[[], object],
     ) -> None:
-        """A worker is sent `cursor_key` first: whoever may list processes reads their commands.
+        """Create a pool that starts its workers with `command`.
 
-        `job_context` names the state directory and this process's worker number for ids;
-        `act` lets something happen to the member within a turn, `ended` frees what a worker held.
+        `cursor_key` is sent over the worker's socket, because command lines are visible to other
+        processes. `job_context` returns the state directory and the member's worker number. `act`
+        runs a callback in the member's current batch. `ended` frees the resources of a worker that
+        has exited.
         """
         self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
         self._cursor_key, self._on_worker_exit = cursor_key, ended
@@ -110,9 +120,9 @@ class WorkerPool:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             else:
-                assert outcome.answer is not None
+                assert outcome.response is not None
                 assert outcome.effects is not None
-                done(Evaluated(outcome.answer, outcome.effects))
+                done(Evaluated(outcome.response, outcome.effects))
 
         self._enqueue(query, ts, term, deadline_s, on_result)
 
@@ -127,13 +137,13 @@ class WorkerPool:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             else:
-                assert outcome.answer is not None
-                done(fill_txn_time(outcome.answer, ts))
+                assert outcome.response is not None
+                done(fill_txn_time(outcome.response, ts))
 
         self._enqueue(query, ts, 0, deadline_s, on_result)
 
     async def run(self) -> None:
-        """Keep the workers going until cancelled."""
+        """Process jobs until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
                 for share in range(1, WORKERS_COUNT + 1):
@@ -157,7 +167,7 @@ class WorkerPool:
             done(TooManyPending(message, retry_after_s=1))
 
     async def _serve(self, share: int) -> None:
-        """One worker after the other, each for as many jobs as it survives."""
+        """Run jobs on one worker process, replacing the process whenever necessary."""
         worker: _Worker | None = None
         task: _Task | None = None
         try:
@@ -188,7 +198,7 @@ class WorkerPool:
         return self._clock.monotonic_s() < self._contended_until_s
 
     def _needs_replacement(self, worker: "_Worker") -> bool:
-        """Return whether it has ended, or has a share that it does not need any more."""
+        """Return whether the worker has exited, or has normal priority and no longer needs it."""
         return worker.process.poll() is not None or not (
             worker.has_idle_priority or self._is_cpu_contended()
         )
@@ -202,11 +212,11 @@ class WorkerPool:
                 sock=parent_end, limit=JOB_BYTES_MAX
             )
         except BaseException:
-            parent_end.close()  # a worker that was started reads the end
+            parent_end.close()  # if the worker did start, it reads EOF and exits
             raise
         writer.write(self._cursor_key)
         has_idle_priority = not self._is_cpu_contended()
-        with contextlib.suppress(OSError):  # it may have ended already, or may not be told
+        with contextlib.suppress(OSError):  # the worker may have exited, or this may be denied
             os.sched_setaffinity(process.pid, worker_cpus(os.sched_getaffinity(0)))
             if has_idle_priority:
                 os.sched_setscheduler(process.pid, os.SCHED_IDLE, os.sched_param(0))
@@ -214,7 +224,8 @@ class WorkerPool:
 
     def _start(self, pipe: socket.socket) -> subprocess.Popen[bytes]:
         end = pipe.fileno()
-        return subprocess.Popen(self._command, stdin=end, stdout=end)  # noqa: S603 - our own program
+        # the command is this program
+        return subprocess.Popen(self._command, stdin=end, stdout=end)  # noqa: S603
 
     async def _stop_worker(self, worker: "_Worker") -> None:
         worker.writer.close()
@@ -228,17 +239,16 @@ class WorkerPool:
     async def _run_job(
         self, worker: "_Worker", task: _Task, share: int
     ) -> JobResult | FaunaError | None:
-        """Return what came of a task; None when it is to begin anew with a fair share."""
+        """Run a task and return its outcome, or None if it must restart at normal priority."""
         reader, writer = worker.reader, worker.writer
         remaining_ms = max(1, int((task.deadline_s - self._clock.monotonic_s()) * 1000))
         query = msgspec.structs.replace(task.query, timeout_ms=remaining_ms)
         job = Job(query, task.ts, task.term, *self._job_context(), share)
-        worker.is_exhausted = True  # until it has answered
+        worker.is_exhausted = True  # not reusable unless it responds
         try:
             async with asyncio.timeout(task.deadline_s - self._clock.monotonic_s()):
-                writer.write(
-                    encode_frame(job)
-                )  # a worker that gets no time does not read it, either
+                # Do not wait for the write to drain: a starved worker would not read it.
+                writer.write(encode_frame(job))
                 header = await _read_header(reader, worker)
                 if header is None:
                     self._contended_until_s = self._clock.monotonic_s() + NORMAL_PRIORITY_S
@@ -247,7 +257,7 @@ class WorkerPool:
                 if length > JOB_BYTES_MAX:
                     return TooManyPending(_WORKER_DIED_MESSAGE)
                 done = decode_result(await reader.readexactly(length))
-                outcome = decode_refusal(done.refusal) if done.answer is None else done
+                outcome = decode_refusal(done.refusal) if done.response is None else done
                 worker.is_exhausted = done.is_exhausted
                 return outcome
         except TimeoutError:
@@ -263,12 +273,12 @@ class _Worker(msgspec.Struct):
     process: subprocess.Popen[bytes]
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
-    has_idle_priority: bool  # in the class for what is idle
-    is_exhausted: bool = False  # fit for no further job
+    has_idle_priority: bool  # runs under SCHED_IDLE
+    is_exhausted: bool = False  # must not be given another job
 
 
 async def _read_header(reader: asyncio.StreamReader, worker: _Worker) -> bytes | None:
-    """Wait for an answer; None when others leave an idle worker next to nothing."""
+    """Read a result's length prefix. Return None if an idle-priority worker is starved of CPU."""
     while True:
         before_s = _cpu_time_s(worker.process.pid)
         try:
@@ -281,7 +291,7 @@ async def _read_header(reader: asyncio.StreamReader, worker: _Worker) -> bytes |
 
 
 def _cpu_time_s(pid: int) -> float:
-    """Return how long all threads of a process have run; infinite where nobody can tell."""
+    """Return the CPU time used by all threads of a process, or infinity if it is unavailable."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except OSError:

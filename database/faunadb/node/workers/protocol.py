@@ -1,9 +1,8 @@
-"""What the event loop hands to a worker process, and what comes back: frames on a pipe.
+"""The protocol between a member and its worker processes.
 
-    frame    length u32 little endian, then MessagePack of a `Job` or a `JobResult`
-
-Both ends are the same program; still a cut frame is `Malformed`, because a worker may be killed
-at any byte.
+A frame is a 32-bit little-endian length followed by a `Job` or `JobResult` in MessagePack. Both
+ends run the same program, but frames are still validated because a worker can be killed in the
+middle of one.
 """
 
 import struct
@@ -21,10 +20,11 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 class Job(msgspec.Struct, frozen=True, array_like=True):
-    """Evaluate `query` at `ts`; `term` 0 is a read, else effects for the leader of `term`.
+    """A request to evaluate `query` at `ts`: a read if `term` is 0, else a write for that term.
 
-    `state` is the directory of the LMDB state, which a snapshot may have replaced; `worker` the
-    number that document ids carry, and `share` what of it is this process's (`store.ids`).
+    `state` is the LMDB directory, which changes when a snapshot is installed. `worker` is the
+    member's leased worker number for document IDs, and `share` selects the part of its ID space
+    that this process uses (see `store.keyspace.ids`).
     """
 
     query: Query
@@ -36,18 +36,20 @@ class Job(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JobResult(msgspec.Struct, frozen=True, array_like=True):
-    """The answer and, for a write, the effects. `refusal` is why there is none (`faults`).
+    """A job's response and, for a write, its effects. Without a response, `refusal` is set.
 
-    A worker that `is_exhausted` reached its limit of memory: the next job is for a fresh one.
+    `refusal` is encoded by `error_codec`. `is_exhausted` means that the worker reached its memory
+    limit and must be replaced.
     """
 
-    answer: QueryResponse | None = None
+    response: QueryResponse | None = None
     effects: Effects | None = None
     refusal: bytes = b""
     is_exhausted: bool = False
 
 
 def encode_frame(message: Job | JobResult) -> bytearray:
+    """Encode a message with its length prefix."""
     frame = bytearray(LENGTH.size)
     _encoder.encode_into(message, frame, LENGTH.size)
     LENGTH.pack_into(frame, 0, len(frame) - LENGTH.size)
@@ -55,7 +57,7 @@ def encode_frame(message: Job | JobResult) -> bytearray:
 
 
 def decode_job(body: bytes) -> Job:
-    """Raises `Malformed`."""
+    """Decode a frame body without its length prefix. Raises `Malformed`."""
     try:
         return msgspec.msgpack.decode(body, type=Job)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -63,7 +65,7 @@ def decode_job(body: bytes) -> Job:
 
 
 def decode_result(body: bytes) -> JobResult:
-    """Raises `Malformed`."""
+    """Decode a frame body without its length prefix. Raises `Malformed`."""
     try:
         return msgspec.msgpack.decode(body, type=JobResult)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

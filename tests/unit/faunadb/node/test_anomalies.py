@@ -172,7 +172,7 @@ def test_no_document_hangs_the_loop_by_an_index(one: Host) -> None:
     }}).name"""
     refused = one.ask(made.format(body))
     assert isinstance(refused, QueryResponse)
-    assert "has no index" in refused.summary
+    assert "cannot be indexed" in refused.summary
 
     one.data(made.format(body.replace(".matches", "./* */matches")))
     refused = one.ask(f"C.create({{ text: '{'a' * 60}!' }}).id")

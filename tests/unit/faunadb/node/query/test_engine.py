@@ -22,7 +22,7 @@ def language() -> QueryEngine:
 
 def answered(language: QueryEngine, query: Query) -> QueryResponse:
     view: Any = MemoryDatabase().view()
-    return language.answer(query, view, Budget(1_000_000))[0]
+    return language.execute(query, view, Budget(1_000_000))[0]
 
 
 def test_an_argument_that_nobody_knows_is_no_request(language: QueryEngine) -> None:
@@ -46,7 +46,7 @@ def test_a_checked_query_tells_its_static_type(language: QueryEngine) -> None:
 
 def test_a_member_of_the_version_before_reads_a_query() -> None:
     """What was added since stands last: it is not looked at, and missing it is as before."""
-    last = ("typecheck_unsaid",)
+    last = ("typecheck_unspecified",)
     names = [name for name in Query.__struct_fields__ if name not in last]
     query = Query(b"1", typecheck_unspecified=True)
     assert [*names, *last] == list(Query.__struct_fields__)

@@ -108,7 +108,7 @@ def test_what_a_query_leaves_behind(faults: list[Exception]) -> None:
             reader, EMPTY_SCHEMA, snapshot_ts=7, generate_id=int, computer=no_computer
         )
         query = Query(b'{"query": "Role.create({ name: \'r\' }).name"}')
-        answer, effects = language.answer_and_effects(query, view, Budget(10_000), (1, 2), 3)
+        answer, effects = language.execute_with_effects(query, view, Budget(10_000), (1, 2), 3)
     refused(answer)
     assert Effects((1, 2), 3, 7, ReadSet()) == effects
     assert ["a mistake"] == [str(fault) for fault in faults]
@@ -118,4 +118,4 @@ def refused(answer: object) -> None:
     assert isinstance(answer, QueryResponse)
     error = json.loads(answer.data)
     assert (500, "internal_error") == (answer.http_status, error["code"])
-    assert "Nothing of the query was applied" in error["message"]
+    assert "Nothing was applied" in error["message"]
