@@ -12,14 +12,14 @@ import click
 import msgspec
 import uvloop
 
-from fauna_operator.clients.admin_api import Door, Lines
+from fauna_operator.clients.admin_api import AdminClient, AdminSession
 from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.controllers.cluster.observe import observe
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.errors import OperatorError
 from fauna_operator.manager.leader_election import LeaseLost
 from fauna_operator.manager.watch import run as run_operator
-from fauna_operator.manager.watchdog import WatchDied
+from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.settings import Settings, identity
 
@@ -77,13 +77,13 @@ def explain(name: str, namespace: str, kubeconfig: str | None) -> None:
     """Print what the operator would do next for a FaunaCluster, and do nothing."""
 
     async def look() -> str:
-        async with await connect(kubeconfig) as client, Lines() as lines:
+        async with await connect(kubeconfig) as client, AdminSession() as lines:
             kube = Kube(client)
             resource = await kube.get("FaunaCluster", namespace, name)
             if resource is None:
                 return f"there is no FaunaCluster {namespace}/{name}"
-            desired, now = Desired.of(resource), time.time()
-            observed = await observe(kube, Door(lines), resource, desired, now=now)
+            desired, now = Desired.from_resource(resource), time.time()
+            observed = await observe(kube, AdminClient(lines), resource, desired, now=now)
             return str(plan(desired, observed, now))
 
     try:
@@ -97,7 +97,7 @@ def run_program(program: Coroutine[Any, Any, None]) -> None:
     problem: BaseException | None = None
     try:
         uvloop.run(program)
-    except* (LeaseLost, WatchDied, OperatorError) as ended:
+    except* (LeaseLost, WatchStalled, OperatorError) as ended:
         problem = ended
     while isinstance(problem, BaseExceptionGroup):
         problem = problem.exceptions[0]

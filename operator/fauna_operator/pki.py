@@ -18,8 +18,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from fauna_operator.model import Certificate
 
-AUTHORITY_DAYS = 3650
-LEAF_DAYS = 90
+CA_VALIDITY_DAYS = 3650
+CERTIFICATE_VALIDITY_DAYS = 90
 BACKDATED = timedelta(hours=1)  # clocks of nodes differ
 
 
@@ -30,7 +30,7 @@ class KeyPair(msgspec.Struct, frozen=True):
     key: bytes
 
 
-def make_authority(cluster: str, now: float) -> KeyPair:
+def create_ca(cluster: str, now: float) -> KeyPair:
     """Make a CA that signs leaves only."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"{cluster} fauna CA")])
@@ -43,7 +43,7 @@ def make_authority(cluster: str, now: float) -> KeyPair:
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(start - BACKDATED)
-        .not_valid_after(start + timedelta(days=AUTHORITY_DAYS))
+        .not_valid_after(start + timedelta(days=CA_VALIDITY_DAYS))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -79,7 +79,7 @@ def issue(
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(start - BACKDATED)
-        .not_valid_after(start + timedelta(days=LEAF_DAYS))
+        .not_valid_after(start + timedelta(days=CERTIFICATE_VALIDITY_DAYS))
         .add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
@@ -108,11 +108,11 @@ def inspect(leaf: bytes, authority: bytes) -> Certificate:
         cluster_id=uris[0].rpartition("/")[2] if uris else "",
         hosts=tuple(hosts),
         not_after=certificate.not_valid_after_utc.timestamp(),
-        authority=fingerprint(authority),
+        ca_fingerprint=fingerprint(authority),
     )
 
 
-def fault_of(pair: KeyPair, now: float) -> str:
+def key_pair_error(pair: KeyPair, now: float) -> str:
     """Return why nobody can use a pair that was brought to us, "" when it is good."""
     try:
         leaf = x509.load_pem_x509_certificate(pair.certificate)

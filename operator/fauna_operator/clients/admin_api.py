@@ -1,4 +1,4 @@
-"""What do the members themselves say? The admin API of docs/admin-api.md, over mutual TLS.
+"""What do the members themselves say? The admin API of docs/reference/admin-api.md, over mutual TLS.
 
 Members are called by pod IP and verified by DNS name; all are asked in parallel, each with its
 own deadline. House rule: what a call holds is bounded for all clusters together, or the memory of
@@ -14,7 +14,7 @@ import aiohttp
 import msgspec
 
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, sentence
-from fauna_operator.model import Answer
+from fauna_operator.model import MemberResponse
 from fauna_operator.pki import KeyPair, client_context, issue
 from fauna_operator.render.names import ADMIN_PORT
 
@@ -30,20 +30,20 @@ CALLS_MAX = 48
 class Address(msgspec.Struct, frozen=True):
     """Where a member is, and by which name it is verified."""
 
-    serial: int
+    member_id: int
     ip: str
     host: str
     port: int = ADMIN_PORT
 
 
-class Members(Protocol):
+class AdminApi(Protocol):
     """What the operator asks of members; the tests' model of a cluster implements it too."""
 
-    async def ask(self, address: Address) -> Answer:
+    async def get_status(self, address: Address) -> MemberResponse:
         """`GET /cluster`. Raises `Unreachable` or `Refused`."""
         ...
 
-    async def tell(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
+    async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         """`POST` a change. Raises `Stale`, `Refused`, or `Unreachable` (it may have happened)."""
         ...
 
@@ -52,7 +52,7 @@ class Members(Protocol):
         ...
 
 
-class Lines:
+class AdminSession:
     """What the calls to the members of all clusters share, while the block runs."""
 
     def __init__(self, calls_max: int = CALLS_MAX) -> None:
@@ -70,10 +70,10 @@ class Lines:
         await self.session.close()
 
 
-class Door:
+class AdminClient:
     """The members of one cluster, over the network."""
 
-    def __init__(self, lines: Lines) -> None:
+    def __init__(self, lines: AdminSession) -> None:
         self._lines = lines
         self._trusted: tuple[bytes, str] | None = None
         self._trusted_at = 0.0
@@ -88,15 +88,15 @@ class Door:
             self._context = client_context(authority.certificate, leaf)
             self._trusted, self._trusted_at = known, now
 
-    async def ask(self, address: Address) -> Answer:
+    async def get_status(self, address: Address) -> MemberResponse:
         """`GET /cluster`. Raises `Unreachable` or `Refused`."""
         text = await self._call("GET", address, "/cluster", None, ASK_DEADLINE_S)
         try:
-            return msgspec.json.decode(text, type=Answer)
+            return msgspec.json.decode(text, type=MemberResponse)
         except msgspec.DecodeError as error:
             raise Refused(f"its answer is not of the admin API: {error}") from error
 
-    async def tell(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
+    async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         """`POST` a change. Raises `Stale`, `Refused`, or `Unreachable` (it may have happened)."""
         await self._call("POST", address, path, body, CHANGE_DEADLINE_S)
 

@@ -11,22 +11,22 @@ from contextlib import asynccontextmanager
 
 from aiohttp import web
 
-from fauna_operator.manager.watchdog import Pulse, WatchDied
+from fauna_operator.manager.watchdog import Watchdog, WatchStalled
 from fauna_operator.runtime.metrics import Metrics
 
 CHECK_S = 5.0
 
 
 @asynccontextmanager
-async def served(port: int, pulse: Pulse, metrics: Metrics) -> AsyncIterator[int]:
+async def serve_health(port: int, watchdog: Watchdog, metrics: Metrics) -> AsyncIterator[int]:
     """Answer on a port, 0 for any free one, until the context ends; gives the port."""
 
     async def live(_: web.Request) -> web.Response:
-        silent = pulse.silent(time.monotonic())
-        return web.Response(text="; ".join(silent) or "ok", status=503 if silent else 200)
+        stalled = watchdog.stalled(time.monotonic())
+        return web.Response(text="; ".join(stalled) or "ok", status=503 if stalled else 200)
 
     async def ready(_: web.Request) -> web.Response:
-        return web.Response(text="leader" if metrics.leads else "standby")
+        return web.Response(text="leader" if metrics.is_leader else "standby")
 
     async def scrape(_: web.Request) -> web.Response:
         kind = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8"}
@@ -45,11 +45,11 @@ async def served(port: int, pulse: Pulse, metrics: Metrics) -> AsyncIterator[int
         await runner.cleanup()
 
 
-async def watch_the_watches(pulse: Pulse, check_s: float = CHECK_S) -> None:
-    """Return never. Raises `WatchDied` when a stream was not heard in time."""
-    while not (silent := pulse.silent(time.monotonic())):  # noqa: ASYNC110 silence tells nobody
+async def run_watchdog(watchdog: Watchdog, check_s: float = CHECK_S) -> None:
+    """Return never. Raises `WatchStalled` when a stream was not heard in time."""
+    while not (stalled := watchdog.stalled(time.monotonic())):  # noqa: ASYNC110 silence tells nobody
         await asyncio.sleep(check_s)
-    raise WatchDied("; ".join(silent))
+    raise WatchStalled("; ".join(stalled))
 
 
 def _is_ipv4(address: tuple[object, ...]) -> bool:

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True)
-class Durations:
+class LeaseTimings:
     """As kube-controller-manager, but for `retry_s`: half of all idle calls were these."""
 
     lease_s: float = 15.0
@@ -42,7 +42,7 @@ class Lease:
         namespace: str,
         name: str,
         identity: str,
-        durations: Durations = Durations(),
+        durations: LeaseTimings = LeaseTimings(),
     ) -> None:
         self._durations = durations
         self._kube = kube

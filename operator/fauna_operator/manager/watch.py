@@ -22,24 +22,24 @@ import aiohttp
 import kopf
 import msgspec
 
-from fauna_operator.clients.admin_api import Door, Lines
+from fauna_operator.clients.admin_api import AdminClient, AdminSession
 from fauna_operator.clients.kube import PATHS, Kube, Object, connect
-from fauna_operator.controllers.archive.reconciler import Keeper
-from fauna_operator.controllers.backup.finalizers import let_go_where_all_ends
-from fauna_operator.controllers.backup.reconciler import BackupReconciler, Turns, at_rest
+from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
+from fauna_operator.controllers.backup.finalizers import remove_finalizers_in_terminating_namespaces
+from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks, is_finished
 from fauna_operator.controllers.cluster.observe import is_ready
-from fauna_operator.controllers.cluster.reconciler import Cluster
-from fauna_operator.controllers.restore.reconciler import Restore
-from fauna_operator.controllers.schedule.reconciler import Scheduler
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.errors import OperatorError, Refused
-from fauna_operator.manager.health import served, watch_the_watches
+from fauna_operator.manager.health import run_watchdog, serve_health
 from fauna_operator.manager.leader_election import Lease
-from fauna_operator.manager.watchdog import RELIST, Pulse
+from fauna_operator.manager.watchdog import RELIST, Watchdog
 from fauna_operator.model.restores import ACCEPTED
 from fauna_operator.render.names import BACKUP, CLUSTER, GROUP, SCHEDULE
-from fauna_operator.runtime.change_tracker import Changes, Thing
+from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
 from fauna_operator.runtime.metrics import Metrics
-from fauna_operator.runtime.workqueue import Key, Supervisor
+from fauna_operator.runtime.workqueue import Key, WorkQueue
 from fauna_operator.settings import Settings
 
 log = logging.getLogger(__name__)
@@ -49,7 +49,7 @@ LISTED = ("FaunaCluster", "FaunaRestore", "FaunaBackup", "FaunaScheduledBackup")
 CHILDREN = ("Pod", "PersistentVolumeClaim", "Job")  # that wake the object which their label names
 LABELLED = (*CHILDREN, "Service", "Secret", "ConfigMap", "PodDisruptionBudget")
 KEPT = ("FaunaCluster", "FaunaBackup", "Secret")  # what the keeper of a cluster looks at
-EVERYBODY = ("", "")  # whom a change of a node concerns
+ALL_CLUSTERS = ("", "")  # whom a change of a node concerns
 NOBODY = "-"  # no name of an object
 ANSWERED = (200, 403, 404)  # a namespace that is gone takes our rights with it, and ends no watch
 WATCHED = (*LISTED, *CHILDREN)  # each is one stream a namespace
@@ -58,32 +58,32 @@ WAKES = {  # label -> kind of what it names
     BACKUP: "FaunaBackup",
     SCHEDULE: "FaunaScheduledBackup",
 }
-KEEPER = "BackupKeeper"  # the second loop of a FaunaCluster, which no member depends on
+KEEPER = "ClusterArchive"  # the second loop of a FaunaCluster, which no member depends on
 
 
-class Asked(Exception):
+class ShutdownRequested(Exception):
     """A signal asked us to stop: the Lease is given back, so that the standby need not wait."""
 
 
 async def run(settings: Settings) -> None:
     """Serve health, wait for the Lease, then watch and reconcile until something ends it."""
-    pulse, metrics = Pulse(), Metrics()
+    watchdog, metrics = Watchdog(), Metrics()
     async with (
         await connect(settings.kubeconfig) as client,
-        served(settings.health_port, pulse, metrics),
-        Lines() as lines,
+        serve_health(settings.health_port, watchdog, metrics),
+        AdminSession() as lines,
     ):
         kube = Kube(client)
-        turns, changes = Turns(), Changes()
-        supervisor = Supervisor(
+        turns, changes = ClusterLocks(), ChangeTracker()
+        supervisor = WorkQueue(
             {
                 "FaunaBackup": lambda key: BackupReconciler(kube, turns, key),
-                "FaunaScheduledBackup": lambda key: Scheduler(kube, key),
-                KEEPER: lambda key: Keeper(kube, key, changes=changes),
-                "FaunaCluster": lambda key: Cluster(
-                    kube, Door(lines), key, metrics, changes=changes
+                "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key),
+                KEEPER: lambda key: ArchiveReconciler(kube, key, changes=changes),
+                "FaunaCluster": lambda key: ClusterReconciler(
+                    kube, AdminClient(lines), key, metrics, changes=changes
                 ),
-                "FaunaRestore": lambda key: Restore(kube, key, supervisor.wake),
+                "FaunaRestore": lambda key: RestoreReconciler(kube, key, supervisor.wake),
             },
         )
         lease = Lease(
@@ -91,32 +91,32 @@ async def run(settings: Settings) -> None:
         )
         await lease.acquire()
         log.info("leading as %s", settings.identity)
-        metrics.leads = True
-        ears = Ears(pulse, metrics, settings.namespaces or ("",))
-        bell = Bell(supervisor, changes)
+        metrics.is_leader = True
+        ears = WatchMonitor(watchdog, metrics, settings.namespaces or ("",))
+        bell = EventHandler(supervisor, changes)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(lease.hold())
                 group.create_task(supervisor.run())
                 group.create_task(_relist(kube, bell, settings, ears))
                 group.create_task(_watch(bell, settings, ears))
-                group.create_task(watch_the_watches(pulse))
-        except* Asked:
-            await let_go_where_all_ends(kube, settings.namespaces or ("",))
+                group.create_task(run_watchdog(watchdog))
+        except* ShutdownRequested:
+            await remove_finalizers_in_terminating_namespaces(kube, settings.namespaces or ("",))
             await lease.release()
 
 
-class Ears:
+class WatchMonitor:
     """Notes that a stream spoke, by the requests that kopf makes."""
 
-    def __init__(self, pulse: Pulse, metrics: Metrics, namespaces: tuple[str, ...]) -> None:
-        self._pulse, self._metrics = pulse, metrics
+    def __init__(self, watchdog: Watchdog, metrics: Metrics, namespaces: tuple[str, ...]) -> None:
+        self._pulse, self._metrics = watchdog, metrics
         self._streams = {
             _path(*PATHS[kind], namespace): (namespace, PATHS[kind][1])
             for kind in WATCHED
             for namespace in namespaces
         }
-        pulse.expect(self._streams, time.monotonic())
+        watchdog.expect(self._streams, time.monotonic())
 
     def listed(self, kind: str, namespace: str, found: list[Any]) -> None:
         """Note that the second client listed a kind."""
@@ -154,14 +154,14 @@ class Ears:
         )
 
 
-class Bell:
+class EventHandler:
     """Wakes whom an object concerns, when it is another than the one we know."""
 
-    def __init__(self, supervisor: Supervisor, changes: Changes) -> None:
+    def __init__(self, supervisor: WorkQueue, changes: ChangeTracker) -> None:
         self._supervisor = supervisor
         self.changes = changes
 
-    def ring(self, kind: str, item: Mapping[str, Any], *, gone: bool = False) -> None:
+    def enqueue(self, kind: str, item: Mapping[str, Any], *, gone: bool = False) -> None:
         """Hear of one object, as a watch shows it; a watch also shows again what it has shown."""
         metadata, cluster = item["metadata"], _cluster_of(kind, item)
         version = "" if gone else metadata["resourceVersion"]
@@ -177,38 +177,38 @@ class Bell:
             # The restore's reconciler also wakes the cluster, but usually before this event has
             # invalidated the cluster's cached observation, so that reconcile misses the restore.
             self._supervisor.wake("FaunaCluster", *cluster)
-        if kind in KEPT and cluster != EVERYBODY:
+        if kind in KEPT and cluster != ALL_CLUSTERS:
             self._supervisor.wake(KEEPER, *cluster)
 
     def listed(self, kind: str, namespace: str, found: Collection[Mapping[str, Any]]) -> None:
         """Hear of all objects of a kind in a namespace ("" for all)."""
         for item in found:
-            self.ring(kind, item)
+            self.enqueue(kind, item)
         things = {_thing(kind, item["metadata"]) for item in found}
-        for cluster in self.changes.listed(kind, namespace, things) - {EVERYBODY}:
+        for cluster in self.changes.listed(kind, namespace, things) - {ALL_CLUSTERS}:
             self._supervisor.wake("FaunaCluster", *cluster)
 
-    def roll_call(self, kind: str, found: Iterable[Object]) -> None:
+    def resync(self, kind: str, found: Iterable[Object]) -> None:
         """See to it that all objects of one of our own kinds are looked after.
 
         Who is looked after already is left alone: woken together, hundreds of clusters would ask
         all their members at the same moment, and go on in step.
         """
         for item in found:
-            if kind != "FaunaBackup" or not at_rest(item):
+            if kind != "FaunaBackup" or not is_finished(item):
                 metadata = item["metadata"]
                 self._supervisor.begin(kind, metadata["namespace"], metadata["name"])
 
 
-def _thing(kind: str, metadata: Mapping[str, Any]) -> Thing:
+def _thing(kind: str, metadata: Mapping[str, Any]) -> ObjectRef:
     return kind, metadata.get("namespace", ""), metadata["name"]
 
 
 def _cluster_of(kind: str, item: Mapping[str, Any]) -> Key:
-    """Return the FaunaCluster that an object belongs to; `EVERYBODY` for a node."""
+    """Return the FaunaCluster that an object belongs to; `ALL_CLUSTERS` for a node."""
     metadata, spec = item["metadata"], item.get("spec", {})
     if kind == "Node":
-        return EVERYBODY
+        return ALL_CLUSTERS
     match kind:
         case "FaunaCluster":
             name = metadata["name"]
@@ -228,7 +228,7 @@ def _path(base: str, plural: str, namespace: str) -> str:
     return f"{base}/namespaces/{namespace}/{plural}" if namespace else f"{base}/{plural}"
 
 
-async def _watch(bell: Bell, settings: Settings, ears: Ears) -> None:
+async def _watch(bell: EventHandler, settings: Settings, ears: WatchMonitor) -> None:
     """Let kopf watch, and wake the cluster that an event is about."""
     registry = kopf.OperatorRegistry()
 
@@ -249,15 +249,15 @@ async def _watch(bell: Bell, settings: Settings, ears: Ears) -> None:
         namespaces=settings.namespaces,
         clusterwide=not settings.namespaces,
     )
-    raise Asked
+    raise ShutdownRequested
 
 
-def _listen(registry: kopf.OperatorRegistry, bell: Bell) -> None:
+def _listen(registry: kopf.OperatorRegistry, bell: EventHandler) -> None:
     """Hear of our own kinds, and of the objects that are labelled with one of ours."""
     kinds = {PATHS[kind][1]: kind for kind in WATCHED}
 
     def heard(resource: kopf.Resource, body: kopf.Body, type: str | None, **_: Any) -> None:  # noqa: A002
-        bell.ring(kinds[resource.plural], body, gone=type == "DELETED")
+        bell.enqueue(kinds[resource.plural], body, gone=type == "DELETED")
 
     for kind in LISTED:
         kopf.on.event(GROUP, "v1alpha1", PATHS[kind][1], registry=registry)(heard)
@@ -294,7 +294,7 @@ def kopf_settings() -> kopf.OperatorSettings:
     return chosen
 
 
-async def _relist(kube: Kube, bell: Bell, settings: Settings, ears: Ears) -> None:
+async def _relist(kube: Kube, bell: EventHandler, settings: Settings, ears: WatchMonitor) -> None:
     """Look at the whole from time to time, whatever the watches say, and wake what is ours."""
     namespaces = settings.namespaces or ("",)
     bell.changes.expect((kind, space) for kind in (*LISTED, *LABELLED) for space in namespaces)
@@ -305,7 +305,7 @@ async def _relist(kube: Kube, bell: Bell, settings: Settings, ears: Ears) -> Non
                     found = await kube.find(kind, namespace)
                     ears.listed(kind, namespace, found)
                     bell.listed(kind, namespace, found)
-                    bell.roll_call(kind, found)
+                    bell.resync(kind, found)
             for kind in LABELLED:
                 with _said(kind):
                     children = await kube.survey(kind, namespace, CLUSTER)

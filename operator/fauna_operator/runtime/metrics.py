@@ -1,6 +1,6 @@
 """What can be scraped from the operator? What it does, and what the resources say of themselves.
 
-Names, labels and units are in docs/metrics.md; a test compares that page with a scrape. House
+Names, labels and units are in docs/reference/metrics.md; a test compares that page with a scrape. House
 rules: the series of a resource end with the resource; labels are names and fixed reasons, never
 messages. The trap: the standby knows nothing about clusters, so its scrape has no series of them.
 """
@@ -22,7 +22,7 @@ BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0)
 STATES = ("True", "False", "Unknown")
 WHERE = ("namespace", "name")
 COUNTS = {
-    "replicas_wanted": ("Members asked for.", "spec", "replicas"),
+    "replicas_desired": ("Members asked for.", "spec", "replicas"),
     "replicas_ready": ("Members whose pod is ready.", "status", "readyReplicas"),
     "voters": ("Voters of the committed configuration.", "status", "voters"),
     "voters_healthy": ("Voters that the leader hears.", "status", "healthyVoters"),
@@ -44,7 +44,7 @@ class Metrics:
     """The figures of one operator process."""
 
     def __init__(self) -> None:
-        self.leads = False
+        self.is_leader = False
         self.stream_times: dict[Key, float] = {}  # (namespace, resource) -> seconds since 1970
         self.relist_time = 0.0  # seconds since 1970
         self._passes: dict[Key, Passes] = {}
@@ -59,7 +59,7 @@ class Metrics:
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
 
-    def passed(self, key: Key, seconds: float, error: str = "") -> None:
+    def record_duration(self, key: Key, seconds: float, error: str = "") -> None:
         """Count a pass over a FaunaCluster, and the kind of its error if it failed."""
         self._durations.observe(seconds)
         passes = self._passes.setdefault(key, Passes())
@@ -68,7 +68,7 @@ class Metrics:
         if error:
             passes.errors[error] += 1
 
-    def decided(self, key: Key, rule: str, blocked: Iterable[str]) -> None:
+    def record_plan(self, key: Key, rule: str, blocked: Iterable[str]) -> None:
         """Keep the rule that decided, "" when nothing was to do, and the reasons of what waits."""
         passes = self._passes.setdefault(key, Passes())
         passes.rule, passes.blocked = rule, frozenset(blocked)
@@ -78,11 +78,11 @@ class Metrics:
         self._passes.pop(key, None)
         self._resources.get("FaunaCluster", {}).pop(key, None)
 
-    def saw(self, resource: Object) -> None:
+    def record_resource(self, resource: Object) -> None:
         """Keep what one resource says of itself now."""
         self._resources.setdefault(resource["kind"], {})[_key(resource)] = resource
 
-    def listed(self, kind: str, namespace: str, resources: Iterable[Object]) -> None:
+    def record_list(self, kind: str, namespace: str, resources: Iterable[Object]) -> None:
         """Replace all resources of a kind in a namespace ("" for all) by these."""
         kept = {
             key: item
@@ -97,7 +97,7 @@ class Metrics:
 
     def collect(self) -> Iterator[Metric]:
         """Yield what is kept in plain values; prometheus_client calls this at a scrape."""
-        yield _gauge("operator_leader", "1 on the replica that holds the Lease.", self.leads)
+        yield _gauge("operator_leader", "1 on the replica that holds the Lease.", self.is_leader)
         yield from self._watches()
         yield from self._work()
         yield from self._clusters()

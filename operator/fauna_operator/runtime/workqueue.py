@@ -25,18 +25,18 @@ Key = tuple[str, str]  # namespace, name
 class Reconciler(Protocol):
     """Brings one object to what is asked, pass by pass."""
 
-    async def one_pass(self) -> float | None:
+    async def reconcile(self) -> float | None:
         """Look, decide, report, act. Returns seconds to the next look.
 
         None ends the loop, until the next event: the object is gone, or needs nothing any more.
         """
         ...
 
-    def troubled(self, trouble: Blocked) -> None:
+    def on_error(self, trouble: Blocked) -> None:
         """Hear why the last pass failed, to say so in status."""
         ...
 
-    def passed(self, seconds: float, error: str) -> None:
+    def record_duration(self, seconds: float, error: str) -> None:
         """Hear how long a pass took, and the kind of its error ("" when it went well)."""
         ...
 
@@ -45,7 +45,7 @@ class Reconciler(Protocol):
         ...
 
 
-class Loop:
+class ReconcileLoop:
     """The passes of one object."""
 
     def __init__(self, reconciler: Reconciler, name: str) -> None:
@@ -59,7 +59,7 @@ class Loop:
         """Look again soon: something changed."""
         self._dirty.set()
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Run no other pass. The trap: a pass that fails while it is cancelled hides the cancel."""
         self._ends = True
 
@@ -73,7 +73,7 @@ class Loop:
         try:
             while True:
                 self._dirty.clear()
-                pause_s = await self._guarded_pass()
+                pause_s = await self._try_reconcile()
                 if pause_s is None or self._ends:
                     return
                 with suppress(TimeoutError):
@@ -82,25 +82,25 @@ class Loop:
         finally:
             await self._reconciler.close()
 
-    async def _guarded_pass(self) -> float | None:
+    async def _try_reconcile(self) -> float | None:
         """Run one pass; return the pause after it, None when the object is gone."""
         began, wrong = time.monotonic(), ""
         try:
-            pause_s = await self._reconciler.one_pass()
+            pause_s = await self._reconciler.reconcile()
         except Stale as error:
             wrong = "Stale"
             log.info("%s: stale: %s", self._name, error)
             if self._failures >= len(BACKOFF_S):  # no race lasts so long: something is in the way
-                self._reconciler.troubled(Blocked("ReconcileFailed", str(error)))
+                self._reconciler.on_error(Blocked("ReconcileFailed", str(error)))
         except OperatorError as error:
             wrong = type(error).__name__
             log.warning("%s: %s", self._name, error)
-            self._reconciler.troubled(Blocked("ReconcileFailed", str(error)))
+            self._reconciler.on_error(Blocked("ReconcileFailed", str(error)))
         except Exception as error:
             wrong = type(error).__name__
             log.exception("%s: a pass failed", self._name)
-            self._reconciler.troubled(Blocked("ReconcileFailed", f"{wrong}: {error}"))
-        self._reconciler.passed(time.monotonic() - began, wrong)
+            self._reconciler.on_error(Blocked("ReconcileFailed", f"{wrong}: {error}"))
+        self._reconciler.record_duration(time.monotonic() - began, wrong)
         if wrong:
             _forget_requests_to_end()
             self._failures += 1
@@ -120,12 +120,12 @@ def _forget_requests_to_end() -> None:
         task.uncancel()
 
 
-class Supervisor:
+class WorkQueue:
     """Runs the loops of all objects; a loop that ends is started again by the next event."""
 
     def __init__(self, kinds: Mapping[str, Callable[[Key], Reconciler]]) -> None:
         self._kinds = kinds
-        self._loops: dict[tuple[str, Key], Loop] = {}
+        self._loops: dict[tuple[str, Key], ReconcileLoop] = {}
         self._wanted: asyncio.Queue[tuple[str, Key]] = asyncio.Queue()
 
     def wake(self, kind: str, namespace: str, name: str) -> None:
@@ -136,7 +136,7 @@ class Supervisor:
         else:
             self._wanted.put_nowait((kind, (namespace, name)))
 
-    def begin(self, kind: str, namespace: str, name: str) -> None:
+    def ensure_running(self, kind: str, namespace: str, name: str) -> None:
         """Look at an object soon, if nobody looks after it yet."""
         if (kind, (namespace, name)) not in self._loops:
             self.wake(kind, namespace, name)
@@ -149,13 +149,15 @@ class Supervisor:
                     await self._begin(group)
             finally:
                 for loop in self._loops.values():
-                    loop.end()
+                    loop.stop()
 
     async def _begin(self, group: asyncio.TaskGroup) -> None:
         """Wait for an object that has no loop, and give it one."""
         kind, key = await self._wanted.get()
         if (kind, key) not in self._loops:
-            self._loops[kind, key] = Loop(self._kinds[kind](key), f"{kind} {'/'.join(key)}")
+            self._loops[kind, key] = ReconcileLoop(
+                self._kinds[kind](key), f"{kind} {'/'.join(key)}"
+            )
             group.create_task(self._supervise(kind, key))
 
     async def _supervise(self, kind: str, key: Key) -> None:

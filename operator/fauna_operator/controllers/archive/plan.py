@@ -10,21 +10,21 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import COMPLETED, ENDED, FAILED, Source
+from fauna_operator.model.observed import RENEW_BEFORE_S
+from fauna_operator.controllers.backup.model import COMPLETED, ENDED, FAILED, SourceCluster
 from fauna_operator.controllers.backup.render import archive_deployment, tls_secret
 from fauna_operator.model import Apply, Certificate, Delete, Desired
-from fauna_operator.model.conditions import Verdict, conditions
+from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
 from fauna_operator.render.names import TEMPLATE_HASH
 
 Manifest = dict[str, Any]
 
 ROLE = "backup"  # members let it read, and nothing else
-RENEW_BEFORE_S = 30 * 86_400.0  # a third of a leaf's 90 days
 HEALTHY, ARCHIVED = "BackupHealthy", "ArchiveHealthy"
 
 
-class Done(msgspec.Struct, frozen=True):
+class BackupSummary(msgspec.Struct, frozen=True):
     """One FaunaBackup of the cluster."""
 
     name: str
@@ -33,14 +33,14 @@ class Done(msgspec.Struct, frozen=True):
     verified_at: str = ""
 
 
-class Around(msgspec.Struct, frozen=True):
+class Observation(msgspec.Struct, frozen=True):
     """What is there."""
 
-    source: Source
+    source: SourceCluster
     desired: Desired
     authority: str | None = None  # fingerprint of the CA; None: there is none yet
     leaf: Certificate | None = None
-    backups: tuple[Done, ...] = ()
+    backups: tuple[BackupSummary, ...] = ()
     archive: Manifest | None = None  # the Deployment
 
     @property
@@ -54,7 +54,7 @@ class Around(msgspec.Struct, frozen=True):
         return self.source.storage is not None or bool(self.backups)
 
 
-class IssueLeaf(msgspec.Struct, frozen=True, tag=True):
+class IssueBackupCertificate(msgspec.Struct, frozen=True, tag=True):
     """Issue the leaf that Jobs show to members, and store it under `name`."""
 
     name: str
@@ -64,25 +64,25 @@ class IssueLeaf(msgspec.Struct, frozen=True, tag=True):
         return f"issue certificate {self.name}"
 
 
-Action = IssueLeaf | Apply | Delete
+Action = IssueBackupCertificate | Apply | Delete
 
 
-def plan(around: Around, now: float) -> tuple[Action, ...]:
+def plan(around: Observation, now: float) -> tuple[Action, ...]:
     """Return what is to be made, or taken away."""
     source, leaf = around.source, around.leaf
     if not around.concerned or around.authority is None or not source.cluster_id:
         return ()
     good = (
         leaf is not None
-        and (leaf.authority, leaf.cluster_id) == (around.authority, source.cluster_id)
+        and (leaf.ca_fingerprint, leaf.cluster_id) == (around.authority, source.cluster_id)
         and leaf.not_after - now > RENEW_BEFORE_S
     )
     if not good:
-        return (IssueLeaf(tls_secret(source.name), source.cluster_id),)
+        return (IssueBackupCertificate(tls_secret(source.name), source.cluster_id),)
     return _archive(around)
 
 
-def _archive(around: Around) -> tuple[Action, ...]:
+def _archive(around: Observation) -> tuple[Action, ...]:
     """Keep the one pod that archives as it should be; it goes when nobody asks for it."""
     live = around.archive
     if around.archives and around.source.hosts:
@@ -101,7 +101,7 @@ def _digest(manifest: Manifest | None) -> str:
 
 
 def told(
-    around: Around, before: Mapping[str, Any], generation: int, now: float
+    around: Observation, before: Mapping[str, Any], generation: int, now: float
 ) -> dict[str, Any] | None:
     """Return the status of the cluster with what is ours in it; None when all is said."""
     if not around.concerned:
@@ -119,7 +119,7 @@ def told(
     return None if wanted == before else wanted
 
 
-def _summary(backups: Iterable[Done]) -> dict[str, str]:
+def _summary(backups: Iterable[BackupSummary]) -> dict[str, str]:
     """Return the last of each kind; a backup that is gone stays in what was said before."""
     found: dict[str, str] = {}
     by_time = sorted(backups, key=lambda done: (done.completed_at, done.name))
@@ -134,20 +134,20 @@ def _summary(backups: Iterable[Done]) -> dict[str, str]:
     return {**found, "lastVerifiedTime": max(verified)} if verified else found
 
 
-def _healthy(backups: Iterable[Done]) -> Verdict:
+def _healthy(backups: Iterable[BackupSummary]) -> ConditionState:
     """Judge by the last backup that ended."""
     ended = [done for done in backups if done.phase in ENDED and done.completed_at]
     if not ended:
         return "Unknown", "NoBackup", "no backup has ended yet"
     last = max(ended, key=lambda done: (epoch(done.completed_at), done.name))
     if last.phase == FAILED:
-        return "False", "LastFailed", f"FaunaBackup {last.name} failed"
+        return "False", "LastBackupFailed", f"FaunaBackup {last.name} failed"
     if not last.verified_at:
         return "False", "NotVerified", f"FaunaBackup {last.name} was not verified"
-    return "True", "LastVerified", f"FaunaBackup {last.name} is complete and verified"
+    return "True", "LastBackupVerified", f"FaunaBackup {last.name} is complete and verified"
 
 
-def _archived(live: Manifest | None) -> Verdict:
+def _archived(live: Manifest | None) -> ConditionState:
     """Believe the archive's own word: it is ready while it is at most a minute behind."""
     if live is not None and (live.get("status") or {}).get("readyReplicas"):
         return "True", "Archiving", "committed entries are stored within a minute"

@@ -14,29 +14,29 @@ from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.archive.plan import (
     ROLE,
     Action,
-    Around,
-    Done,
-    IssueLeaf,
+    BackupSummary,
+    IssueBackupCertificate,
+    Observation,
     plan,
     told,
 )
 from fauna_operator.controllers.backup.model import KIND, Record
-from fauna_operator.controllers.backup.observe import source_of
+from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.errors import Stale
 from fauna_operator.model import Apply, Blocked, Certificate, Delete, Desired
 from fauna_operator.render import names
-from fauna_operator.runtime.change_tracker import Changes
+from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.workqueue import Key
 
 log = logging.getLogger(__name__)
 
 IDLE_S = 300.0  # events of clusters and backups come earlier
-LOOK_S = 6 * 3600.0  # a leaf is renewed a month before its end
+CACHE_TTL_S = 6 * 3600.0  # a leaf is renewed a month before its end
 ARCHIVING_S = 10.0  # its Deployment wakes nobody
 
 
-class Keeper:
+class ArchiveReconciler:
     """The passes over what one FaunaCluster keeps for its backups."""
 
     def __init__(
@@ -44,7 +44,7 @@ class Keeper:
         kube: Kubernetes,
         key: Key,
         clock: Callable[[], float] = time.time,
-        changes: Changes | None = None,
+        changes: ChangeTracker | None = None,
     ) -> None:
         self._changes = changes
         self._rested: tuple[int, float] | None = None  # nothing to do at this count, and when
@@ -52,25 +52,29 @@ class Keeper:
         self._namespace, self._name = key
         self._clock = clock
 
-    def troubled(self, trouble: Blocked) -> None:
+    def on_error(self, trouble: Blocked) -> None:
         """Say nothing in status: the cluster's own loop speaks for the cluster."""
 
-    def passed(self, seconds: float, error: str) -> None:
+    def record_duration(self, seconds: float, error: str) -> None:
         """Count nothing: a pass is a few reads."""
 
     async def close(self) -> None:
         """Let go of nothing: all belongs to the operator."""
 
-    async def one_pass(self) -> float | None:
+    async def reconcile(self) -> float | None:
         """Look, decide, report, act. Returns seconds to the next look, None when it is gone."""
         count = self._changes.count((self._namespace, self._name)) if self._changes else None
-        if self._rested and count == self._rested[0] and self._clock() < self._rested[1] + LOOK_S:
+        if (
+            self._rested
+            and count == self._rested[0]
+            and self._clock() < self._rested[1] + CACHE_TTL_S
+        ):
             return IDLE_S
         self._rested = None
         resource = await self._kube.get("FaunaCluster", self._namespace, self._name)
         if resource is None:
             return None
-        desired = Desired.of(resource)
+        desired = Desired.from_resource(resource)
         if desired.deleting or desired.spec.paused:
             return IDLE_S
         now = self._clock()
@@ -87,8 +91,8 @@ class Keeper:
             self._rested = count, now
         return ARCHIVING_S if around.archives else IDLE_S
 
-    async def _observe(self, desired: Desired, resource: Object) -> Around:
-        space, source = desired.namespace, source_of(resource)
+    async def _observe(self, desired: Desired, resource: Object) -> Observation:
+        space, source = desired.namespace, parse_cluster(resource)
         assert source is not None, "one that is deleted was left out"
         try:
             async with asyncio.TaskGroup() as group:
@@ -100,7 +104,7 @@ class Keeper:
                 )
         except ExceptionGroup as failed:  # one reason is enough
             raise failed.exceptions[0] from None
-        return Around(
+        return Observation(
             source=source,
             desired=desired,
             authority=_fingerprint(authority.result()),
@@ -115,7 +119,7 @@ class Keeper:
 
     async def _perform(self, desired: Desired, action: Action, now: float) -> None:
         match action:
-            case IssueLeaf():
+            case IssueBackupCertificate():
                 await self._issue(desired, action, now)
             case Apply():
                 await self._kube.patch(action.manifest, apply=True)
@@ -125,7 +129,7 @@ class Keeper:
             case _:
                 assert_never(action)
 
-    async def _issue(self, desired: Desired, action: IssueLeaf, now: float) -> None:
+    async def _issue(self, desired: Desired, action: IssueBackupCertificate, now: float) -> None:
         stored = await self._kube.get("Secret", desired.namespace, f"{desired.name}-ca")
         if stored is None:
             raise Stale("the CA is gone")
@@ -151,9 +155,11 @@ class Keeper:
         await self._kube.patch(manifest, apply=True)
 
 
-def _done(item: Object) -> Done:
+def _done(item: Object) -> BackupSummary:
     record = msgspec.convert(item.get("status") or {}, Record)
-    return Done(item["metadata"]["name"], record.phase, record.completed_at, record.verified_at)
+    return BackupSummary(
+        item["metadata"]["name"], record.phase, record.completed_at, record.verified_at
+    )
 
 
 def _ours(found: Object | None, desired: Desired) -> Object | None:

@@ -11,28 +11,30 @@ from fauna_operator.controllers.backup.model import (
     FINALIZER,
     KIND,
     Action,
+    AddFinalizer,
     Backup,
-    Hold,
-    Release,
-    Store,
+    PersistRecord,
+    RemoveFinalizer,
 )
 from fauna_operator.controllers.backup.status import status
 from fauna_operator.errors import OperatorError
 from fauna_operator.model.actions import Create, Delete
 from fauna_operator.render import names
-from fauna_operator.runtime.events import Note, event_about
+from fauna_operator.runtime.events import Event, event_manifest
 
 
-def told(action: Action) -> Note | None:
+def told(action: Action) -> Event | None:
     """Return what people are told after an action was done; None for what nobody waits for."""
     match action:
-        case Store(record=record) if record.phase == COMPLETED:
+        case PersistRecord(record=record) if record.phase == COMPLETED:
             how = f"verified: {record.verified}" if record.verified_at else "not verified"
-            return Note("BackupSucceeded", f"{record.size} at index {record.snapshot_index}, {how}")
-        case Store(record=record) if record.phase == FAILED:
-            return Note("BackupFailed", record.error, warning=True)
-        case Release(why=why) if "stay" in why:
-            return Note("BackupDataStay", why, warning=True)
+            return Event(
+                "BackupSucceeded", f"{record.size} at index {record.snapshot_index}, {how}"
+            )
+        case PersistRecord(record=record) if record.phase == FAILED:
+            return Event("BackupFailed", record.error, warning=True)
+        case RemoveFinalizer(why=why) if "stay" in why:
+            return Event("BackupDataRetained", why, warning=True)
     return None
 
 
@@ -48,11 +50,11 @@ class Actor:
     async def perform(self, action: Action) -> None:
         """Do one action. Raises `Stale`, `Refused`, or `Unreachable`."""
         match action:
-            case Hold():
+            case AddFinalizer():
                 await self._finalizers([*self.backup.finalizers, FINALIZER])
-            case Release():
+            case RemoveFinalizer():
                 await self._finalizers([f for f in self.backup.finalizers if f != FINALIZER])
-            case Store():
+            case PersistRecord():
                 before = self.resource.get("status") or {}
                 wanted = status(self.backup, action.record, None, before=before, now=self.now)
                 self.resource = await self.kube.replace_status({**self.resource, "status": wanted})
@@ -67,11 +69,11 @@ class Actor:
         if note is not None:
             await self._tell(note)
 
-    async def _tell(self, note: Note) -> None:
+    async def _tell(self, note: Event) -> None:
         """Write an Event; one that cannot be written is forgotten."""
         about = {"kind": KIND, "name": self.backup.name, "uid": self.backup.uid}
         labels = {names.CLUSTER: self.backup.spec.cluster_ref.name}
-        event = event_about(about, self.backup.namespace, labels, note, self.now)
+        event = event_manifest(about, self.backup.namespace, labels, note, self.now)
         with suppress(OperatorError):
             await self.kube.create(event)
 

@@ -14,7 +14,9 @@ from fauna_operator.errors import OperatorError
 log = logging.getLogger(__name__)
 
 
-async def let_go_where_all_ends(kube: Kubernetes, namespaces: tuple[str, ...]) -> None:
+async def remove_finalizers_in_terminating_namespaces(
+    kube: Kubernetes, namespaces: tuple[str, ...]
+) -> None:
     """Take our finalizer off all backups of namespaces that are being deleted ("" is all)."""
     try:
         for namespace in namespaces:

@@ -135,12 +135,12 @@ class Backup(msgspec.Struct, frozen=True):
         return f"{self.name}-backup"
 
     @property
-    def discard_job(self) -> str:
+    def delete_job(self) -> str:
         """Return the name of the Job that deletes its data."""
         return f"{self.name}-discard"
 
 
-class Source(msgspec.Struct, frozen=True):
+class SourceCluster(msgspec.Struct, frozen=True):
     """What of a FaunaCluster concerns its backups."""
 
     name: str
@@ -156,7 +156,7 @@ class Source(msgspec.Struct, frozen=True):
     tolerations: tuple[Mapping[str, Any], ...] = ()
 
 
-class Run(msgspec.Struct, frozen=True):
+class JobState(msgspec.Struct, frozen=True):
     """A Job that we made, and what its last pod said."""
 
     name: str
@@ -171,12 +171,12 @@ class Run(msgspec.Struct, frozen=True):
     result: Mapping[str, Any] | None = None  # the last line of the command; None: not heard
 
 
-class Seen(msgspec.Struct, frozen=True):
+class Observation(msgspec.Struct, frozen=True):
     """Everything that one pass knows besides the resource itself."""
 
-    cluster: Source | None = None  # None: there is none of this name
-    run: Run | None = None
-    discard: Run | None = None
+    cluster: SourceCluster | None = None  # None: there is none of this name
+    run: JobState | None = None
+    discard: JobState | None = None
     pods: int = 0  # of the Job that makes the backup, whether or not there still is a Job
     running: tuple[str, ...] = ()  # other FaunaBackups of this cluster that have begun
     readers: tuple[str, ...] = ()  # FaunaRestores that are reading the data
@@ -184,14 +184,14 @@ class Seen(msgspec.Struct, frozen=True):
     namespace_ending: bool = False
 
 
-class Hold(msgspec.Struct, frozen=True, tag=True):
+class AddFinalizer(msgspec.Struct, frozen=True, tag=True):
     """Keep the resource, once deleted, until its data are dealt with."""
 
     def __str__(self) -> str:
         return "hold"
 
 
-class Release(msgspec.Struct, frozen=True, tag=True):
+class RemoveFinalizer(msgspec.Struct, frozen=True, tag=True):
     """Let the resource go."""
 
     why: str
@@ -200,7 +200,7 @@ class Release(msgspec.Struct, frozen=True, tag=True):
         return f"release ({self.why})"
 
 
-class Store(msgspec.Struct, frozen=True, tag=True):
+class PersistRecord(msgspec.Struct, frozen=True, tag=True):
     """Latch facts in status; compare-and-set on the resource as it was observed."""
 
     record: Record
@@ -210,10 +210,10 @@ class Store(msgspec.Struct, frozen=True, tag=True):
         return self.why
 
 
-Action = Hold | Release | Store | Create | Delete
+Action = AddFinalizer | RemoveFinalizer | PersistRecord | Create | Delete
 
 
-class Decision(msgspec.Struct, frozen=True):
+class BackupPlan(msgspec.Struct, frozen=True):
     """What one pass does, by which rule, and what it waits for."""
 
     actions: tuple[Action, ...] = ()

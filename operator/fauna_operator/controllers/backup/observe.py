@@ -10,15 +10,23 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.backup.model import ENDED, KIND, Backup, Run, Seen, Source
+from fauna_operator.controllers.backup.model import (
+    ENDED,
+    KIND,
+    Backup,
+    JobState,
+    Observation,
+    SourceCluster,
+)
 from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
 from fauna_operator.render import names
 
 
-async def observe(kube: Kubernetes, backup: Backup) -> Seen:
+async def observe(kube: Kubernetes, backup: Backup) -> Observation:
     """Look at everything that one backup depends on. Raises `OperatorError` when it cannot."""
     space, cluster = backup.namespace, backup.spec.cluster_ref.name
     try:
@@ -30,15 +38,15 @@ async def observe(kube: Kubernetes, backup: Backup) -> Seen:
             rivals = group.create_task(_rivals(kube, backup))
             discards = group.create_task(_discard(kube, backup))
             readers = group.create_task(_readers(kube, backup))
-        source = source_of(found.result())
+        source = parse_cluster(found.result())
         missing = await _missing(kube, backup, source)
     except ExceptionGroup as failed:  # one reason is enough
         raise failed.exceptions[0] from None
-    made = run_of(run.result(), pods.result(), backup.uid)
-    return Seen(
+    made = parse_job(run.result(), pods.result(), backup.uid)
+    return Observation(
         cluster=source,
         run=made,
-        discard=run_of(discards.result(), pods.result(), backup.uid),
+        discard=parse_job(discards.result(), pods.result(), backup.uid),
         pods=_living(pods.result()),
         running=rivals.result(),
         readers=readers.result(),
@@ -47,7 +55,7 @@ async def observe(kube: Kubernetes, backup: Backup) -> Seen:
     )
 
 
-def run_of(job: Object | None, pods: list[Object], owner: str) -> Run | None:
+def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | None:
     """Read a Job of this owner, with what its last pod said."""
     if job is None or owner not in _owners(job):
         return None
@@ -56,13 +64,13 @@ def run_of(job: Object | None, pods: list[Object], owner: str) -> Run | None:
         (pod for pod in pods if metadata["uid"] in _owners(pod)),
         key=lambda pod: str(pod["metadata"].get("creationTimestamp", "")),
     )
-    complete, failed = _condition(status, "Complete"), _condition(status, "Failed")
+    complete, failed = find_condition(status, "Complete", "True"), find_condition(status, "Failed", "True")
     said = [words for pod in mine if (words := _said(pod)) is not None]
     results = [words for code, words in said if code == 0]
     last: Mapping[str, Any] = next((words for code, words in reversed(said) if code), {})
     why = ": ".join(str(last[key]) for key in ("reason", "detail") if last.get(key))
     ended = str(failed.get("reason", ""))
-    return Run(
+    return JobState(
         name=metadata["name"],
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
@@ -76,18 +84,18 @@ def run_of(job: Object | None, pods: list[Object], owner: str) -> Run | None:
     )
 
 
-def source_of(cluster: Object | None) -> Source | None:
+def parse_cluster(cluster: Object | None) -> SourceCluster | None:
     """Read what of a FaunaCluster concerns its backups; one that goes is as good as gone."""
     if cluster is None or "deletionTimestamp" in cluster["metadata"]:
         return None
-    desired, status = Desired.of(cluster), cluster.get("status") or {}
+    desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
     image, scheduling = desired.spec.image, desired.spec.scheduling
     members = status.get("members") or ()
-    return Source(
+    return SourceCluster(
         name=desired.name,
         cluster_id=status.get("clusterID", ""),
         incarnation=int(status.get("incarnation", 0)),
-        available=bool(_condition(status, "Available")),
+        available=bool(find_condition(status, "Available", "True")),
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
         image=image.reference,
@@ -98,15 +106,15 @@ def source_of(cluster: Object | None) -> Source | None:
     )
 
 
-async def _missing(kube: Kubernetes, backup: Backup, source: Source | None) -> str:
+async def _missing(kube: Kubernetes, backup: Backup, source: SourceCluster | None) -> str:
     """Return, in words, what no Job of this backup can start without."""
     space, begun = backup.namespace, backup.record.storage
     storage = begun or backup.spec.storage or (source.storage if source is not None else None)
     wanted = []
-    if storage is not None and storage.secret:
-        wanted.append(("Secret", storage.secret))
-    if storage is not None and storage.claim:
-        wanted.append(("PersistentVolumeClaim", storage.claim))
+    if storage is not None and storage.secret_name:
+        wanted.append(("Secret", storage.secret_name))
+    if storage is not None and storage.pvc_name:
+        wanted.append(("PersistentVolumeClaim", storage.pvc_name))
     if backup.deleted is None:
         wanted.append(("Secret", tls_secret(backup.spec.cluster_ref.name)))
     for kind, name in wanted:
@@ -133,10 +141,10 @@ async def _readers(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
     """Return the FaunaRestores that read a backup which is being deleted."""
     if backup.deleted is None:
         return ()
-    return tuple(sorted(await restored_from(kube, backup.namespace, {backup.name})))
+    return tuple(sorted(await active_restores(kube, backup.namespace, {backup.name})))
 
 
-async def restored_from(kube: Kubernetes, namespace: str, backups: set[str]) -> dict[str, str]:
+async def active_restores(kube: Kubernetes, namespace: str, backups: set[str]) -> dict[str, str]:
     """Return the FaunaRestores under way from these backups, each with its backup."""
     try:
         items = await kube.find("FaunaRestore", namespace)
@@ -153,7 +161,7 @@ async def restored_from(kube: Kubernetes, namespace: str, backups: set[str]) -> 
 async def _discard(kube: Kubernetes, backup: Backup) -> Object | None:
     if backup.deleted is None:
         return None
-    return await kube.get("Job", backup.namespace, backup.discard_job)
+    return await kube.get("Job", backup.namespace, backup.delete_job)
 
 
 async def _namespace_ends(kube: Kubernetes, namespace: str) -> bool:
@@ -198,7 +206,7 @@ def _line(ended: Object) -> Mapping[str, Any]:
 def _waiting(pod: Object) -> str:
     """Return why a pod does not run, "" when it does or ended."""
     status = pod.get("status", {})
-    scheduled = _condition(status, "PodScheduled", "False")
+    scheduled = find_condition(status, "PodScheduled", "False")
     if scheduled:
         return f"{pod['metadata']['name']}: {scheduled.get('message', 'it finds no node')}"
     for container in status.get("containerStatuses") or ():
@@ -210,12 +218,3 @@ def _waiting(pod: Object) -> str:
 
 def _owners(item: Object) -> set[str]:
     return {owner["uid"] for owner in item["metadata"].get("ownerReferences") or ()}
-
-
-def _condition(status: Object, kind: str, truth: str = "True") -> Object:
-    """Return the condition of this type if it has this truth, else {}."""
-    for entry in status.get("conditions") or ():
-        if (entry.get("type"), entry.get("status")) == (kind, truth):
-            found: Object = entry
-            return found
-    return {}

@@ -15,15 +15,15 @@ from fauna_operator.controllers.backup.model import (
     ENDED,
     VERIFIES,
     Action,
+    AddFinalizer,
     Backup,
-    Decision,
-    Hold,
-    Release,
-    Run,
-    Seen,
-    Store,
+    BackupPlan,
+    JobState,
+    Observation,
+    PersistRecord,
+    RemoveFinalizer,
 )
-from fauna_operator.controllers.backup.render import backup_job, discard_job
+from fauna_operator.controllers.backup.render import backup_job, delete_job
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
@@ -37,7 +37,7 @@ class View:
     """What one pass knows."""
 
     backup: Backup
-    seen: Seen
+    seen: Observation
     now: float
 
     @property
@@ -72,8 +72,8 @@ def end_with_namespace(view: View) -> Wish:
     if not view.seen.namespace_ending:
         return None
     if view.backup.held:
-        return (Release(f"the namespace ends; the data stay at {view.where}"),)
-    return _wait("NamespaceEnds", "the namespace is being deleted")
+        return (RemoveFinalizer(f"the namespace ends; the data stay at {view.where}"),)
+    return _wait("NamespaceTerminating", "the namespace is being deleted")
 
 
 def stop_writing(view: View) -> Wish:
@@ -106,7 +106,7 @@ def let_go(view: View) -> Wish:
         (bool(view.seen.missing), f"{view.seen.missing}; the data stay at {view.where}"),
     )
     why = next((why for holds, why in reasons if holds), "")
-    return (Release(why),) if why else None
+    return (RemoveFinalizer(why),) if why else None
 
 
 def discard(view: View) -> Wish:
@@ -117,7 +117,7 @@ def discard(view: View) -> Wish:
     if view.seen.readers:
         return _wait("InUse", f"FaunaRestore {view.seen.readers[0]} reads the data")
     if run is None:
-        return (Create(discard_job(view.backup)),)
+        return (Create(delete_job(view.backup)),)
     if run.state == "Failed" and not run.deleting:
         return (_delete(run, f"it failed: {run.message or run.reason}"),)
     return _wait("Deleting", run.waiting or f"{run.name} deletes the data")
@@ -132,7 +132,7 @@ def rest_when_ended(view: View) -> Wish:
 def hold(view: View) -> Wish:
     """Hold the resource before there are data that must go with it."""
     if view.backup.spec.deletion_policy == "Delete" and not view.backup.held:
-        return (Hold(),)
+        return (AddFinalizer(),)
     return None
 
 
@@ -162,7 +162,7 @@ def begin(view: View) -> Wish:
         uri=f"{storage.location}/{cluster.cluster_id}/{backup.backup_id}",
         started_at=iso(view.now),
     )
-    return (Store(begun, f"begin {begun.backup_id} at {begun.uri}"),)
+    return (PersistRecord(begun, f"begin {begun.backup_id} at {begun.uri}"),)
 
 
 def _hindrance(view: View) -> Blocked | None:
@@ -178,7 +178,7 @@ def _hindrance(view: View) -> Blocked | None:
         (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
         (view.storage is None, "NoStorage", nowhere),
         (sick, "ClusterUnavailable", f"FaunaCluster {name} is not Available"),
-        (bool(view.seen.missing), "NotReachable", view.seen.missing),
+        (bool(view.seen.missing), "DependencyMissing", view.seen.missing),
         (bool(view.seen.running), "Waiting", others),
     )
     return next((_wait(reason, message) for holds, reason, message in reasons if holds), None)
@@ -212,7 +212,7 @@ def judge(view: View) -> Wish:
     return (_concluded(view, run, run.result),)
 
 
-def _concluded(view: View, run: Run, result: Mapping[str, Any]) -> Store:
+def _concluded(view: View, run: JobState, result: Mapping[str, Any]) -> PersistRecord:
     """Believe a command that ended well, if it speaks of this backup and verified it as asked."""
     record, asked = view.backup.record, view.backup.spec.verify
     said = (result.get("backup_id"), result.get("cluster_id"))
@@ -241,7 +241,7 @@ def _concluded(view: View, run: Run, result: Mapping[str, Any]) -> Store:
         verified=verified,
         verified_at=iso(view.now) if verified != "None" else "",
     )
-    return Store(done, f"complete {record.backup_id} at index {done.snapshot_index}")
+    return PersistRecord(done, f"complete {record.backup_id} at index {done.snapshot_index}")
 
 
 RULES: tuple[Rule, ...] = (
@@ -257,15 +257,15 @@ RULES: tuple[Rule, ...] = (
 )
 
 
-def plan(backup: Backup, seen: Seen, now: float) -> Decision:
+def plan(backup: Backup, seen: Observation, now: float) -> BackupPlan:
     """Decide the next step; `now` is seconds since 1970."""
     view = View(backup, seen, now)
     for rule in RULES:
         wish = rule(view)
         if isinstance(wish, Blocked):
-            return Decision(rule=rule.__name__, blocked=wish)
+            return BackupPlan(rule=rule.__name__, blocked=wish)
         if wish:
-            return Decision(wish, rule.__name__)
+            return BackupPlan(wish, rule.__name__)
     raise AssertionError("judge has the last word")
 
 
@@ -283,17 +283,17 @@ def _wait(reason: str, message: str) -> Blocked:
     return Blocked(reason, message, final=True)
 
 
-def _failed(view: View, why: str) -> Store:
+def _failed(view: View, why: str) -> PersistRecord:
     record, run = view.backup.record, view.seen.run
     error = (why or "it failed without a word")[:1000]
     attempts = run.failed if run is not None else record.attempts
     done = msgspec.structs.replace(
         record, attempts=attempts, completed_at=iso(view.now), error=error
     )
-    return Store(done, f"fail ({error})")
+    return PersistRecord(done, f"fail ({error})")
 
 
-def _delete(run: Run, why: str) -> Delete:
+def _delete(run: JobState, why: str) -> Delete:
     return Delete("Job", run.name, run.uid, run.resource_version, why)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.act import Actor
-from fauna_operator.controllers.backup.model import KIND, Backup, Decision
+from fauna_operator.controllers.backup.model import KIND, Backup, BackupPlan
 from fauna_operator.controllers.backup.observe import observe
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.controllers.backup.status import status
@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 WAITING_S = 3.0  # a Job is at it, or something else must happen first
 
 
-class Turns:
+class ClusterLocks:
     """One lock for each cluster that has backups; its passes are short."""
 
     def __init__(self) -> None:
@@ -39,35 +39,39 @@ class BackupReconciler:
     """The passes of one FaunaBackup."""
 
     def __init__(
-        self, kube: Kubernetes, turns: Turns, key: Key, clock: Callable[[], float] = time.time
+        self,
+        kube: Kubernetes,
+        turns: ClusterLocks,
+        key: Key,
+        clock: Callable[[], float] = time.time,
     ) -> None:
         self._kube = kube
         self._turns = turns
         self._clock = clock
         self._namespace, self._name = key
         self._trouble: Blocked | None = None
-        self._last: Decision | None = None
+        self._last: BackupPlan | None = None
         self._repeats = 0
 
-    def troubled(self, trouble: Blocked) -> None:
+    def on_error(self, trouble: Blocked) -> None:
         """Hear why the last pass failed, to say so in status."""
         self._trouble = trouble
 
-    def passed(self, seconds: float, error: str) -> None:
+    def record_duration(self, seconds: float, error: str) -> None:
         """Count nothing: a pass is a few reads."""
 
     async def close(self) -> None:
         """Let go of nothing: all belongs to the operator."""
 
-    async def one_pass(self) -> float | None:
+    async def reconcile(self) -> float | None:
         """Look, decide, report, act. Returns seconds to the next look, None when none is needed.
 
         What has ended needs no loop: hundreds of kept backups cost nothing until an event.
         """
         resource = await self._kube.get(KIND, self._namespace, self._name)
-        if resource is None or at_rest(resource):
+        if resource is None or is_finished(resource):
             return None
-        backup = Backup.of(resource)
+        backup = Backup.from_resource(resource)
         async with self._turns.of(backup.namespace, backup.spec.cluster_ref.name):
             now = self._clock()
             seen = await observe(self._kube, backup)
@@ -82,7 +86,7 @@ class BackupReconciler:
         return self._pause(decided)
 
     async def _report(
-        self, backup: Backup, decided: Decision, resource: Object, now: float
+        self, backup: Backup, decided: BackupPlan, resource: Object, now: float
     ) -> Object:
         """Write status if it changed; compare-and-set, so that a stale reader stops here."""
         before = resource.get("status") or {}
@@ -92,7 +96,7 @@ class BackupReconciler:
             return resource
         return await self._kube.replace_status({**resource, "status": wanted})
 
-    def _pause(self, decided: Decision) -> float:
+    def _pause(self, decided: BackupPlan) -> float:
         self._repeats = self._repeats + 1 if decided == self._last else 0
         self._last = decided
         if decided.actions:  # the same again and again changes nothing: do not burn the API
@@ -100,7 +104,7 @@ class BackupReconciler:
         return WAITING_S
 
 
-def at_rest(resource: Object) -> bool:
+def is_finished(resource: Object) -> bool:
     """Tell whether a FaunaBackup has ended, and is not being deleted."""
     ended = bool((resource.get("status") or {}).get("completedAt"))
     return ended and "deletionTimestamp" not in resource["metadata"]

@@ -10,17 +10,17 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import KIND, Backup, Record, Source
+from fauna_operator.controllers.backup.model import KIND, Backup, Record, SourceCluster
 from fauna_operator.model import Desired
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render import names
-from fauna_operator.render.pods import USER
-from fauna_operator.render.stores import store
+from fauna_operator.render.security import container_security_context, pod_security_context
+from fauna_operator.render.pods import TLS_DIR
+from fauna_operator.render.stores import store_access
 
 Manifest = dict[str, Any]
 
-TLS = "/etc/faunadb/tls"
 SCRATCH = "/scratch"
 EX_USAGE = 64
 KEPT_S = 7 * 86_400  # a finished Job whose result nobody could read yet
@@ -47,14 +47,14 @@ class Tool(NamedTuple):
         )
 
 
-def backup_job(backup: Backup, cluster: Source, left_s: float) -> Manifest:
+def backup_job(backup: Backup, cluster: SourceCluster, left_s: float) -> Manifest:
     """Return the Job that makes the backup within `left_s`."""
     spec, record = backup.spec, backup.record
     members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
     words = [
         "backup",
         f"--members={members}",
-        f"--tls-dir={TLS}",
+        f"--tls-dir={TLS_DIR}",
         *_where(backup),
         f"--verify={spec.verify.lower()}",
         f"--prefer={PREFER[spec.target]}",
@@ -62,7 +62,7 @@ def backup_job(backup: Backup, cluster: Source, left_s: float) -> Manifest:
     ]
     tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
     volumes: list[Manifest] = [{"name": "tls", "secret": tls}]
-    mounts: list[Manifest] = [{"name": "tls", "mountPath": TLS, "readOnly": True}]
+    mounts: list[Manifest] = [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}]
     # the state, and for verify: Restore a second one; on the disk of the node
     volumes.append({"name": "scratch", "emptyDir": {}})
     mounts.append({"name": "scratch", "mountPath": SCRATCH})
@@ -91,21 +91,21 @@ def _away_from_members(cluster: str) -> Manifest:
     return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-def discard_job(backup: Backup) -> Manifest:
+def delete_job(backup: Backup) -> Manifest:
     """Return the Job that deletes the data; it needs nothing of the cluster."""
-    pod = _pod(Tool.of(backup.record), "discard", ["discard", *_where(backup)], [], [])
+    pod = _pod(Tool.of(backup.record), "discard", ["delete-backup", *_where(backup)], [], [])
     deadline_s = min(DISCARD_S_MAX, seconds(backup.spec.timeout))
-    return _job(backup, backup.discard_job, "discard", pod, tries=3, deadline_s=deadline_s)
+    return _job(backup, backup.delete_job, "discard", pod, tries=3, deadline_s=deadline_s)
 
 
-def archive_deployment(desired: Desired, cluster: Source) -> Manifest:
+def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     """Return the one pod that stores committed entries as they come, and its Deployment."""
     assert cluster.storage is not None, "the CRD asks for it"
     members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
     words = [
         "archive",
         f"--members={members}",
-        f"--tls-dir={TLS}",
+        f"--tls-dir={TLS_DIR}",
         f"--cluster-id={cluster.cluster_id}",
         f"--listen=0.0.0.0:{ARCHIVE_PORT}",
     ]
@@ -118,7 +118,7 @@ def archive_deployment(desired: Desired, cluster: Source) -> Manifest:
         "archive",
         words,
         [{"name": "tls", "secret": tls}],
-        [{"name": "tls", "mountPath": TLS, "readOnly": True}],
+        [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
         cpu="100m",
     )
     pod["restartPolicy"] = "Always"
@@ -217,20 +217,13 @@ def _pod(
     *,
     cpu: str = "50m",  # its share beside a busy member is a tenth, as members are by habit
 ) -> Manifest:
-    reached = store(tool.storage.plain, writes=True)
+    reached = store_access(tool.storage.as_dict, writes=True)
     spec: Manifest = {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "restartPolicy": "Never",
         "terminationGracePeriodSeconds": GRACE_S,
-        "securityContext": {
-            "runAsNonRoot": True,
-            "runAsUser": USER,
-            "runAsGroup": USER,
-            "fsGroup": USER,
-            "fsGroupChangePolicy": "OnRootMismatch",
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": pod_security_context(),
         "containers": [
             {
                 "name": name,
@@ -241,11 +234,7 @@ def _pod(
                     "requests": {"cpu": cpu, "memory": "256Mi", "ephemeral-storage": "64Mi"},
                     "limits": {"memory": "1Gi"},
                 },
-                "securityContext": {
-                    "allowPrivilegeEscalation": False,
-                    "readOnlyRootFilesystem": True,
-                    "capabilities": {"drop": ["ALL"]},
-                },
+                "securityContext": container_security_context(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": [
                     *mounts,

@@ -10,7 +10,7 @@ import msgspec
 
 from fauna_operator.controllers.backup.model import COMPLETED, DELETING, FAILED, Backup, Record
 from fauna_operator.model.actions import Blocked
-from fauna_operator.model.conditions import Verdict, conditions
+from fauna_operator.model.conditions import ConditionState, conditions
 
 Status = dict[str, Any]
 
@@ -34,7 +34,7 @@ def status(
     }
 
 
-def _succeeded(record: Record, blocked: Blocked | None) -> Verdict:
+def _succeeded(record: Record, blocked: Blocked | None) -> ConditionState:
     if record.phase == COMPLETED:
         return "True", COMPLETED, f"{record.parts} parts, {record.size}, at {record.uri}"
     if record.phase == FAILED:
@@ -44,7 +44,7 @@ def _succeeded(record: Record, blocked: Blocked | None) -> Verdict:
     return "Unknown", record.phase, ""
 
 
-def _verified(backup: Backup, record: Record) -> Verdict:
+def _verified(backup: Backup, record: Record) -> ConditionState:
     if record.phase == COMPLETED and record.verified_at:
         words = {
             "Checksum": "every part was read back and has its digest",
@@ -52,7 +52,7 @@ def _verified(backup: Backup, record: Record) -> Verdict:
         }
         return "True", record.verified, words[record.verified]
     if backup.spec.verify == "None":
-        return "False", "NotAsked", "spec.verify is None"
+        return "False", "VerificationDisabled", "spec.verify is None"
     if record.phase == FAILED:
         return "False", FAILED, "the backup failed"
-    return "False", "NotYet", ""
+    return "False", "Pending", ""

@@ -22,25 +22,25 @@ NICKNAMES = {
 }
 
 
-class BadSchedule(ValueError):
+class InvalidSchedule(ValueError):
     """What was written is no schedule; the message is a sentence."""
 
 
-class Calendar:
-    """The times of one schedule. Raises `BadSchedule` for what cannot be meant."""
+class CronSchedule:
+    """The times of one schedule. Raises `InvalidSchedule` for what cannot be meant."""
 
     def __init__(self, schedule: str, zone: str) -> None:
         self._fields = NICKNAMES.get(schedule, schedule)
         try:
             self._zone = ZoneInfo(zone)
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-            raise BadSchedule(f"{zone!r} is not the name of a time zone") from error
+            raise InvalidSchedule(f"{zone!r} is not the name of a time zone") from error
         if len(self._fields.split()) != 5:
-            raise BadSchedule(f"{schedule!r} has not five fields, nor is it @daily or such")
+            raise InvalidSchedule(f"{schedule!r} has not five fields, nor is it @daily or such")
         try:
             CronSim(self._fields, datetime.fromtimestamp(0, UTC))
         except CronSimError as error:
-            raise BadSchedule(f"{schedule!r}: {error}") from error
+            raise InvalidSchedule(f"{schedule!r}: {error}") from error
 
     def next(self, after: float) -> float | None:
         """Return the first time after a moment; None when there is none within decades."""
@@ -49,7 +49,7 @@ class Calendar:
     def last(self, until: float) -> float | None:
         """Return the last time not after a moment.
 
-        >>> Calendar("*/5 * * * *", "Etc/UTC").last(601)
+        >>> CronSchedule("*/5 * * * *", "Etc/UTC").last(601)
         600.0
         """
         return self._first(until // MINUTE_S * MINUTE_S + MINUTE_S, reverse=True)

@@ -12,8 +12,12 @@ from typing import Any, Literal
 import msgspec
 
 from fauna_operator.controllers.backup.model import COMPLETED, KIND, BackupSpec
-from fauna_operator.controllers.schedule.cron import MINUTE_S, BadSchedule, Calendar
-from fauna_operator.controllers.schedule.retention import Child, Retention, surplus
+from fauna_operator.controllers.schedule.cron import MINUTE_S, CronSchedule, InvalidSchedule
+from fauna_operator.controllers.schedule.retention import (
+    Retention,
+    ScheduledBackup,
+    backups_to_delete,
+)
 from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.model.conditions import conditions
 from fauna_operator.model.dates import epoch, iso
@@ -45,7 +49,7 @@ class ScheduleSpec(msgspec.Struct, frozen=True, rename="camel"):
     retention: Retention = Retention()
 
 
-class Memory(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class ScheduleRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """What only status knows."""
 
     last_schedule_time: str = ""
@@ -63,7 +67,7 @@ class Schedule(msgspec.Struct, frozen=True):
     created: float
     spec: ScheduleSpec
     template: Mapping[str, Any]  # spec.template.spec as it was written
-    memory: Memory = Memory()
+    memory: ScheduleRecord = ScheduleRecord()
     deleting: bool = False
 
     @classmethod
@@ -77,15 +81,15 @@ class Schedule(msgspec.Struct, frozen=True):
             created=epoch(metadata["creationTimestamp"]),
             spec=msgspec.convert(resource["spec"], ScheduleSpec, strict=True),
             template=resource["spec"]["template"]["spec"],
-            memory=msgspec.convert(resource.get("status") or {}, Memory),
+            memory=msgspec.convert(resource.get("status") or {}, ScheduleRecord),
             deleting="deletionTimestamp" in metadata,
         )
 
 
-class Around(msgspec.Struct, frozen=True):
+class Observation(msgspec.Struct, frozen=True):
     """What one pass knows besides the resource itself."""
 
-    children: tuple[Child, ...] = ()
+    children: tuple[ScheduledBackup, ...] = ()
     in_use: frozenset[str] = frozenset()  # backups that a FaunaRestore reads
 
 
@@ -104,15 +108,15 @@ Action = Advance | Create | Delete
 Wish = tuple[Action, ...] | Blocked
 
 
-def plan(schedule: Schedule, around: Around, now: float) -> Wish:
+def plan(schedule: Schedule, around: Observation, now: float) -> Wish:
     """Return what to do, or what is waited for; `now` is seconds since 1970."""
     if schedule.deleting:
         return Blocked("Deleting", "its backups stay")
     try:
-        calendar = Calendar(schedule.spec.schedule, schedule.spec.time_zone)
-    except BadSchedule as error:
+        calendar = CronSchedule(schedule.spec.schedule, schedule.spec.time_zone)
+    except InvalidSchedule as error:
         return Blocked("InvalidSchedule", str(error))
-    old = surplus(around.children, schedule.spec.retention, around.in_use, now)
+    old = backups_to_delete(around.children, schedule.spec.retention, around.in_use, now)
     if old:
         return tuple(
             Delete(KIND, child.name, child.uid, child.resource_version, why) for child, why in old
@@ -120,7 +124,7 @@ def plan(schedule: Schedule, around: Around, now: float) -> Wish:
     return _next_run(schedule, around, calendar, now)
 
 
-def _next_run(schedule: Schedule, around: Around, calendar: Calendar, now: float) -> Wish:
+def _next_run(schedule: Schedule, around: Observation, calendar: CronSchedule, now: float) -> Wish:
     spec, last = schedule.spec, behind(schedule, around.children)
     if spec.immediate and last is None and not spec.suspend:
         return (Create(child_of(schedule, schedule.created)),)
@@ -137,7 +141,7 @@ def _next_run(schedule: Schedule, around: Around, calendar: Calendar, now: float
 
 
 def _due_run(
-    schedule: Schedule, around: Around, calendar: Calendar, *, due: float, passed: int
+    schedule: Schedule, around: Observation, calendar: CronSchedule, *, due: float, passed: int
 ) -> Wish:
     """Make the run that is due, when no other is in its way."""
     active = [child for child in around.children if child.active]
@@ -154,7 +158,7 @@ def _due_run(
     return (Create(child_of(schedule, due)),)
 
 
-def behind(schedule: Schedule, children: tuple[Child, ...]) -> float | None:
+def behind(schedule: Schedule, children: tuple[ScheduledBackup, ...]) -> float | None:
     """Return the last time that needs no run any more; None when there was none yet."""
     said = schedule.memory.last_schedule_time
     times = [child.at for child in children] + ([epoch(said)] if said else [])
@@ -183,8 +187,8 @@ def child_of(schedule: Schedule, at: float) -> dict[str, Any]:
 
 def status(
     schedule: Schedule,
-    around: Around,
-    memory: Memory,
+    around: Observation,
+    memory: ScheduleRecord,
     blocked: Blocked | None,
     *,
     before: Mapping[str, Any],
@@ -218,6 +222,6 @@ def status(
 
 def _upcoming(spec: ScheduleSpec, last: float | None, now: float) -> float | None:
     try:
-        return Calendar(spec.schedule, spec.time_zone).next(max(now, last or 0.0))
-    except BadSchedule:
+        return CronSchedule(spec.schedule, spec.time_zone).next(max(now, last or 0.0))
+    except InvalidSchedule:
         return None

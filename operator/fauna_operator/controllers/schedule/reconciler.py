@@ -9,18 +9,18 @@ import msgspec
 
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.model import KIND, Record
-from fauna_operator.controllers.backup.observe import restored_from
+from fauna_operator.controllers.backup.observe import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import (
     SCHEDULE_KIND,
     Action,
     Advance,
-    Around,
+    Observation,
     Schedule,
     plan,
     status,
 )
-from fauna_operator.controllers.schedule.retention import Child
+from fauna_operator.controllers.schedule.retention import ScheduledBackup
 from fauna_operator.model import Blocked
 from fauna_operator.model.actions import Create, Delete
 from fauna_operator.model.dates import epoch, iso
@@ -33,7 +33,7 @@ IDLE_S = 30.0  # half a minute late at most, should the clock jump
 WAITING_S = 5.0
 
 
-class Scheduler:
+class ScheduleReconciler:
     """The passes of one FaunaScheduledBackup."""
 
     def __init__(self, kube: Kubernetes, key: Key, clock: Callable[[], float] = time.time) -> None:
@@ -44,17 +44,17 @@ class Scheduler:
         self._repeats = 0
         self._last: tuple[Action, ...] = ()
 
-    def troubled(self, trouble: Blocked) -> None:
+    def on_error(self, trouble: Blocked) -> None:
         """Hear why the last pass failed, to say so in status."""
         self._trouble = trouble
 
-    def passed(self, seconds: float, error: str) -> None:
+    def record_duration(self, seconds: float, error: str) -> None:
         """Count nothing: a pass is a few reads."""
 
     async def close(self) -> None:
         """Let go of nothing: all belongs to the operator."""
 
-    async def one_pass(self) -> float | None:
+    async def reconcile(self) -> float | None:
         """Look, decide, report, act. Returns seconds to the next look, None when it is gone."""
         resource = await self._kube.get(SCHEDULE_KIND, self._namespace, self._name)
         if resource is None:
@@ -76,17 +76,17 @@ class Scheduler:
             resource = await self._perform(schedule, around, resource, action, now)
         return self._pause(wanted, actions, blocked, now)
 
-    async def _observe(self, schedule: Schedule) -> Around:
+    async def _observe(self, schedule: Schedule) -> Observation:
         selector = f"{names.SCHEDULE}={schedule.name}"
         children = tuple(
             _child(item) for item in await self._kube.find(KIND, schedule.namespace, selector)
         )
         ended = {child.name for child in children if not child.active}
-        used = await restored_from(self._kube, schedule.namespace, ended) if ended else {}
-        return Around(children, frozenset(used.values()))
+        used = await active_restores(self._kube, schedule.namespace, ended) if ended else {}
+        return Observation(children, frozenset(used.values()))
 
     async def _perform(
-        self, schedule: Schedule, around: Around, resource: Object, action: Action, now: float
+        self, schedule: Schedule, around: Observation, resource: Object, action: Action, now: float
     ) -> Object:
         """Do one action; return the resource as it is then."""
         match action:
@@ -121,11 +121,11 @@ class Scheduler:
         return max(0.05, min(IDLE_S, until))
 
 
-def _child(item: Object) -> Child:
+def _child(item: Object) -> ScheduledBackup:
     metadata, record = item["metadata"], msgspec.convert(item.get("status") or {}, Record)
     minute = metadata["name"].rpartition("-")[2]
     made = epoch(metadata["creationTimestamp"])
-    return Child(
+    return ScheduledBackup(
         name=metadata["name"],
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],

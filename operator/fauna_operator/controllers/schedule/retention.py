@@ -20,7 +20,7 @@ class Retention(msgspec.Struct, frozen=True, rename="camel"):
     failed_history_limit: int = 3
 
 
-class Child(msgspec.Struct, frozen=True):
+class ScheduledBackup(msgspec.Struct, frozen=True):
     """A FaunaBackup that a schedule made."""
 
     name: str
@@ -38,9 +38,9 @@ class Child(msgspec.Struct, frozen=True):
         return self.phase not in ENDED and not self.deleting
 
 
-def surplus(
-    children: Iterable[Child], retention: Retention, in_use: frozenset[str], now: float
-) -> tuple[tuple[Child, str], ...]:
+def backups_to_delete(
+    children: Iterable[ScheduledBackup], retention: Retention, in_use: frozenset[str], now: float
+) -> tuple[tuple[ScheduledBackup, str], ...]:
     """Return the backups that may go, with the reason; `in_use` are being restored."""
     newest_first = sorted(
         (child for child in children if not child.deleting),
