@@ -1,10 +1,10 @@
-"""The admin port: what operators ask of a member, over mutual TLS (`docs/admin-api.md`).
+"""The HTTP server of the admin API, protected by mutual TLS (see `docs/admin-api.md`).
 
-`/livez`, `/readyz` and `/metrics` answer without a client certificate, because a kubelet and a
-Prometheus have none; all else needs a leaf of this cluster.
+`/livez`, `/readyz` and `/metrics` need no client certificate, because the kubelet and Prometheus
+have none. Every other path requires a certificate of this cluster.
 
-Trap: the TLS handshake only *asks* for a certificate here. `_authorize` is what refuses, on every
-path but those three; unknown paths included.
+Note: the TLS handshake requests a client certificate but does not require one. `_authorize`
+enforces the requirement on every other path, including unknown ones.
 """
 
 import ssl
@@ -27,7 +27,7 @@ from faunadb.node.admin.models import (
 
 BODY_BYTES_MAX = 64 * 1024
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
-_ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log"})}  # by role: what it may GET
+_ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log"})}  # GET paths by role
 _STATUS: dict[str, int] = {
     "invalid_request": 400,
     "certificate_required": 403,
@@ -52,14 +52,14 @@ _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class AdminServer:
-    """Serves `administration` to whoever shows a leaf of `cluster_id` (32 hex digits)."""
+    """Serves `administration` to clients with a certificate of `cluster_id` (32 hex digits)."""
 
     def __init__(self, administration: Administration, cluster_id: str) -> None:
         self._administration, self._cluster_id = administration, cluster_id
         self._runner: web.AppRunner | None = None
 
     async def start(self, host: str, port: int, context: ssl.SSLContext) -> int:
-        """Listen and return the port. Raises OSError."""
+        """Start listening and return the bound port. Raises OSError."""
         app = web.Application(middlewares=[self._guard], client_max_size=BODY_BYTES_MAX)
         app.router.add_get("/cluster", self._cluster, allow_head=False)
         app.router.add_post("/cluster/init", self._init)
@@ -82,18 +82,20 @@ class AdminServer:
         if self._runner is not None:
             await self._runner.cleanup()
 
-    # ------------------------------------------------------------ around every request
+    # ------------------------------------------------------------ middleware
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: _Handler) -> web.StreamResponse:
-        """Demand a certificate, and turn refusals into bodies."""
+        """Authorize the request, and convert errors to JSON responses."""
         try:
             self._authorize(request)
             return await handler(request)
         except AdminError as refused:
             return _refused_response(refused)
         except web.HTTPRequestEntityTooLarge:
-            return _error("request_size_exceeded", "the body is too large")
+            return _error(
+                "request_size_exceeded", f"the request body exceeds {BODY_BYTES_MAX} bytes"
+            )
         except web.HTTPMethodNotAllowed:
             return _error("method_not_allowed", "method not allowed")
         except web.HTTPNotFound:
@@ -110,7 +112,7 @@ class AdminServer:
             if request.method != "GET" or request.path not in _ALLOWED.get(role, ()):
                 raise _RoleForbidden(role)
 
-    # ------------------------------------------------------------ the paths
+    # ------------------------------------------------------------ handlers
 
     async def _cluster(self, _: web.Request) -> web.Response:
         return _json_response(await self._administration.cluster())
@@ -137,7 +139,7 @@ class AdminServer:
         offset, digest = _parse_range(request)
         fresh = _parse_fresh(request)
         if fresh and digest is not None:
-            raise AdminError("invalid_request", "a fresh snapshot has no If-Match")
+            raise AdminError("invalid_request", "fresh=true cannot be combined with If-Match")
         stream = await self._administration.snapshot(offset, digest, fresh=fresh)
         response = web.StreamResponse(
             status=206 if offset else 200, headers=_snapshot_headers(stream, offset)
@@ -184,29 +186,29 @@ class AdminServer:
 
 
 class _CertificateRequired(AdminError):
-    """No leaf of this cluster. Raised as a class: it always says the same."""
+    """The client presented no certificate of this cluster."""
 
     def __init__(self) -> None:
         super().__init__("invalid_request", "a client certificate of this cluster is required")
 
 
 class _RoleForbidden(AdminError):
-    """The leaf is limited to a role that may not do this."""
+    """The client certificate is limited to a role that does not permit the request."""
 
     def __init__(self, role: str) -> None:
-        super().__init__("invalid_request", f"a certificate of role {role} may not do this")
+        super().__init__("invalid_request", f"certificate role {role} does not permit this request")
 
 
 async def _read_body(request: web.Request, kind: type[_Body]) -> _Body:
-    """Decode a body; raises `AdminError`."""
+    """Decode the JSON request body. Raises `AdminError` if it is invalid."""
     try:
         return msgspec.json.decode(await request.read() or b"{}", type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise AdminError("invalid_request", f"the body is not what it should be: {error}") from None
+        raise AdminError("invalid_request", f"invalid request body: {error}") from None
 
 
 def _check_membership(body: MembershipRequest) -> None:
-    """Each op needs its own fields, and no others."""
+    """Check that a membership change has exactly the fields that its operation needs."""
     needed = {
         "add_learner": (True, False, False),
         "promote": (False, True, False),
@@ -216,17 +218,19 @@ def _check_membership(body: MembershipRequest) -> None:
     member = body.member
     given = (member.name is not None, member.nonce is not None, body.outgoing is not None)
     if given != needed:
-        raise AdminError("invalid_request", f"{body.op} with the wrong fields")
+        raise AdminError("invalid_request", f"missing or unexpected fields for operation {body.op}")
     if member.name is not None and not _is_address(member.name):
-        raise AdminError("invalid_request", f"no host has the name {member.name!r}")
+        raise AdminError(
+            "invalid_request", f"member name {member.name!r} is not a valid host[:port]"
+        )
     if member.nonce is not None and (
         len(member.nonce) != 32 or set(member.nonce) - set("0123456789abcdef")
     ):
-        raise AdminError("invalid_request", "a nonce is 32 lower-case hex digits")
+        raise AdminError("invalid_request", "the nonce must be 32 lower-case hex digits")
 
 
 def _is_address(name: str) -> bool:
-    """Return whether a member can be looked for under this name: every other one would try."""
+    """Return whether `name` is a well-formed address. Every peer will try to connect to it."""
     host, port = split_name(name)
     try:
         return bool(host.encode("idna")) and port < 2**16
@@ -235,32 +239,34 @@ def _is_address(name: str) -> bool:
 
 
 def _parse_range(request: web.Request) -> tuple[int, str | None]:
-    """Return offset and digest of a download that goes on."""
+    """Return the offset and the snapshot digest of a resumed download, by default (0, None)."""
     begin = request.headers.get("range", "bytes=0-")
     digest = request.headers.get("if-match", "").strip('"') or None
     number = begin.removeprefix("bytes=").removesuffix("-")
     if not begin.startswith("bytes=") or not number.isdecimal() or len(number) > 18:
-        raise AdminError("invalid_request", "Range is bytes=N-")
+        raise AdminError("invalid_request", "the Range header must have the form bytes=N-")
     if int(number) and digest is None:
-        raise AdminError("invalid_request", "Range needs If-Match")
+        raise AdminError("invalid_request", "a Range header requires an If-Match header")
     return int(number), digest
 
 
 def _parse_start_index(request: web.Request) -> int:
-    """Return the entry from which the log is wanted."""
+    """Return the log index in the `from` query parameter."""
     value = request.query.get("from", "")
     if not value.isdecimal() or not 1 <= len(value) <= 18 or request.query.keys() - {"from"}:
-        raise AdminError("invalid_request", "the query string is from=INDEX")
+        raise AdminError("invalid_request", "the query string must be from=INDEX")
     if int(value) < 1:
-        raise AdminError("invalid_request", "the log begins at 1")
+        raise AdminError("invalid_request", "the index in from=INDEX must be at least 1")
     return int(value)
 
 
 def _parse_fresh(request: web.Request) -> bool:
-    """Return whether a snapshot of now is asked for; no other word is understood."""
+    """Return the value of the `fresh` query parameter. Other parameters are rejected."""
     value = request.query.get("fresh", "false")
     if value not in {"true", "false"} or request.query.keys() - {"fresh"}:
-        raise AdminError("invalid_request", "the query string is fresh=true or nothing")
+        raise AdminError(
+            "invalid_request", "the query string must be fresh=true, fresh=false or empty"
+        )
     return value == "true"
 
 

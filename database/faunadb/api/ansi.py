@@ -1,23 +1,24 @@
-"""A difference of schemas in the colours of a terminal, for who asks with `color=ansi`.
+"""ANSI coloring of schema diffs, for requests with `color=ansi`.
 
-What a line is tells how it begins, so that the language writes text and knows nothing of this.
+The color of a line is derived from its prefix, so the code that renders diffs produces only plain
+text.
 
-Trap: the command line prints what it gets: a colour begins before the indentation, and ends
-before the line does.
+Note: the Fauna CLI prints the text unchanged. A color must start before the indentation and end
+before the newline.
 """
 
 import re
 from collections.abc import Iterator
 
 _TITLE = re.compile(r"\* (?:Adding|Removing|Modifying) [a-z ]+ `[^`]*`")
-_CASE = re.compile(r" *- (?:else )?if the value ")  # says where values go, and changes nothing
+_CASE = re.compile(r" *- (?:else )?if the value ")  # describes a case of a split; not a removal
 _BLUE, _BOLD, _CYAN = "1;34", "1", "36"
 _SIGN_COLORS = {"+": "32", "-": "31", "~": "33"}  # green, red, yellow
 _BACKFILLED = re.compile(r" *\+ backfill ")  # part of a split, which is yellow
 
 
 def colored(text: str, style: str) -> str:
-    """Return a difference as it was written in `style` (semantic, summary or textual)."""
+    """Add colors to a diff that was rendered in `style` (semantic, summary or textual)."""
     paint = _color_text_diff if style == "textual" else _color_items
     return "".join(f"{line}\n" for line in paint(text.split("\n")[:-1]))
 
@@ -35,7 +36,7 @@ def _color_items(lines: list[str]) -> Iterator[str]:
 
 
 def _color_text_diff(lines: list[str]) -> Iterator[str]:
-    """Paint files, each with its name, places that begin with `@`, and lines."""
+    """Color a textual diff: file names, hunk headers that start with `@`, and changed lines."""
     previous = ""
     for line in lines:
         sign = line[:1]

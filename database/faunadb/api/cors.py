@@ -1,7 +1,7 @@
-"""What may a page in a browser ask, and read of the answer (CORS)?
+"""Cross-origin resource sharing (CORS) for browser clients.
 
-Any page may: what a secret opens is decided by the secret, and a browser adds none by itself.
-A page is told so by its own name, with the headers that the original names.
+Every origin is allowed. That is safe because access depends only on the secret, which a browser
+never adds automatically. Responses echo the request's origin and allow the same headers as Fauna.
 """
 
 import msgspec
@@ -24,7 +24,7 @@ PREFLIGHT_S_MAX = 86_400
 def with_cors_headers(
     response: Response | StreamingResponse, origin: str
 ) -> Response | StreamingResponse:
-    """Return an answer that a browser hands to the page that asked."""
+    """Return `response` with the headers that let a page from `origin` read it."""
     exposed = [name for name, _ in response.headers if name.startswith("x-")]
     more = (*_allow_origin_headers(origin), ("access-control-expose-headers", ", ".join(exposed)))
     if isinstance(response, StreamingResponse):
@@ -33,7 +33,7 @@ def with_cors_headers(
 
 
 def preflight(headers: dict[str, str]) -> Response:
-    """Answer a browser that asks what a page may send; other headers than Fauna's, too."""
+    """Respond to a preflight request, allowing Fauna's headers and any others requested."""
     requested = headers.get("access-control-request-headers", "").lower()
     names = [
         name.strip()

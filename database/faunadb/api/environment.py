@@ -1,4 +1,7 @@
-"""The answer of `/environment/1`: names and types for editors. Errors have no wrapper here."""
+"""The `/environment/1` endpoint, which provides schema names and types to editors.
+
+Unlike on other endpoints, errors are not wrapped in an `error` object.
+"""
 
 from http import HTTPStatus
 
@@ -6,16 +9,16 @@ import msgspec
 
 from faunadb.api.responses import JSON, JSON_TYPE, Headers, Response
 from faunadb.errors import FaunaError, Forbidden, Unauthorized
-from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
 
-ENVIRONMENT_REQUEST = SchemaAsked("environment")
+ENVIRONMENT_REQUEST = SchemaRequest("environment")
 _encode = msgspec.json.Encoder().encode
 
 
 def environment_response(outcome: Outcome) -> Response:
-    """Return the answer for what became of `ENVIRONMENT_REQUEST`."""
+    """Convert the outcome of `ENVIRONMENT_REQUEST` to an HTTP response."""
     match outcome:
         case Unauthorized() | QueryResponse(http_status=HTTPStatus.UNAUTHORIZED):
             text = "Invalid token, unable to authenticate request"

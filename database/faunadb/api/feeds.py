@@ -1,6 +1,7 @@
-"""What a request to `/feed/1` or `/stream/1` asks for, and how a feed answers it.
+"""Request parsing for `/feed/1` and `/stream/1`, and responses for `/feed/1`.
 
-The words of refusals are those of Fauna v10, which ends them with a dot for feeds only.
+The error messages match those of Fauna v10, where they end with a period for feeds but not for
+streams.
 """
 
 from http import HTTPStatus
@@ -28,7 +29,7 @@ class _Body(msgspec.Struct):
 
 
 def feed_query(body: bytes, options: Options, caller: Caller) -> Query:
-    """Return what asks for a page; raises `InvalidRequest`."""
+    """Parse a `/feed/1` body into a query for one page of events. Raises `InvalidRequest`."""
     request = _decode(body)
     if request.page_size <= 0:
         raise _invalid_body("page size must be greater than zero.")
@@ -39,14 +40,14 @@ def feed_query(body: bytes, options: Options, caller: Caller) -> Query:
 
 
 def stream_query(body: bytes, options: Options, caller: Caller) -> Query:
-    """Return what opens the source of a stream; raises `InvalidRequest`."""
+    """Parse a `/stream/1` body into a query that opens the stream. Raises `InvalidRequest`."""
     request = _decode(body)
     start = _start(request, "", ORDINAL_MAX)
     return _query(FeedRequest(request.token, 0, start, stream=True), options, caller)
 
 
 def feed_response(outcome: Outcome) -> Response:
-    """Return the answer of `/feed/1`, or the refusal of a stream."""
+    """Convert an outcome to a `/feed/1` response, or to the error response of `/stream/1`."""
     match outcome:
         case QueryResponse(http_status=HTTPStatus.OK):
             return Response(200, outcome.data)
@@ -78,7 +79,10 @@ def _decode(body: bytes) -> _Body:
 
 
 def _start(request: _Body, dot: str, ordinal: int) -> tuple[int, int] | None:
-    """Return the place that is asked for: a time means the `ordinal` that the endpoint says."""
+    """Return the requested start as (timestamp, ordinal), or None if there is none.
+
+    `ordinal` is combined with `start_ts`. `dot` is appended to error messages.
+    """
     if request.start_ts is not None and request.cursor is not None:
         raise _invalid_body(f"can not provide both `start_ts` and `cursor`{dot}")
     if request.start_ts is not None:

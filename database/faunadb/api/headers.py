@@ -1,7 +1,8 @@
-"""What a request's headers ask for, checked; the words of refusals are those of Fauna v10.
+"""Parsing and validation of the request headers that set query options.
 
-Unknown headers are nobody's business. `x-linearized` and the drivers' own are accepted and change
-nothing: every query is linearizable.
+The error messages match those of Fauna v10. Unknown headers, including those that identify a
+driver, are ignored. `x-linearized` is validated but has no effect, because every query is
+linearizable.
 """
 
 import re
@@ -37,10 +38,10 @@ _FIXED = (
 
 
 class Options(msgspec.Struct, frozen=True):
-    """Everything that the headers of one query say, `tags` as they are echoed."""
+    """The options of one query. `tags` is in the form that the response echoes."""
 
     format: Format = Format.SIMPLE
-    typecheck: bool | None = None  # None: as the database is set
+    typecheck: bool | None = None  # None uses the database's setting
     last_txn_ts: int = 0
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     attempts_max: int = ATTEMPTS_DEFAULT
@@ -51,7 +52,7 @@ class Options(msgspec.Struct, frozen=True):
 
 
 def read_options(headers: Mapping[str, str]) -> Options:
-    """Check the headers (names in lower case); raises `InvalidRequest` for the first bad one."""
+    """Parse headers with lower-case names. Raises `InvalidRequest` for the first invalid one."""
     fixed = _read_fixed(*map(headers.get, _FIXED))
     last_txn_ts, request = headers.get("x-last-txn-ts"), headers.get("x-fauna-request-id")
     if last_txn_ts is None and request is None:
@@ -65,7 +66,7 @@ def read_options(headers: Mapping[str, str]) -> Options:
 
 
 def read_feed_options(headers: Mapping[str, str]) -> Options:
-    """Check the headers that count for a page of events; raises `InvalidRequest`."""
+    """Parse the headers that apply to `/feed/1`. Raises `InvalidRequest`."""
     try:
         return Options(
             last_txn_ts=_last_txn_ts(headers.get("x-last-txn-ts")),
@@ -78,7 +79,7 @@ def read_feed_options(headers: Mapping[str, str]) -> Options:
 
 @lru_cache(1024)
 def _read_fixed(*values: str | None) -> Options:
-    """Check the headers that one client sends alike with every query."""
+    """Parse the headers that a client usually repeats with every query. The result is cached."""
     headers = {name: value for name, value in zip(_FIXED, values, strict=True) if value is not None}
     _boolean(headers, "x-linearized")
     return Options(
@@ -153,10 +154,11 @@ def _attempts_max(headers: Mapping[str, str]) -> int:
 
 
 def _attempt(headers: Mapping[str, str]) -> int:
-    """Read our own header: 2 and more say that the request was sent before.
+    """Parse `x-fauna-request-attempt`, an extension to Fauna. Values above 1 mark a retry.
 
-    Who names a request and does not say may be sending it again: an answer that needs no entry
-    gets one then, so that the earlier sending can do nothing any more (SAFETY 5).
+    A request with an ID but without this header might be a retry and is treated as one. Its
+    response is then logged even if it writes nothing, so that the earlier attempt can no longer
+    take effect (safety rule 5, docs/internals/safety.md).
     """
     value = headers.get("x-fauna-request-attempt", "2" if "x-fauna-request-id" in headers else "1")
     if not value.isascii() or not value.isdigit() or not 1 <= int(value[:9]) <= ATTEMPT_MAX:
@@ -170,12 +172,13 @@ def _tags(value: str) -> str:
     reason = _tags_error(value)
     if reason:
         raise _invalid_header("x-query-tags", reason)
-    pairs = "".join(value.split()).split(",")  # drivers cut what is echoed at "," and "=" alone
-    return ",".join(reversed(pairs))  # as the original
+    # Remove whitespace: drivers split the echoed tags at "," and "=" without trimming.
+    pairs = "".join(value.split()).split(",")
+    return ",".join(reversed(pairs))  # Fauna echoes tags in reverse order
 
 
 def _tags_error(value: str) -> str:
-    """Return why the tags are refused, "" when they are not."""
+    """Return the reason why the tags are invalid, or "" if they are valid."""
     if len(value) > _TAGS_BYTES_MAX:
         return "header is too long"
     pairs = [pair.partition("=") for pair in value.split(",")]
@@ -196,7 +199,7 @@ def _tag_error(key: str, text: str) -> str:
 
 
 def _request_id(value: str | None) -> RequestId | None:
-    """`<microseconds since 1970>-<32 hex digits>`: when it was drawn, and 16 random bytes."""
+    """Parse `<creation time in microseconds since the Unix epoch>-<32 random hex digits>`."""
     if value is None:
         return None
     found = _REQUEST_ID.fullmatch(value)

@@ -1,13 +1,13 @@
-"""What the doors of a member ask of the node behind them.
+"""The interfaces through which the HTTP servers call the member.
 
-    Database         queries and pings of clients (port 8443)
-    Administration   what operators ask (port 8444, `docs/admin-api.md`)
+    Database         client queries, streams and pings (port 8443)
+    Administration   the admin API (port 8444, see `docs/admin-api.md`)
 
-The node satisfies these by shape: it never imports `api`. Values that travel through them are
-`node.query` and `node.report`.
+They are structural protocols, so the `node` package never imports `api`. The request and response
+types are in `node.query` and `node.admin.models`.
 
-Trap: `Database.submit` is synchronous and may call `reply` before it returns, or much later, but
-exactly once and on the event loop; there is no task per request.
+Note: `Database.submit` is synchronous, and there is no task per request. It calls `reply` exactly
+once, on the event loop, either before it returns or later.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -34,7 +34,7 @@ PingScope = Literal["node", "read", "write", "all"]
 
 
 class Secret(msgspec.Struct, frozen=True):
-    """A bearer secret taken apart: `secret[:db-path][:role]` (FQL.md §2)."""
+    """A parsed bearer secret of the form `secret[:db-path][:role]`."""
 
     key: str
     database: tuple[str, ...] = ()
@@ -42,57 +42,62 @@ class Secret(msgspec.Struct, frozen=True):
 
 
 class Database(Protocol):
+    """The operations of a member that the client API needs."""
+
     def submit(self, query: Query, reply: Reply) -> None:
-        """Evaluate `query` and call `reply` once; never raises."""
+        """Evaluate `query` and call `reply` once with the outcome. Never raises."""
         ...
 
     def read_here(self, query: Query, reply: Reply) -> None:
-        """Answer a query for events from what this member has applied, without a leader."""
+        """Evaluate an event query on the locally applied state, without contacting the leader."""
         ...
 
     def applied_ts(self) -> int:
-        """Return the time of the last transaction that this member applied, in microseconds."""
+        """Return the timestamp of the last locally applied transaction, in microseconds."""
         ...
 
-    def watch(self, stretch: KeyRange, follower: Subscriber) -> None:
-        """Tell `follower` what each transaction writes there, from the next that is applied."""
+    def watch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
+        """Notify the subscriber of writes to a key range, from the next applied transaction on."""
         ...
 
-    def unwatch(self, stretch: KeyRange, follower: Subscriber) -> None: ...
+    def unwatch(self, key_range: KeyRange, subscriber: Subscriber) -> None: ...
 
     def ping(self, scope: PingScope) -> bool:
-        """Return whether this member can serve: node always, read with data, write with leader."""
+        """Return whether the member can serve `scope`.
+
+        "node" always succeeds, "read" requires data, and "write" requires a leader.
+        """
         ...
 
     def members(self) -> ClientCluster | None:
-        """Return whom clients may ask, as far as this member knows; None while it waits."""
+        """Return the members that clients can use, or None before this one has joined a cluster."""
         ...
 
 
 class SnapshotStream(msgspec.Struct, frozen=True):
-    """One snapshot from an offset on; `close` is called at the end, whatever came of it."""
+    """A snapshot's data from some offset on. The caller must always call `close`."""
 
     digest: str  # hex SHA-256 of the manifest
     term: int
     index: int
     incarnation: int
     incarnation_salt: str  # 32 hex digits
-    size_bytes: int  # of the whole
+    size_bytes: int  # of the entire snapshot, regardless of the offset
     chunks: AsyncGenerator[bytes, None]
     close: Callable[[], None]
 
 
 class LogStream(msgspec.Struct, frozen=True):
-    """Committed entries from the one that was asked for up to `last`, as records."""
+    """Committed entries from the requested index up to `last`, encoded as records."""
 
     incarnation: int
     incarnation_salt: str  # 32 hex digits
-    last: int  # may lie before the first one asked for: then there are none
+    last: int  # below the requested index if there are no entries
     chunks: AsyncGenerator[bytes, None]
 
 
 class Administration(Protocol):
-    """All but `metrics`, `ready` raise `node.report.AdminError`."""
+    """The operations of the admin API. All but `metrics` and `ready` may raise `AdminError`."""
 
     async def cluster(self) -> ClusterReport: ...
 
@@ -105,18 +110,18 @@ class Administration(Protocol):
     async def transfer(self, request: TransferLeaderRequest) -> MemberName: ...
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        """Open the newest verified snapshot, or exactly `digest`, at `offset` bytes.
+        """Open the newest verified snapshot, or the one with `digest`, at byte `offset`.
 
-        `fresh` takes one first, that holds everything acknowledged before the question.
+        With `fresh`, first take a snapshot that contains every write acknowledged before this call.
         """
         ...
 
     async def log(self, start: int) -> LogStream:
-        """Open the committed log at entry `start`, at most up to what is committed now."""
+        """Open the log from index `start` up to at most the current commit index."""
         ...
 
     def metrics(self) -> bytes: ...
 
     def ready(self) -> str:
-        """Return "" when ready, else the reason in a word."""
+        """Return "" if the member is ready, otherwise a one-word reason."""
         ...

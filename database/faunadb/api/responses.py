@@ -1,7 +1,7 @@
-"""The bodies of answers: from outcomes to JSON, and from errors to status, here and only here.
+"""Conversion of query outcomes and errors to HTTP responses in Fauna's JSON format.
 
-Shapes: FQL.md §2. A query's answer carries `txn_ts`, `stats`, `summary`; a protocol error (the
-request never reached the language) has only `error`.
+The response to an evaluated query includes `txn_ts`, `stats` and `summary`. A protocol error, where
+the request never reached the query engine, includes only `error` and any query tags.
 """
 
 import msgspec
@@ -15,8 +15,8 @@ from faunadb.errors import (
     Unavailable,
 )
 from faunadb.fql.syntax.diagnostics import InvalidQuery
-from faunadb.fql.syntax.error_summary import Source, summary
-from faunadb.fql.wire.request_body import ValueInQueryRefused
+from faunadb.fql.syntax.error_summary import SourceText, summary
+from faunadb.fql.wire.request_body import InvalidTemplateValue
 from faunadb.fql.wire.tagged import Format, encode_error
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
@@ -25,7 +25,7 @@ Headers = tuple[tuple[str, str], ...]
 JSON_TYPE = ("content-type", "application/json;charset=utf-8")
 JSON: Headers = (JSON_TYPE,)
 _encode = msgspec.json.Encoder().encode
-AGGRESSIVE_MS = 1000  # a query that had less did not have enough, says Fauna
+AGGRESSIVE_MS = 1000  # Fauna calls a shorter timeout an "aggressive deadline"
 _UNTIMED = b'"query_time_ms":0'
 _EMPTY_STATS = (
     b'{"compute_ops":0,"read_ops":0,"write_ops":0,"query_time_ms":0,"contention_retries":0,'
@@ -34,17 +34,18 @@ _EMPTY_STATS = (
 
 
 class Response(msgspec.Struct, frozen=True):
-    """One HTTP answer; the connection adds length and framing."""
+    """A complete HTTP response. The connection adds the length and the framing."""
 
     status: int
     body: bytes
     headers: Headers = JSON
-    close: bool = False  # the connection cannot go on after this
-    throttled: bool = False  # no request, or nobody's: its sender waits, and not who is beside him
+    close: bool = False  # close the connection after sending
+    # Delay sending, so that a client looping on invalid requests cannot starve the others.
+    throttled: bool = False
 
 
 def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) -> Response:
-    """Return the answer of `/query/1`, which says how long it took."""
+    """Return the `/query/1` response. `took_ms` is reported as `query_time_ms`."""
     if isinstance(outcome, QueryResponse):
         if outcome.http_status == Unauthorized.http_status:
             return error_response(Unauthorized("Access token required"), tags)
@@ -59,7 +60,7 @@ def query_response(outcome: Outcome, form: Format, tags: str, took_ms: int = 0) 
 
 
 def _aggressive_deadline_error(error: DeadlineExceeded, took_ms: int) -> DeadlineExceeded:
-    """Return what Fauna says to who gives a query less than a second, and why it was late here."""
+    """Prefix a timeout error with Fauna's message for timeouts under one second."""
     return DeadlineExceeded(
         f"Client set aggressive deadline: query needs {AGGRESSIVE_MS}, timed out within {took_ms}."
         f" {error}"
@@ -67,7 +68,7 @@ def _aggressive_deadline_error(error: DeadlineExceeded, took_ms: int) -> Deadlin
 
 
 def error_response(error: FaunaError, tags: str = "") -> Response:
-    """Return the answer for a request that the language never saw."""
+    """Return the response for an error that is not the result of evaluating a query."""
     headers = JSON
     if isinstance(error, Unauthorized):
         headers = (JSON_TYPE, ("www-authenticate", "Bearer"))
@@ -85,7 +86,7 @@ def protocol_error(status: int, code: str, message: str) -> Response:
 
 
 def channel_error(status: int, text: str) -> Response:
-    """Return the answer to broken HTTP; the connection ends with it."""
+    """Return the response to an HTTP-level error. The connection is closed after it."""
     return Response(status, _encode({"error": text}), close=True)
 
 
@@ -108,12 +109,12 @@ def _answer_response(answer: QueryResponse, tags: str, took_ms: int) -> Response
 
 
 def _query_error_response(error: QueryError, form: Format, tags: str) -> Response:
-    """A query that failed before a transaction: it has no time of its own."""
-    text = error.text if isinstance(error, ValueInQueryRefused) else None
+    """Return the response for a query that failed before its transaction, without `txn_ts`."""
+    text = error.text if isinstance(error, InvalidTemplateValue) else None
     if text is None and isinstance(error, InvalidQuery):
         rendered = "\n".join(f"error: {diagnostic.message}" for diagnostic in error.diagnostics)
     else:
-        rendered = summary(error, Source(text))
+        rendered = summary(error, SourceText(text))
     body: dict[str, object] = {
         "error": msgspec.Raw(encode_error(error, form)),
         "summary": rendered,

@@ -1,7 +1,7 @@
-"""Which request gets which answer: the paths of the client port, whatever HTTP it came by.
+"""Request routing for the client port, independent of the HTTP version.
 
-A request is handled in one synchronous call; its answer goes to `respond`, once, now or later.
-Endpoints that are not built yet say so with 400 `disabled_feature`; nothing answers wrongly.
+Each request is handled by one synchronous call. Its response is passed to `respond` exactly once,
+either immediately or later. Fauna endpoints that are not implemented return 400 `disabled_feature`.
 """
 
 from collections.abc import Callable
@@ -41,27 +41,27 @@ _METHODS = {
     "/environment/1": ("GET",),
 }
 _UNSUPPORTED_PREFIXES = ("/export/1",)
-TIMEOUT_MS_MIN = 10  # with less a query is never begun
+TIMEOUT_MS_MIN = 10  # a query with a shorter timeout fails without being started
 _SCOPES: dict[str, PingScope] = {
     "all": "all", "write": "write", "global": "write", "read": "read", "local": "read",
 }  # fmt: skip
 
 
 class Request(msgspec.Struct):
-    """One HTTP request; `headers` have lower-case names, the last of equal ones counts."""
+    """An HTTP request. Header names are lower case, and the last duplicate wins."""
 
     method: str
     target: str
     headers: dict[str, str]
     body: bytes
-    jwt_caller: Caller | FaunaError | None = None  # who came with a JWT, or why he is refused
+    jwt_caller: Caller | FaunaError | None = None  # result of JWT authentication, if any
 
 
 Respond = Callable[[Response | StreamingResponse], None]
 
 
 class Routes:
-    """The client port's paths on one database."""
+    """Authenticates client requests and dispatches them to the endpoint handlers."""
 
     def __init__(
         self, database: Database, authenticator: Authenticator, streams: Streams, keys: KeyProvider
@@ -75,7 +75,7 @@ class Routes:
         }  # fmt: skip
 
     def handle(self, request: Request, respond: Respond) -> None:
-        """Answer `request`; never raises for anything that a client sends."""
+        """Handle `request` and call `respond` once. No client input can make this raise."""
         path, _, query_string = request.target.partition("?")
         if request.method == "OPTIONS":
             respond(preflight(request.headers))
@@ -114,7 +114,7 @@ class Routes:
             respond(protocol_error(404, "not_found", "Not found"))
 
     def _caller(self, request: Request) -> Caller:
-        """Return who asks; raises `FaunaError`."""
+        """Return the request's caller. Raises `FaunaError` if its credentials are rejected."""
         if isinstance(request.jwt_caller, FaunaError):
             raise request.jwt_caller
         return request.jwt_caller or self._authenticator.caller(
@@ -181,7 +181,7 @@ class Routes:
             respond(query_response(outcome, form, tags, took_ms))
 
         if options.timeout_ms < TIMEOUT_MS_MIN:
-            reply(DeadlineExceeded("Nothing was begun."))
+            reply(DeadlineExceeded("The query was not started."))
             return
         query = Query(
             body=request.body,
@@ -211,7 +211,7 @@ class Routes:
     def _respond_if_authenticated(
         self, request: Request, respond: Respond, make_response: Callable[[], Response]
     ) -> None:
-        """Give an answer that is no query's to whom a secret opens anything."""
+        """Send `make_response()` if the request has any valid secret, and an error otherwise."""
         try:
             caller = self._caller(request)
         except FaunaError as error:
@@ -225,10 +225,10 @@ class Routes:
         verify_caller(self._database, caller, on_verified)
 
     def _cluster(self) -> Response:
-        """Tell a client with any valid secret who else it may ask (ours, not Fauna's)."""
+        """List the members that a client can connect to. This endpoint is an extension to Fauna."""
         cluster = self._database.members()
         if cluster is None:
-            return protocol_error(503, "time_out", "This member waits to be added to a cluster.")
+            return protocol_error(503, "time_out", "This member has not joined a cluster yet.")
         return Response(200, msgspec.json.encode(cluster))
 
     def _unsupported(self, path: str, request: Request, respond: Respond) -> None:

@@ -1,13 +1,13 @@
-"""The schema endpoints: which request asks what of the schema's files, and what it is told.
+"""Request parsing and responses for the schema endpoints under `/schema/1/`.
 
     GET  files, files/{name}, staged/status
     POST update, validate, diff, staged/commit, staged/abandon
     GET, POST, DELETE items/{collections, functions, roles, access_providers}[/{name}]
 
-The root database has a schema like any other, so it can be staged there too. Errors have a message
-and no code (schema.md §4).
+The root database has a schema like any other, so staging works there too. Errors from these
+endpoints have a message but no code.
 
-Trap: in a multipart body a part's *field name* is the name of the file.
+Note: in a multipart body, the file name is taken from each part's *field name*.
 """
 
 import re
@@ -20,13 +20,13 @@ import msgspec
 from faunadb.api.ansi import colored
 from faunadb.api.responses import JSON, JSON_TYPE, Response
 from faunadb.errors import FaunaError, QueryError, Unauthorized
-from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.fql.schema_api.items import KINDS
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Outcome
 
 PREFIX = "/schema/1/"
-PARTS_MAX = 1100  # a little more than files are accepted
+PARTS_MAX = 1100  # slightly above the limit on schema files
 _POSTS = frozenset({"update", "validate", "diff"})
 _STAGED_ACTION = re.compile(r"(staged/)?(commit|abandon)")
 _ITEM = re.compile(r"items/([^/]+)(/(.+))?")
@@ -36,14 +36,14 @@ _STATUS = frozenset({"status", "staged/status"})
 _HEAD_BYTES_MAX = 4096
 _DIFFS = frozenset(("semantic", "summary", "textual"))
 _BOUNDARY = re.compile(r'boundary="?([^";]+)"?', re.IGNORECASE)
-_NAME = re.compile(  # at the start of a line only: a search at every place takes quadratic time
+_NAME = re.compile(  # anchored, because an unanchored search takes quadratic time
     rb'^content-disposition:[^\r\n]*[; ]name="([^"\r\n]*)"', re.IGNORECASE | re.MULTILINE
 )
 _encode = msgspec.json.Encoder().encode
 
 
 class SchemaRequestError(Exception):
-    """The request is answered without the language."""
+    """A schema request is invalid and is rejected without reaching the query engine."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -52,8 +52,8 @@ class SchemaRequestError(Exception):
 
 def parse_schema_request(
     method: str, path: str, query_string: str, headers: Mapping[str, str], body: bytes
-) -> SchemaAsked:
-    """Return what a request asks for; raises `SchemaRequestError`."""
+) -> SchemaRequest:
+    """Parse an HTTP request to a schema endpoint. Raises `SchemaRequestError`."""
     endpoint = path.removeprefix(PREFIX)
     try:
         options = {
@@ -75,13 +75,13 @@ def parse_schema_request(
         raise SchemaRequestError(405, "Method not allowed")
     version = _version(options, writes=method == "POST")
     if staged_action:
-        return SchemaAsked(staged_action[2], version=version)
+        return SchemaRequest(staged_action[2], version=version)
     style = _style(options)
     if endpoint in _STATUS:
-        return SchemaAsked("status", version=version, diff=style)
+        return SchemaRequest("status", version=version, diff=style)
     if endpoint not in _POSTS:
-        return SchemaAsked("file" if name else "files", name=name, version=version, staged=staged)
-    return SchemaAsked(
+        return SchemaRequest("file" if name else "files", name=name, version=version, staged=staged)
+    return SchemaRequest(
         endpoint,
         files=multipart(headers.get("content-type", ""), body),
         version=version,
@@ -92,7 +92,7 @@ def parse_schema_request(
 
 
 def _style(options: Mapping[str, str]) -> str:
-    """Return how a difference is to be written, "" when nobody says so."""
+    """Return the requested diff style, or "" if there is none."""
     for name in ("format", "diff"):
         if options.get(name) in _DIFFS:
             return options[name]
@@ -101,8 +101,8 @@ def _style(options: Mapping[str, str]) -> str:
 
 def _parse_item_request(
     method: str, kind: str, name: str, options: Mapping[str, str], body: bytes
-) -> SchemaAsked:
-    """Return what is asked of one item; the body is its text."""
+) -> SchemaRequest:
+    """Parse a request for a single schema item. A POST body is the item's FSL source."""
     if kind not in KINDS or (not name and method != "POST"):
         raise SchemaRequestError(404, "Not found")
     if method not in _ITEM_ACTIONS:
@@ -117,11 +117,11 @@ def _parse_item_request(
         except UnicodeDecodeError:
             raise SchemaRequestError(400, "Invalid request") from None
     version = _version(options)
-    return SchemaAsked(action, files, name=name, version=version, kind=kind, diff=style)
+    return SchemaRequest(action, files, name=name, version=version, kind=kind, diff=style)
 
 
 def _version(options: Mapping[str, str], *, writes: bool = True) -> int | None:
-    """Return the schema's version that is expected; one that is no number hurts no reader."""
+    """Return the expected schema version, or None for no check. Reads ignore an invalid value."""
     text = options.get("version", "")
     if not text or options.get("force", "").lower() == "true":
         return None
@@ -133,7 +133,7 @@ def _version(options: Mapping[str, str], *, writes: bool = True) -> int | None:
 
 
 def multipart(content_type: str, body: bytes) -> tuple[tuple[str, str], ...]:
-    """Return (name, text) of each part; raises `SchemaRequestError`."""
+    """Return the (field name, text) of each part of a body. Raises `SchemaRequestError`."""
     boundary = _BOUNDARY.search(content_type)
     if not content_type.lower().startswith("multipart/form-data") or boundary is None:
         raise SchemaRequestError(400, "Request is not a valid multipart request")
@@ -155,12 +155,12 @@ def multipart(content_type: str, body: bytes) -> tuple[tuple[str, str], ...]:
 
 
 def wants_colors(query_string: str) -> bool:
-    """Return whether a difference is for a terminal."""
+    """Return whether the request has `color=ansi`."""
     return "color=ansi" in query_string.split("&")
 
 
-def schema_response(request: SchemaAsked, outcome: Outcome, *, colors: bool = False) -> Response:
-    """Return the answer; its version is the transaction's when the schema changed."""
+def schema_response(request: SchemaRequest, outcome: Outcome, *, colors: bool = False) -> Response:
+    """Convert an outcome to a response. After a change, the version is its transaction time."""
     if not isinstance(outcome, QueryResponse):
         return schema_error_response(outcome)
     if outcome.http_status == HTTPStatus.UNAUTHORIZED:
@@ -177,7 +177,7 @@ def schema_response(request: SchemaAsked, outcome: Outcome, *, colors: bool = Fa
 
 
 def schema_error_response(error: FaunaError | QueryError | SchemaRequestError) -> Response:
-    """Return an error as these endpoints have it: a message, no code."""
+    """Return an error in the format of the schema endpoints, with a message but no code."""
     status = error.status if isinstance(error, SchemaRequestError) else error.http_status
     headers = JSON
     if isinstance(error, Unauthorized):

@@ -1,16 +1,19 @@
-"""Streams: events of a source as they happen, each a line of one answer that does not end.
+"""Event streams (`/stream/1`), which send one event per line in a long-lived response.
 
-    open      the source is opened at a read point like a query's; what is wrong is a 400
-    replay    what happened since its start, looked up in the state of this member
-    follow    the changes of each transaction that this member applies, looked at one after
-              the other, a few at a time, whenever the client took what was sent
-    end       an error event and the end; or a cut, after which drivers come back with their cursor
+1. Open: the event source is opened at a read point, like a query. An invalid source returns 400.
+2. Replay: the events since the stream's start position are read from the local state.
+3. Follow: as the member applies transactions, their changes are converted to events in small
+   batches, whenever the client has read the previous output.
+4. End: either an error event ends the response, or the response is aborted and the driver
+   reconnects with its cursor.
 
-A stream holds no events: while its client does not read, only the places of changes wait, and
-more than `stream_changes_max` of them are one too many. All streams share the loop in slices.
+A stream buffers no events. While the client is not reading, only the positions of changes are
+queued, and the stream fails if there are more than `stream_changes_max`. All streams share the
+event loop in short time slices.
 
-Trap: the first status says where the stream begins, not where the member is: a driver keeps the
-cursor of every event, and one that breaks off before the replay must not skip it.
+Note: the first status event carries the stream's start position, not the member's current one.
+Drivers resume from the cursor of the last event, so a later position would skip the replay after an
+early disconnect.
 """
 
 import asyncio
@@ -33,10 +36,10 @@ from faunadb.node.query.feed_request import OpenedStream
 from faunadb.node.query.request import Outcome, Query
 from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange
 
-REPLAYED_MAX = 128  # schema.md §9
+REPLAYED_MAX = 128  # a stream that would replay more events fails
 CHANGES_AT_ONCE = 16
 SLICE_S = 0.002
-PAGE_CACHE_MAX = 64  # pages that are kept while nothing new is applied
+PAGE_CACHE_MAX = 64  # pages cached until the next transaction is applied
 READ_MS = 60_000
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
@@ -46,40 +49,40 @@ _encode = msgspec.json.Encoder().encode
 
 
 class Sink(Protocol):
-    """Where the bytes of one stream go, whatever HTTP it came by."""
+    """The output of one stream, independent of the HTTP version."""
 
     @property
     def full(self) -> bool:
-        """Return whether the client has not taken what was written; `drained` comes later."""
+        """Whether the client is behind. `StreamProducer.drained` is called when it catches up."""
         ...
 
     def write(self, data: bytes) -> None: ...
 
     def end(self) -> None:
-        """End the answer as one that is complete."""
+        """End the response normally."""
         ...
 
     def abort(self) -> None:
-        """Break the answer off."""
+        """Abort the response, so that the client sees an interruption."""
         ...
 
 
 class StreamProducer(Protocol):
-    """What a connection tells of the stream whose answer it carries."""
+    """The callbacks from a connection to the stream whose response it carries."""
 
     @property
     def id(self) -> str: ...
 
     def begin(self, sink: Sink) -> None:
-        """The answer has begun: its bytes go to `sink`."""
+        """Start writing to `sink`. The response headers have been sent."""
         ...
 
     def drained(self) -> None:
-        """The client took what was written."""
+        """Resume writing, because the client has read the pending output."""
         ...
 
     def lost(self) -> None:
-        """Nobody listens any more."""
+        """Release the stream, because the client has disconnected."""
         ...
 
 
@@ -90,7 +93,7 @@ class _Page(msgspec.Struct):
 
 
 class Streams:
-    """All streams of one member."""
+    """The registry and scheduler of all event streams of a member."""
 
     def __init__(self, database: Database, limits: Limits) -> None:
         self.database, self.limits = database, limits
@@ -109,7 +112,7 @@ class Streams:
     def start(
         self, query: Query, respond: "Callable[[Response | StreamingResponse], None]"
     ) -> None:
-        """Open the source that `query` asks for, and answer with a stream of its events."""
+        """Open the event source of `query`, and respond with a stream or an error."""
         if len(self._open) + self._opening >= self.limits.streams_max:
             respond(error_response(TooManyPending("Too many streams are open.", retry_after_s=1)))
             return
@@ -125,13 +128,13 @@ class Streams:
                 return
             stream = Stream(self, query, msgspec.msgpack.decode(outcome.data, type=OpenedStream))
             self._open[stream] = None
-            self.database.watch(stream.stretch, stream)
+            self.database.watch(stream.key_range, stream)
             respond(StreamingResponse(stream))
 
         self.database.submit(query, on_opened)
 
     def ready(self, stream: "Stream") -> None:
-        """Let `stream` go on in one of the next slices."""
+        """Schedule `stream` to advance in an upcoming time slice."""
         self._ready[stream] = None
         if not self._scheduled:
             self._scheduled = True
@@ -140,15 +143,15 @@ class Streams:
     def remove(self, stream: "Stream") -> None:
         self._open.pop(stream, None)
         self._ready.pop(stream, None)
-        self.database.unwatch(stream.stretch, stream)
+        self.database.unwatch(stream.key_range, stream)
 
     def sweep(self, now_s: float) -> None:
-        """Called once a second: say on quiet streams how far this member is."""
+        """Schedule status events for idle streams. Called once a second."""
         for stream in list(self._open):
             stream.schedule_status(now_s)
 
     def abort_all(self) -> None:
-        """The member stops: drivers go on elsewhere with their cursors."""
+        """Abort all streams at shutdown. Drivers resume on another member with their cursors."""
         self._stopping = True
         for stream in list(self._open):
             stream.on_state_replaced()
@@ -157,7 +160,7 @@ class Streams:
         return self._loop.time()
 
     def read(self, query: Query, done: Callable[[Outcome], None]) -> None:
-        """Evaluate here and now; who asks the same of the same state gets the same answer."""
+        """Evaluate an event query locally. Identical queries on the same state share one result."""
         ts = self.database.applied_ts()
         if ts != self._page_cache_ts or len(self._page_cache) >= PAGE_CACHE_MAX:
             self._page_cache, self._page_cache_ts = {}, ts
@@ -175,7 +178,7 @@ class Streams:
         self.database.read_here(query, on_outcome)
 
     def _run(self) -> None:
-        """Advance streams for one slice, then let others have the loop."""
+        """Advance ready streams for one time slice, then yield to the event loop."""
         self._scheduled = False
         until_s = self._loop.time() + SLICE_S
         while self._ready and self._loop.time() < until_s:
@@ -188,13 +191,13 @@ class Streams:
 
 
 class Stream:
-    """One stream; implements `node.followers.Subscriber`."""
+    """One event stream. Implements `StreamProducer` and `node.query.subscriptions.Subscriber`."""
 
     def __init__(self, streams: Streams, query: Query, opened: OpenedStream) -> None:
         assert query.feed is not None
         self._streams, self._query, self._feed_request = streams, query, query.feed
         self.id = secrets.token_hex(8)
-        self.stretch = KeyRange(opened.start, opened.end)
+        self.key_range = KeyRange(opened.start, opened.end)
         self._position = EventPosition(*opened.position)
         self._changes: deque[Change] = deque()
         self._replaying = True
@@ -203,26 +206,26 @@ class Stream:
         self._sink: Sink | None = None
         self._last_write_s = streams.now_s()
 
-    # ------------------------------------------------------------ of the connection
+    # ------------------------------------------------------------ connection callbacks
 
     def begin(self, sink: Sink) -> None:
-        """The answer has begun: its bytes go to `sink`."""
+        """Send the initial status event to `sink` and start the replay."""
         self._sink = sink
         self._write_status()
         self._streams.ready(self)
 
     def drained(self) -> None:
-        """The client took what was written."""
+        """Resume, because the client has read the pending output."""
         if not self._ended:
             self._streams.ready(self)
 
     def lost(self) -> None:
-        """Nobody listens any more."""
+        """Mark the stream as ended and unsubscribe it."""
         if not self._ended:
             self._ended = True
             self._streams.remove(self)
 
-    # ------------------------------------------------------------ of the member
+    # ------------------------------------------------------------ subscription callbacks
 
     def on_changes(self, changes: Sequence[Change]) -> None:
         if not self._ended:
@@ -235,10 +238,10 @@ class Stream:
         if sink is not None:
             sink.abort()
 
-    # ------------------------------------------------------------ going on
+    # ------------------------------------------------------------ producing events
 
     def advance(self) -> None:
-        """Do the next small thing that there is to do, if the client is ready for it."""
+        """Start the next read, unless one is in progress or the client is behind."""
         sink = self._sink
         if self._ended or sink is None:
             return
@@ -259,7 +262,7 @@ class Stream:
             self._read(1, ())
 
     def schedule_status(self, now_s: float) -> None:
-        """Say how far we are when nothing was said for long."""
+        """Schedule a status event if nothing has been sent for `stream_status_s`."""
         if now_s - self._last_write_s >= self._streams.limits.stream_status_s:
             self._status_due = True
             self._streams.ready(self)
@@ -297,7 +300,7 @@ class Stream:
                 self._fail("stream_replay_volume_exceeded", text)
                 return
         for event in events:
-            self._write(event + b"\r\n")  # one at a time, as a driver may read them
+            self._write(event + b"\r\n")  # separate writes: a driver may parse one event per chunk
         if failed:
             self._end()
             return
@@ -326,7 +329,7 @@ class Stream:
             self._sink.write(data)
 
     def _fail(self, code: str, message: str) -> None:
-        """Say why, and end."""
+        """Send an error event and end the response."""
         error = _encode({"code": code, "message": message})
         self._write(b'{"type":"error","error":%s,"stats":%s}\r\n' % (error, _NO_STATS))
         self._end()
@@ -339,7 +342,10 @@ class Stream:
 
 
 class _AbortedStream:
-    """A stream that cannot be opened now: drivers ask again after a break, not after a 429."""
+    """A response that is aborted immediately, for a stream that cannot be opened right now.
+
+    Drivers reconnect after an interrupted stream, but not after a 429.
+    """
 
     id = ""
 
@@ -347,14 +353,14 @@ class _AbortedStream:
         sink.abort()
 
     def drained(self) -> None:
-        """Nothing waits."""
+        """Do nothing, as there is no pending output."""
 
     def lost(self) -> None:
-        """Nothing is held."""
+        """Do nothing, as there is nothing to release."""
 
 
 class StreamingResponse(msgspec.Struct, frozen=True):
-    """An answer that goes on: the connection writes its head and begins `stream`."""
+    """An open-ended response. The connection sends the headers and then calls `stream.begin`."""
 
     stream: StreamProducer
     status: int = 200

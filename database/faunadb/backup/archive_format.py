@@ -1,14 +1,17 @@
-"""What lies in the archive of a cluster's log, and under which names (docs/formats.md).
+"""The object names and encoding of the log archive (see docs/formats.md).
 
     {clusterID}/log/{incarnation:010d}-{salt}/
-        {first:020d}-{last:020d}-{sha256}.zst    consecutive committed entries, as records
-        gap-{from:020d}-{to:020d}.json           entries that nobody had any more
+        {first:020d}-{last:020d}-{sha256}.zst    a segment of consecutive committed entries
+        gap-{from:020d}-{to:020d}.json           entries that were lost before being archived
 
-An incarnation has a folder of its own, because its history may have left the former one's.
+Each incarnation has its own folder, because its history may diverge from the previous one. Segments
+may overlap if two archivers ran at once. That is harmless, because committed entries are identical
+on all members.
 
-House rules: nothing here talks to a store. Segments may overlap: two archives may have run at
-once, and committed entries are the same wherever they come from.
-Trap: names and bytes come from outside: both are checked, and the digest is of what is stored.
+This module does not access the object store.
+
+Note: names and contents are untrusted input and are both validated. The digest in a name covers the
+compressed bytes.
 """
 
 import hashlib
@@ -24,7 +27,7 @@ from faunadb.errors import Corrupt, Malformed
 from faunadb.raft.entries import Entry
 from faunadb.raft.records import decode_records, encode_records
 
-SEGMENT_BYTES_MAX = 128 * MIB  # more than any segment: 64 MiB asked for and one whole entry
+SEGMENT_BYTES_MAX = 128 * MIB  # above the largest possible segment: 64 MiB plus one entry
 _LEVEL = 3
 _FOLDER = re.compile(r"([0-9]{10})-([0-9a-f]{32})")
 _SEGMENT = re.compile(r"([0-9]{20})-([0-9]{20})-([0-9a-f]{64})\.zst")
@@ -32,7 +35,7 @@ _GAP = re.compile(r"gap-([0-9]{20})-([0-9]{20})\.json")
 
 
 class TargetUnreachable(Exception):
-    """The archive does not lead from the backup to the wanted point; nothing was written."""
+    """The restore target cannot be reached from the backup. Nothing has been written."""
 
     def __init__(self, reason: str, detail: str) -> None:
         super().__init__(detail)
@@ -40,21 +43,21 @@ class TargetUnreachable(Exception):
 
 
 class Incarnation(NamedTuple):
-    """Which history; later ones compare greater. `salt` is 32 hex digits."""
+    """An incarnation of a cluster. Later ones compare greater. `salt` is 32 hex digits."""
 
     number: int
     salt: str
 
 
 class Range(NamedTuple):
-    """Entries from `first` to `last`, both included."""
+    """The log indexes from `first` to `last`, inclusive."""
 
     first: int
     last: int
 
 
 class Segment(NamedTuple):
-    """One object of entries, by its name."""
+    """An archived segment, as described by its object key."""
 
     first: int
     last: int
@@ -63,7 +66,7 @@ class Segment(NamedTuple):
 
 
 class Gap(msgspec.Struct, frozen=True):
-    """Entries that are in no segment, and why. `named` is RFC 3339."""
+    """A record of entries that are missing from the archive. `recorded_at` is RFC 3339."""
 
     first: int = msgspec.field(name="from")
     last: int = msgspec.field(name="to")
@@ -72,18 +75,18 @@ class Gap(msgspec.Struct, frozen=True):
 
 
 class ArchiveListing(NamedTuple):
-    """What a folder holds, in order of first entry."""
+    """The segments and recorded gaps of one incarnation, ordered by first index."""
 
     segments: tuple[Segment, ...]
     gaps: tuple[Range, ...]
 
     @property
     def last(self) -> int:
-        """Return the last entry that a segment or a named gap covers, 0 for none."""
+        """The last index covered by a segment or a recorded gap, or 0 if there is none."""
         return max((each.last for each in self._covered()), default=0)
 
     def holes(self) -> list[Range]:
-        """Return what lies between segments and is named by no gap."""
+        """Return the missing index ranges that are not recorded as gaps."""
         covered = self._covered()
         found, covered_to = [], covered[0].first - 1 if covered else 0
         for each in covered:
@@ -97,12 +100,12 @@ class ArchiveListing(NamedTuple):
 
 
 def archive_folder(cluster_id: str, incarnation: Incarnation) -> str:
-    """Return where the log of an incarnation lies."""
+    """Return the key prefix of an incarnation's archive."""
     return f"{cluster_id}/{LOG}/{incarnation.number:010d}-{incarnation.salt}"
 
 
 def parse_incarnation(key: str, cluster_id: str) -> Incarnation | None:
-    """Return the incarnation in whose folder an object of the archive lies."""
+    """Return the incarnation that an object key belongs to, or None for any other key."""
     parts = key.removeprefix(f"{cluster_id}/{LOG}/").split("/")
     found = _FOLDER.fullmatch(parts[0])
     return Incarnation(int(found[1]), found[2]) if found and len(parts) == 2 else None
@@ -113,7 +116,7 @@ def gap_key(folder: str, gap: Range) -> str:
 
 
 def parse_listing(keys: Iterable[str]) -> ArchiveListing:
-    """Sort the objects of one folder; names that are not ours are left out."""
+    """Parse the object keys of one folder, ignoring unrecognized names."""
     segments: list[Segment] = []
     gaps: list[Range] = []
     for key in keys:
@@ -126,7 +129,7 @@ def parse_listing(keys: Iterable[str]) -> ArchiveListing:
 
 
 def encode_segment(folder: str, entries: Sequence[Entry]) -> tuple[Segment, bytes]:
-    """Return the name of a segment and its bytes."""
+    """Return the segment's description and its compressed contents."""
     block = zstandard.ZstdCompressor(level=_LEVEL).compress(encode_records(entries))
     sha256 = hashlib.sha256(block).hexdigest()
     first, last = entries[0].index, entries[-1].index
@@ -135,7 +138,7 @@ def encode_segment(folder: str, entries: Sequence[Entry]) -> tuple[Segment, byte
 
 
 def decode_segment(segment: Segment, block: bytes | memoryview) -> list[Entry]:
-    """Undo `encode_segment`. Raises `Corrupt` when the bytes are not what the name says."""
+    """Decode a segment. Raises `Corrupt` if its contents do not match its name."""
     if hashlib.sha256(block).hexdigest() != segment.sha256:
         raise Corrupt("archive", f"{segment.key} does not match its digest")
     try:
@@ -143,27 +146,27 @@ def decode_segment(segment: Segment, block: bytes | memoryview) -> list[Entry]:
     except (zstandard.ZstdError, Malformed) as error:
         raise Corrupt("archive", f"{segment.key}: {error}") from error
     if not entries or (entries[0].index, entries[-1].index) != (segment.first, segment.last):
-        raise Corrupt("archive", f"{segment.key} does not hold what its name says")
+        raise Corrupt("archive", f"{segment.key} does not contain the entries in its name")
     return entries
 
 
 def _decompress(block: bytes | memoryview) -> bytes:
     size = zstandard.frame_content_size(block)
     if not 0 < size <= SEGMENT_BYTES_MAX:
-        raise Malformed(f"it has {size} bytes of records")
+        raise Malformed(f"invalid uncompressed size of {size} bytes")
     return zstandard.ZstdDecompressor().decompress(block)
 
 
 def encode_gap(gap: Gap) -> bytes:
-    """Return the object that names a gap, for people."""
+    """Encode a gap record as indented JSON. Only people read its contents."""
     return msgspec.json.format(msgspec.json.encode(gap), indent=2)
 
 
 def segments_covering(listing: ArchiveListing, after: int, through: int | None) -> list[Segment]:
-    """Return segments that hold every entry from `after` + 1 on, up to `through` or the end.
+    """Return the segments that cover the entries after `after`, up to `through`.
 
-    Raises `TargetUnreachable` with the entries that are missing on the way to `through`; without it
-    the path ends before the first missing one.
+    Raises `TargetUnreachable` if any of these entries is missing. If `through` is None, the result
+    extends to the first missing entry or the end of the archive.
     """
     path: list[Segment] = []
     covered_to = after
@@ -177,24 +180,24 @@ def segments_covering(listing: ArchiveListing, after: int, through: int | None) 
     if through is not None and covered_to < through:
         raise gap_error_after(listing, covered_to) or TargetUnreachable(
             "beyond_archive",
-            f"the archive ends at entry {covered_to}, before the wanted entry {through}",
+            f"the archive ends at entry {covered_to}, before the target entry {through}",
         )
     return path
 
 
 def gap_error_after(listing: ArchiveListing, covered_to: int) -> TargetUnreachable | None:
-    """Return a refusal that names the entries behind `covered_to` if later ones are there."""
+    """Return an error that describes the gap after `covered_to`, or None if the archive ends."""
     later = [segment.first for segment in listing.segments if segment.first > covered_to + 1]
     if not later:
         return None
     if any(gap.first <= covered_to + 1 <= gap.last for gap in listing.gaps):
-        cause = "a named gap"
+        cause = "a recorded gap"
     elif min(later) == listing.segments[0].first:
-        cause = "it begins later"
+        cause = "the archive starts later"
     else:
-        cause = "segments that were removed"
+        cause = "segments were removed"
     return TargetUnreachable(
         "archive_gap",
         f"entries {covered_to + 1} to {later[0] - 1} are missing in the archive ({cause}):"
-        " nothing behind them can be reached from this backup",
+        " later entries cannot be restored from this backup",
     )

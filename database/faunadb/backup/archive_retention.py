@@ -1,11 +1,16 @@
-"""What in the archive of a log leads to no restore any more? It goes, or the store grows for ever.
+"""Retention for the log archive: deletes segments that no restore can use.
 
-A point in time is reached from a backup before it. So of each incarnation the entries up to its
-oldest complete backup lead nowhere. Where no backup is, everything stays: the first may still come.
+A point-in-time restore starts from a backup before the target. The entries up to an incarnation's
+oldest complete backup are therefore obsolete. An incarnation without a backup keeps all its
+segments, because its first backup may still be in progress.
 
-House rules: oldest first, so that an interruption leaves no hole; the newest segment stays. One
-manifest that cannot be read, and nothing goes: nobody can tell what it needs.
-Trap: the times in what goes are below the ceiling of every backup that stays (SAFETY 10).
+Invariants:
+- Objects are deleted oldest first, so an interruption leaves no hole.
+- The newest segment is always kept.
+- If any manifest is unreadable, nothing is deleted, because the entries it needs are unknown.
+
+Note: every timestamp in a deleted segment is below the timestamp ceiling of every remaining backup
+(safety rule 10, docs/internals/safety.md).
 """
 
 import asyncio
@@ -29,12 +34,12 @@ INTERVAL_S = 3600.0
 async def trim_periodically(
     objects: ObjectStore, cluster_id: str, log: Callable[..., None]
 ) -> None:
-    """Trim once an hour; a store that is away or forbids it is tried again."""
+    """Run `trim` every hour until cancelled. Failures are logged and retried the next hour."""
     while True:
         try:
             removed = await asyncio.to_thread(trim, objects, cluster_id)
-        except (Corrupt, StoreFailed) as problem:
-            log("retention_failed", level="warning", error=str(problem))
+        except (Corrupt, StoreFailed) as error:
+            log("retention_failed", level="warning", error=str(error))
         else:
             if removed:
                 log("retention_applied", objects_removed=removed)
@@ -42,7 +47,7 @@ async def trim_periodically(
 
 
 def trim(objects: ObjectStore, cluster_id: str) -> int:
-    """Remove what is not needed; return how many objects. Raises `Corrupt`, `StoreFailed`."""
+    """Delete obsolete objects and return their number. Raises `Corrupt` or `StoreFailed`."""
     removed = 0
     keys = [stored.key for stored in objects.list(cluster_id)]
     for folder, index in _oldest_backups(objects, cluster_id, keys).items():
@@ -54,7 +59,7 @@ def trim(objects: ObjectStore, cluster_id: str) -> int:
 
 
 def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> dict[str, int]:
-    """Return the entry of the oldest complete backup for each folder of the archive."""
+    """Map each archive folder to the log index of its oldest complete backup."""
     oldest: dict[str, int] = {}
     for key in keys:
         match key.split("/")[-2:]:
@@ -68,7 +73,7 @@ def _oldest_backups(objects: ObjectStore, cluster_id: str, keys: list[str]) -> d
 
 
 def _obsolete_keys(folder: str, listing: ArchiveListing, index: int) -> list[str]:
-    """Return the objects that hold, or name as missing, only entries up to `index`."""
+    """Return the keys of the segments and gap records that end at or before `index`."""
     obsolete = [(each.last, each.key) for each in listing.segments[:-1] if each.last <= index]
     obsolete += [(gap.last, gap_key(folder, gap)) for gap in listing.gaps if gap.last <= index]
     return [key for _, key in sorted(obsolete)]

@@ -1,17 +1,20 @@
-"""The committed log of a cluster, continuously, into an object store: what point in time needs.
+"""Continuous archiving of the committed log to an object store, for point-in-time restore.
 
-    survey     who is there, in which incarnation, and how much is committed
-    read       from a member, behind the last entry that the store holds
-    write      a segment when 16 MiB are together, or the oldest entry waits for 5 s
-    gap        what no member has any more is named in the store, and in `ArchiveStatus`
+Each poll surveys the members for their incarnation and commit index, and reads the entries after
+the last archived one. By default a segment is written when 16 MiB are buffered or the oldest
+buffered entry is 5 s old. Entries that every member has already compacted are recorded as a gap,
+both in the store and in `ArchiveStatus`.
 
-What the store holds is the only memory: a restarted archive lists it and goes on. A new
-incarnation begins a folder of its own (segments.py).
+The store is the only persistent state. After a restart, the archiver lists it and continues. Each
+incarnation has its own folder (see `archive_format.py`).
 
-House rules: one segment after the other, each durable before the next; a store that is away stops
-the reading, never loses. Only a store that cannot be read at the start ends the program.
-Trap: a gap is named only when everybody who is known was heard, or nobody else for a minute:
-another member may still have the entries.
+Invariants:
+- Each segment is durable before the next is written.
+- An unavailable store pauses reading, and no buffered entry is dropped. Only a failure to read the
+  store at startup ends the process.
+
+Note: a gap is recorded only after every known member has responded, or after waiting a minute for
+the others. An unreachable member may still have the entries.
 """
 
 import asyncio
@@ -50,14 +53,14 @@ from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import Transaction, decode_payload
 from faunadb.raft.entries import Entry, EntryKind
 
-READ_BYTES = 4 * MIB  # what is read at once: it bounds what waits in memory beyond one segment
+READ_BYTES = 4 * MIB  # read size; bounds the memory used beyond one segment
 READY_LAG_S = 60.0
-PENDING_MAX = 10_000  # commits that are remembered until they are archived
-LogEvent = Callable[..., None]  # (event, **facts)
+PENDING_MAX = 10_000  # unarchived commit indexes tracked to compute the lag
+LogEvent = Callable[..., None]  # (event, **fields)
 
 
 class ArchiveStatus(msgspec.Struct, kw_only=True):
-    """What `GET /status` says. `problem` is a sentence, "" when all is well."""
+    """The response to `GET /status`. `problem` is the current error message, or "" if none."""
 
     cluster_id: str
     incarnation: int = 0
@@ -71,7 +74,12 @@ class ArchiveStatus(msgspec.Struct, kw_only=True):
 
 
 class ArchiveLimits(NamedTuple):
-    """When a segment is written: full, or old; how often is asked, how long a gap is doubted."""
+    """Size and time limits of the archiver.
+
+    A segment is written at `segment_bytes`, or `every_s` after its first entry was read. Members
+    are polled every `poll_s`. `gap_timeout_s` is the time to wait for unreachable members before
+    recording a gap.
+    """
 
     segment_bytes: int = 16 * MIB
     every_s: float = 5.0
@@ -80,21 +88,21 @@ class ArchiveLimits(NamedTuple):
 
 
 class MemberLogs(Protocol):
-    """Who is asked: `log_source.LogSource`."""
+    """Access to the members' logs. Implemented by `log_source.LogSource`."""
 
     async def survey(self) -> Survey:
-        """Raises OSError."""
+        """Return the status of all known members. Raises OSError."""
         ...
 
     async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
-        """Raises `LogGone`, `MemberFailed`."""
+        """Read committed entries from `start` on. Raises `LogGone` or `MemberFailed`."""
         ...
 
 
 class Lag:
-    """For how long the newest entry that was committed, and is not archived, has waited.
+    """Tracks the age of the oldest commit that has not been archived.
 
-    Who hears nobody knows of no commit; therefore silence counts as lag.
+    Time without contact to any member also counts as lag, because commits may have been missed.
     """
 
     def __init__(self, now_s: float) -> None:
@@ -116,7 +124,7 @@ class Lag:
 
 
 class Archiver:
-    """One archive of one cluster. `run` is a task; `status` is true at any moment."""
+    """Archives the log of one cluster. Start `run` as a task, and call `status` at any time."""
 
     def __init__(
         self,
@@ -129,16 +137,16 @@ class Archiver:
         self._objects, self._source, self._limits, self._log = objects, source, limits, log
         self._status = ArchiveStatus(cluster_id=cluster_id)
         self._incarnation: Incarnation | None = None
-        self._entries: list[Entry] = []  # read and not archived
+        self._entries: list[Entry] = []  # read but not yet archived
         self._bytes = 0
         self._oldest_s = 0.0
         self._lag = Lag(time.monotonic())
-        self._gap_since_s = time.monotonic()  # when the gap that we see was seen first
+        self._gap_since_s = time.monotonic()  # when the suspected gap was first observed
         self._suspected_gap: Range | None = None
-        self.has_listed = asyncio.Event()  # the store, at the start
+        self.has_listed = asyncio.Event()  # set after the initial listing of the store
 
     def status(self) -> ArchiveStatus:
-        """Return where the archive stands now."""
+        """Return the current progress and lag."""
         self._status.lag_s = round(
             self._lag.seconds(self._status.archived_index, time.monotonic()), 1
         )
@@ -149,7 +157,7 @@ class Archiver:
         return self._incarnation is not None and self.status().lag_s <= READY_LAG_S
 
     async def run(self) -> None:
-        """Archive for ever. Raises `StoreFailed` when the store cannot be listed at the start."""
+        """Archive until cancelled. Raises `StoreFailed` if the initial listing fails."""
         newest = await asyncio.to_thread(self._newest_incarnation)
         if newest is not None:
             await self._switch_incarnation(newest)
@@ -163,14 +171,14 @@ class Archiver:
             await asyncio.sleep(self._limits.poll_s)
 
     async def finish(self) -> None:
-        """Write what was read and was not due yet. Raises `StoreFailed`."""
+        """Write any buffered entries. Raises `StoreFailed`."""
         await self._write()
 
     async def _poll(self) -> None:
-        """Read what is new and write what is due."""
+        """Read new entries and write the segments that are due."""
         survey = await self._source.survey()
-        # first, whoever answers: the last of a cluster is needed most; and a store that is away
-        # stops the reading
+        # Write first, even if no member is reachable: the last entries of a lost cluster matter
+        # most. This also stops further reads while the store is unavailable.
         await self._write_when_due()
         incarnation = _newest_reported(survey)
         if self._incarnation is None or incarnation.number > self._incarnation.number:
@@ -178,7 +186,7 @@ class Archiver:
             await self._switch_incarnation(incarnation)
         members = rank_members(survey.members, self._current)
         if not members:
-            raise MemberFailed(f"nobody is of incarnation {self._status.incarnation}")
+            raise MemberFailed(f"no reachable member is in incarnation {self._status.incarnation}")
         self._status.commit = max(self._status.commit, *(each.commit for each in members))
         self._lag.record_commit(self._status.commit, time.monotonic())
         while await self._read(members, survey):
@@ -188,7 +196,7 @@ class Archiver:
     # ------------------------------------------------------------ reading
 
     async def _read(self, members: list[MemberLogStatus], survey: Survey) -> bool:
-        """Read a piece from the first member that has it; say whether there is more."""
+        """Read one batch from the first member that has it. Return whether more is available."""
         start = self._next
         first_indexes: list[int] = []
         failures: list[str] = []
@@ -207,7 +215,7 @@ class Archiver:
             if batch.incarnation == self._current and batch.entries:
                 self._buffer(batch.entries)
                 return batch.last >= self._next
-            unconfirmed += 1  # what it read from memory was cut meanwhile; it has it on disk
+            unconfirmed += 1  # it compacted its in-memory log meanwhile, but has them on disk
         if first_indexes:
             await self._skip_gap(Range(start, min(first_indexes) - 1), unconfirmed + len(failures))
         elif failures:
@@ -215,7 +223,7 @@ class Archiver:
         return False
 
     def _buffer(self, entries: list[Entry]) -> None:
-        assert entries[0].index == self._next, "the log was asked for from there"
+        assert entries[0].index == self._next, "the batch must start at the requested index"
         if not self._entries:
             self._oldest_s = time.monotonic()
         self._entries += entries
@@ -223,19 +231,24 @@ class Archiver:
         self._suspected_gap = None
 
     async def _skip_gap(self, gap: Range, unconfirmed: int) -> None:
-        """Go on behind entries that nobody has; name them, unless the archive just begins."""
+        """Skip entries that no member has. Record the gap unless the archive is still empty.
+
+        `unconfirmed` is the number of members that might still have the entries.
+        """
         now_s = time.monotonic()
         if self._suspected_gap is None:
             self._suspected_gap, self._gap_since_s = gap, now_s
         if unconfirmed and now_s - self._gap_since_s < self._limits.gap_timeout_s:
             raise MemberFailed(
-                f"entries {gap.first} to {gap.last} are gone at every member that answers;"
+                f"entries {gap.first} to {gap.last} are compacted on every reachable member;"
                 f" {unconfirmed} others may have them"
             )
         self._suspected_gap = None
         await self._write()
         if self._status.archived_index:
-            record = await self._record_gap(self._folder, gap, "no member had them any more")
+            record = await self._record_gap(
+                self._folder, gap, "every member had compacted these entries"
+            )
             self._status.gaps.append(record)
         self._status.archived_index = gap.last
 
@@ -249,7 +262,7 @@ class Archiver:
             await self._write()
 
     async def _write(self) -> None:
-        """Make what was read durable as one segment."""
+        """Write the buffered entries as one segment."""
         if not self._entries:
             return
         folder, entries = self._folder, self._entries
@@ -273,11 +286,11 @@ class Archiver:
         self._log("archive_gap", level="error", first=gap.first, last=gap.last, reason=reason)
         return record
 
-    # ------------------------------------------------------------ where we are
+    # ------------------------------------------------------------ archive position
 
     @property
     def _current(self) -> Incarnation:
-        assert self._incarnation is not None, "entered before anything is read"
+        assert self._incarnation is not None, "an incarnation is selected before the first read"
         return self._incarnation
 
     @property
@@ -297,7 +310,7 @@ class Archiver:
         return max((each for each in found if each is not None), default=None)
 
     async def _switch_incarnation(self, incarnation: Incarnation) -> None:
-        """Go on in the folder of an incarnation behind what it holds; nothing changes before."""
+        """Continue at the end of an incarnation's archive. On failure the position is unchanged."""
         folder = archive_folder(self._status.cluster_id, incarnation)
         keys = await asyncio.to_thread(lambda: [each.key for each in self._objects.list(folder)])
         found = parse_listing(keys)
@@ -316,7 +329,7 @@ class Archiver:
         )
 
     def _last_archived_ts(self, found: ArchiveListing) -> int:
-        """Return the time of the last transaction in the newest segment, 0 when it says none."""
+        """Return the last transaction timestamp in the newest segment, or 0 if there is none."""
         if not found.segments:
             return 0
         newest = found.segments[-1]
@@ -338,25 +351,25 @@ class Archiver:
 
 
 def _newest_reported(survey: Survey) -> Incarnation:
-    """Return the latest incarnation that answered. Raises `MemberFailed`."""
+    """Return the latest incarnation that any member reported. Raises `MemberFailed`."""
     found = {each.incarnation for each in survey.members}
     if not found:
-        raise MemberFailed(f"no member answers: {', '.join(survey.unreachable)}")
+        raise MemberFailed(f"no member is reachable: {', '.join(survey.unreachable)}")
     newest = max(found)
     if any(each.number == newest.number and each != newest for each in found):
-        raise MemberFailed(f"members disagree about what incarnation {newest.number} is")
+        raise MemberFailed(f"members disagree about the salt of incarnation {newest.number}")
     return newest
 
 
 def _last_ts(entries: list[Entry]) -> int:
-    """Return the time of the last transaction, 0 when there is none. Says nothing of bad ones."""
+    """Return the timestamp of the last decodable transaction, or 0 if there is none."""
     for entry in reversed(entries):
         if entry.kind is not EntryKind.DATA:
             continue
         try:
             payload: Any = decode_payload(entry.payload)
         except Malformed:
-            continue  # of a later version than ours: to be archived all the same
+            continue  # written by a newer version; it is archived regardless
         if isinstance(payload, Transaction):
             return payload.ts
     return 0

@@ -1,18 +1,19 @@
-"""How does a member's state become a complete backup? One step after the other, manifest last.
+"""Creation of a full backup from a member's snapshot.
 
-    fetch     a fresh snapshot into scratch                                    source.py
-    encode    its pairs into parts of 64 MiB, each put as it is full           pairs.py
-    compare   the state hash of what was encoded with what the state says of itself
-    verify    every part is read back; with `restore` it is restored in scratch
-    commit    manifest.json
+1. Download a fresh snapshot to a scratch directory (`snapshot_source.py`).
+2. Encode its key-value pairs into 64 MiB parts and upload each one when it is full (`parts.py`).
+3. Compare the hash of the encoded data with the state hash recorded in the snapshot.
+4. Verify the upload as requested, by reading every part back or by a trial restore.
+5. Write manifest.json, which is the commit point.
 
-A backup whose manifest is there is complete and is never written again: the same command then
-only verifies it. One without is removed and begins anew.
+A backup that has a manifest is complete and is never rewritten. Repeating the command only verifies
+it. A backup without a manifest is deleted and started again.
 
-House rules: one part is held at a time. Nothing here is in a member.
-Trap: two runs of one id at a time (a pod on a node that was cut off, and its successor) may remove
-each other's parts while none is complete, and never write over them. Each looks at the end whether
-what its manifest names is still there; the first manifest counts.
+Invariants: only one part is held in memory at a time. This code never runs inside a member.
+
+Note: two runs with the same ID can overlap, such as a pod on a partitioned node and its
+replacement. Until one completes, they may delete each other's parts, but they never overwrite them.
+The first manifest wins, and each run finally checks that all its parts still exist.
 """
 
 import asyncio
@@ -59,16 +60,19 @@ Verify = Literal["none", "checksum", "restore"]
 
 
 class SnapshotSource(Protocol):
-    """Who gives a cluster's state: `source.Source`."""
+    """A provider of cluster snapshots. Implemented by `snapshot_source.MemberSnapshotSource`."""
 
     async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
-        """Fetch a fresh snapshot into `folder`. Raises `NoMember`, `MemberRefused`, OSError."""
+        """Download a fresh snapshot into `folder`.
+
+        Raises `NoMemberAvailable`, `MemberRefused` or OSError.
+        """
         ...
 
 
 @dataclass(frozen=True)
 class BackupOptions:
-    """What is to be backed up. `scratch_dir` None: the system's folder for temporary files."""
+    """The parameters of a backup. If `scratch_dir` is None, the system temp directory is used."""
 
     cluster_id: str
     backup_id: str
@@ -80,7 +84,7 @@ class BackupOptions:
 
 @dataclass(frozen=True)
 class BackupContext:
-    """With what it is done. `random_bytes` gives random bytes."""
+    """The dependencies shared by the backup, verify and restore commands."""
 
     objects: ObjectStore
     progress: Progress
@@ -88,9 +92,9 @@ class BackupContext:
 
 
 def make_backup(options: BackupOptions, context: BackupContext) -> dict[str, Any]:
-    """Make a backup, or verify the one that is there; return the result that is printed.
+    """Create a backup, or verify it if it already exists, and return its `backup_result`.
 
-    Raises `Corrupt`, `NoMember`, `MemberRefused`, `StoreFailed`, OSError.
+    Raises `Corrupt`, `NoMemberAvailable`, `MemberRefused`, `StoreFailed` or OSError.
     """
     manifest = find_manifest(context.objects, options.cluster_id, options.backup_id)
     if manifest is None:
@@ -106,7 +110,7 @@ def make_backup(options: BackupOptions, context: BackupContext) -> dict[str, Any
 def verify_backup(
     manifest: Manifest, verify: Verify, scratch_dir: Path | None, context: BackupContext
 ) -> None:
-    """Read a backup back, or restore it into scratch. Raises `Corrupt` for any difference."""
+    """Verify a backup by its checksums or by a trial restore. Raises `Corrupt` on a mismatch."""
     if verify == "checksum":
         read_back(context.objects, manifest, context.progress)
     elif verify == "restore":
@@ -115,7 +119,7 @@ def verify_backup(
 
 
 def backup_result(manifest: Manifest, verified: Verify) -> dict[str, Any]:
-    """Return what is printed and put into the termination message."""
+    """Return the summary that is printed and written to the container's termination message."""
     return {
         "backup_id": manifest.backup_id,
         "cluster_id": manifest.cluster_id,
@@ -157,14 +161,14 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
 def _upload(
     options: BackupOptions, scratch: Path, fetched: FetchedSnapshot, context: BackupContext
 ) -> Manifest:
-    """Put all parts; return the manifest that makes them a backup, not yet written."""
+    """Upload all parts and return their manifest, which is not written yet."""
     engines, path = LmdbEngines(scratch), "snapshot"
     record = read_copy(engines, path, describe_state)
     if record.applied != (fetched.term, fetched.index):
         raise Corrupt(
             "snapshot",
-            f"{fetched.candidate.address} gave the state at {record.applied},"
-            f" but said {(fetched.term, fetched.index)}",
+            f"{fetched.candidate.address} sent the state at {record.applied},"
+            f" but reported {(fetched.term, fetched.index)}",
         )
     counts = read_copy(engines, path, lambda reader: DocumentCounts(reader, record.last_ts))
     progress = context.progress
@@ -183,7 +187,7 @@ def _upload(
         raise Corrupt(
             "state_hash",
             f"the state of {fetched.candidate.address} hashes to {state_hash.digest().hex()},"
-            f" but says {record.state_hash.hex()}",
+            f" but its recorded hash is {record.state_hash.hex()}",
         )
     return _build_manifest(options, fetched, record, parts.done, counts.documents())
 
@@ -217,7 +221,7 @@ def _build_manifest(
 
 
 class _PartUploader:
-    """Fills parts and puts each when it is full."""
+    """Collects key-value pairs into parts and uploads each part when it is full."""
 
     def __init__(self, options: BackupOptions, objects: ObjectStore, run: str) -> None:
         self._objects, self._run = objects, run
@@ -232,7 +236,7 @@ class _PartUploader:
             self.end()
 
     def end(self) -> None:
-        """Put the part that is being filled, unless nothing is in it."""
+        """Upload the current part unless it is empty."""
         if self._writer.is_empty:
             return
         part, block = self._writer.finish()
@@ -242,14 +246,14 @@ class _PartUploader:
 
 
 def _commit(manifest: Manifest, objects: ObjectStore) -> None:
-    """Write the manifest and read it back, then see whether all that it names is there.
+    """Write the manifest, read it back, and check that all its parts exist.
 
-    Raises `Corrupt` when another run has written one, or has removed parts meanwhile.
+    Raises `Corrupt` if another run wrote its manifest first or deleted any of the parts.
     """
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     location = f"{folder}/{MANIFEST}"
     block = encode_manifest(manifest)
-    with suppress(ObjectExists):  # our own, sent twice, or another run's: what is there decides
+    with suppress(ObjectExists):  # a retried request or another run; the read below decides
         objects.put_new(location, block)
     if objects.get(location, MANIFEST_BYTES_MAX) != block:
         for part in manifest.parts:
@@ -261,7 +265,7 @@ def _commit(manifest: Manifest, objects: ObjectStore) -> None:
 
 
 def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> None:
-    """Restore into scratch, where nothing serves it; what differs raises `Corrupt`."""
+    """Run a trial restore in the scratch directory `folder`. Raises `Corrupt` on a mismatch."""
     files = DirectoryFiles(folder / "restored")
     options = RestoreOptions(
         from_cluster_id=manifest.cluster_id,
@@ -287,7 +291,7 @@ def _restore_in(folder: Path, manifest: Manifest, context: BackupContext) -> Non
 
 @contextmanager
 def _scratch(parent: Path | None) -> Iterator[Path]:
-    """Yield an empty folder that is gone afterwards."""
+    """Yield an empty temporary directory and remove it afterwards."""
     if parent is not None:
         parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="faunadb-", dir=parent) as folder:

@@ -1,7 +1,9 @@
-"""How many documents are in which collection? Counted while pairs go by in order.
+"""Per-collection document counts for the backup manifest, computed while streaming the state.
 
-House rule: what a snapshot at the state's last transaction sees is counted, nothing else.
-Trap: versions of one document may be in two slices; the last prefix is kept between them.
+Only documents that are visible at the state's last transaction are counted.
+
+Note: the versions of one document may span two batches, so the last key prefix is kept between
+calls.
 """
 
 from collections import Counter
@@ -15,7 +17,7 @@ from faunadb.store.schema import load_schema, schema_version
 
 
 class DocumentCounts:
-    """Counts live documents of users' collections at `ts` (microseconds)."""
+    """Counts the documents of user collections that exist at `ts` (microseconds)."""
 
     def __init__(self, reader: Reader, ts: int) -> None:
         self._ts = ts
@@ -31,7 +33,7 @@ class DocumentCounts:
         self._last_prefix = b""
 
     def add(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
-        """Count pairs that follow all earlier ones."""
+        """Count a batch of key-value pairs. Batches must arrive in key order."""
         for key, raw in pairs:
             if key[:1] != keys.DOCUMENTS:
                 continue
@@ -44,10 +46,9 @@ class DocumentCounts:
                 self._counts[owner] += 1
 
     def documents(self) -> dict[str, int]:
-        """Return the counts by name, in child databases `database/collection`.
+        """Return the counts by collection name, or `database/collection` in child databases.
 
-        What has no name has its number: a collection that was deleted. Databases that were are
-        not counted.
+        A deleted collection is listed under its numeric ID. Deleted databases are omitted.
         """
         return {
             self._paths[owner[0]] + self._names.get(owner, str(owner[1])): count

@@ -1,14 +1,12 @@
-"""Which member gives the log, and what came of asking it?
+"""The archiver's client for the admin API: discovers members and reads their committed log.
 
-    survey     GET /cluster of everybody who is known, at once; who is known follows the leader's
-               committed configuration, beginning with the addresses that we were given; a
-               follower says who leads
-    choose     a follower that is near the newest commit, before the leader
-    read       GET /log?from=INDEX, up to so many bytes
+`survey` sends `GET /cluster` to all known members concurrently. It starts with the configured
+addresses, learns the leader from followers, and learns the other members from the leader's
+committed configuration. Survey results are never cached. `rank_members` prefers an up-to-date
+follower to the leader. `read` fetches entries with `GET /log?from=INDEX`.
 
-House rules: `rank_members` is pure. One survey is an answer of this moment, never kept.
-Trap: names of the configuration are of the peer port; every member has its admin port where the
-first given address has it.
+Note: member names in the configuration refer to the peer port. Every discovered member is assumed
+to use the same admin port as the first configured address.
 """
 
 import asyncio
@@ -30,19 +28,19 @@ from faunadb.raft.membership import MEMBERS_MAX
 from faunadb.raft.records import RecordReader
 
 SURVEY_TIMEOUT_S = 3.0
-READ_TIMEOUT_S = 30.0  # between two pieces
-SESSION_LIFETIME_S = 600.0  # then certificates are read again: they are renewed beside us
-NEAR_ENTRIES = 1000  # a follower so close behind spares the leader
+READ_TIMEOUT_S = 30.0  # between two chunks of a response
+SESSION_LIFETIME_S = 600.0  # a new session reloads the certificates, which may be renewed
+NEAR_ENTRIES = 1000  # a follower at most this far behind is preferred to the leader
 _CHUNK_BYTES = 256 * 1024
 _GONE = 410
 
 
 class MemberFailed(Exception):
-    """A member did not give its log; another one may."""
+    """Reading the log from a member failed. Another member may succeed."""
 
 
 class LogGone(Exception):
-    """The member has the log only from entry `first` on."""
+    """The member has compacted the requested entries. Its log starts at `first`."""
 
     def __init__(self, first: int) -> None:
         super().__init__(f"the log begins at {first}")
@@ -50,7 +48,7 @@ class LogGone(Exception):
 
 
 class MemberLogStatus(NamedTuple):
-    """What one member said of itself."""
+    """The incarnation, commit index and role that one member reported."""
 
     address: str
     incarnation: Incarnation
@@ -59,14 +57,14 @@ class MemberLogStatus(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """Who answered, and who did not."""
+    """The status of each responding member, and the addresses that did not respond."""
 
     members: tuple[MemberLogStatus, ...]
     unreachable: tuple[str, ...]
 
 
 class LogBatch(NamedTuple):
-    """Entries from one member; `last` is what it knew to be committed when it began."""
+    """Entries read from one member. `last` is its commit index when the read started."""
 
     incarnation: Incarnation
     last: int
@@ -76,7 +74,7 @@ class LogBatch(NamedTuple):
 def rank_members(
     statuses: Iterable[MemberLogStatus], incarnation: Incarnation
 ) -> list[MemberLogStatus]:
-    """Return who may be asked for the log of an incarnation, best first."""
+    """Return the members of `incarnation`, with the preferred source of the log first."""
     members = [each for each in statuses if each.incarnation == incarnation]
     newest = max((each.commit for each in members), default=0)
 
@@ -87,7 +85,7 @@ def rank_members(
 
 
 class LogSource:
-    """The members of a cluster, asked as the operator asks. A context manager."""
+    """A mutual-TLS client for the members of one cluster. Use it as an async context manager."""
 
     def __init__(self, members: Sequence[str], tls_dir: Path, cluster_id: str) -> None:
         self._configured = tuple(admin_address(each) for each in members)
@@ -110,7 +108,7 @@ class LogSource:
             await self._session.close()
 
     async def survey(self) -> Survey:
-        """Ask everybody who is known. Raises OSError for certificates that cannot be read."""
+        """Query all known members. Raises OSError if the certificates cannot be read."""
         session = await self._open()
         addresses = tuple(dict.fromkeys((*self._configured, *self._discovered)))
         reports = await asyncio.gather(*(self._fetch_report(session, each) for each in addresses))
@@ -125,9 +123,9 @@ class LogSource:
         return Survey(tuple(members), tuple(unreachable))
 
     async def read(self, address: str, start: int, bytes_max: int) -> LogBatch:
-        """Return entries from `start` on, `bytes_max` of them or up to what is committed there.
+        """Read about `bytes_max` bytes of committed entries from `start` on, or all there are.
 
-        Raises `LogGone`, `MemberFailed`.
+        Raises `LogGone` or `MemberFailed`.
         """
         session = await self._open()
         url = f"https://{address}/log"
@@ -139,7 +137,7 @@ class LogSource:
                     raise MemberFailed(f"{address}: {response.status} {await response.text()}")
                 return await _read_batch(response, bytes_max)
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError, KeyError) as error:
-            raise MemberFailed(f"{address}: {error or 'no answer in time'}") from error
+            raise MemberFailed(f"{address}: {str(error) or 'request timed out'}") from error
         except Malformed as error:
             raise MemberFailed(f"{address}: {error}") from error
 
@@ -169,7 +167,7 @@ class LogSource:
         return self._session
 
     def _discover(self, report: dict[str, Any]) -> None:
-        """Take over who the members are, from a leader that knows; from others, who leads them."""
+        """Learn the membership from a leader's report, or the leader from a follower's report."""
         configuration, leader = report["configuration"], report["leader"]
         if configuration is not None:
             peers = (*configuration["voters"], *configuration["learners"])
@@ -187,7 +185,7 @@ def _parse_status(address: str, report: dict[str, Any]) -> MemberLogStatus:
 
 
 async def _read_batch(response: aiohttp.ClientResponse, bytes_max: int) -> LogBatch:
-    """Read until there is enough, one entry at least; the rest is asked for again."""
+    """Read until there are `bytes_max` bytes and at least one entry, or the response ends."""
     headers = response.headers
     number, salt = headers["x-fauna-incarnation"], headers["x-fauna-incarnation-salt"]
     reader, entries, size = RecordReader(), [], 0

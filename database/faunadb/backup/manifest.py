@@ -1,10 +1,11 @@
-"""What lies where in the object store, and what the manifest says (docs/formats.md).
+"""The backup manifest and the layout of a backup in the object store (see docs/formats.md).
 
-    {clusterID}/{backupID}/data-00001-{run}.zst …   parts, each on its own a zstd frame
-    {clusterID}/{backupID}/manifest.json            last: it makes the backup complete
+    {clusterID}/{backupID}/data-00001-{run}.zst …   parts, each an independent zstd frame
+    {clusterID}/{backupID}/manifest.json            written last; completes the backup
 
-House rules: nothing here talks to a store. A format that is not known is refused.
-Trap: names of parts come from the manifest, and a manifest comes from outside: they are checked.
+This module does not access the object store. Unknown format versions are rejected.
+
+Note: a manifest is untrusted input, so the part names in it are validated before use.
 """
 
 import hashlib
@@ -17,20 +18,20 @@ from faunadb.errors import Corrupt
 
 FORMAT = 1
 MIB = 1024 * 1024
-PART_BYTES = 64 * MIB  # a part ends with the slice of pairs that fills it
-PART_BYTES_MAX = 256 * MIB  # no part that we read is larger: a pair has at most a request's size
+PART_BYTES = 64 * MIB  # target size; the batch that reaches it is the part's last
+PART_BYTES_MAX = 256 * MIB  # read limit; a pair is never larger than a request
 STORED_BYTES_MAX = PART_BYTES_MAX
 MANIFEST_BYTES_MAX = 64 * MIB  # 100,000 parts, 6 TiB
 MANIFEST = "manifest.json"
-LOG = "log"  # the archive of a cluster's log lies beside its backups
+LOG = "log"  # folder of the log archive, next to the cluster's backups
 _ZEROS = "0" * 64
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _BACKUP_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,126}")
-_PART = re.compile(r"data-[0-9]{5,}(-[0-9a-f]{8})?\.zst")  # the first ones did not name their run
+_PART = re.compile(r"data-[0-9]{5,}(-[0-9a-f]{8})?\.zst")  # early backups have no run ID
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True):
-    """One object of pairs. `sha256` is of the object as it is stored; keys are hex."""
+    """One data object of a backup. `sha256` covers the compressed bytes. Keys are in hex."""
 
     name: str
     pairs: int
@@ -42,7 +43,10 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """What a backup is. Ids and hashes are lower-case hex, times microseconds since 1970."""
+    """The description of a complete backup.
+
+    IDs and hashes are lower-case hex. Timestamps are microseconds since the Unix epoch.
+    """
 
     format: int = FORMAT
     cluster_id: str
@@ -59,12 +63,12 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     feature_level: int
     state_hash: str
     pairs: int
-    documents: dict[str, int]  # by collection, in child databases `database/collection`
+    documents: dict[str, int]  # by collection, or `database/collection` in child databases
     parts: tuple[Part, ...]
-    digest: str = ""  # of this very object, see `encode_manifest`
+    digest: str = ""  # of the manifest itself; see `encode_manifest`
 
     def size_bytes(self) -> int:
-        """Return the bytes of all pairs with their lengths."""
+        """Return the uncompressed size of all parts."""
         return sum(part.bytes for part in self.parts)
 
     def stored_bytes(self) -> int:
@@ -77,7 +81,7 @@ class _Head(msgspec.Struct):
 
 
 def check_cluster_id(text: str) -> str:
-    """Return 32 lower-case hex digits. Raises ValueError with a sentence."""
+    """Normalize a cluster ID to 32 lower-case hex digits. Raises ValueError if it is invalid."""
     plain = text.replace("-", "").lower()
     if not _CLUSTER_ID.fullmatch(plain):
         raise ValueError(f"{text!r} is not 32 hex digits")
@@ -85,46 +89,48 @@ def check_cluster_id(text: str) -> str:
 
 
 def check_backup_id(text: str) -> str:
-    """Return `text` if it may name a backup. Raises ValueError with a sentence."""
+    """Return `text` if it is a valid backup ID. Raises ValueError otherwise."""
     if not _BACKUP_ID.fullmatch(text) or text == LOG:
         raise ValueError(
-            f"{text!r} is no backup id: letters, digits, '.', '_' and '-', at most 127, not 'log'"
+            f"{text!r} is not a valid backup ID: use at most 127 letters, digits, '.', '_' or '-',"
+            " starting with a letter or digit; 'log' is reserved"
         )
     return text
 
 
 def backup_folder(cluster_id: str, backup_id: str) -> str:
-    """Return where a backup lies in its store."""
+    """Return the key prefix of a backup."""
     return f"{cluster_id}/{backup_id}"
 
 
 def part_name(number: int, run: str) -> str:
-    """Return the name of a part; they are numbered from 1.
+    """Return the object name of part `number`, counted from 1.
 
-    `run`, eight hex digits, is of one attempt: another one never writes over its parts.
+    `run` is eight hex digits that identify the attempt, so attempts never overwrite each other.
     """
     return f"data-{number:05d}-{run}.zst"
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
-    """Return the object, indented for people.
+    """Encode a manifest as indented JSON.
 
-    `digest` is the SHA-256 of the object with 64 zeros in the digest's place.
+    Its `digest` is the SHA-256 of the encoding in which that field is 64 zeros.
     """
     plain = msgspec.structs.replace(manifest, digest=_ZEROS)
     return insert_digest(msgspec.json.format(msgspec.json.encode(plain), indent=2) + b"\n")
 
 
 def insert_digest(block: bytes) -> bytes:
-    """Put the digest in the place of its zeros."""
+    """Replace the zero placeholder in an encoded manifest with its digest."""
     assert block.count(_digest_field(_ZEROS)) == 1
     return block.replace(_digest_field(_ZEROS), _digest_field(hashlib.sha256(block).hexdigest()))
 
 
 def decode_manifest(block: bytes | memoryview, location: str) -> Manifest:
-    """Read a manifest that was found at `location`. Raises `Corrupt`.
+    """Decode and validate a manifest. `location` is used in error messages.
 
-    A format of a later version is `unknown_format`, everything else `manifest`.
+    Raises `Corrupt` with reason `unknown_format` for an unsupported version, and with reason
+    `manifest` otherwise.
     """
     block = bytes(block)
     try:
@@ -132,7 +138,7 @@ def decode_manifest(block: bytes | memoryview, location: str) -> Manifest:
         if head.format != FORMAT:
             raise Corrupt(
                 "unknown_format",
-                f"{location} has format {head.format}; this version knows format {FORMAT}",
+                f"{location} has format {head.format}; this version supports format {FORMAT}",
             )
         found = hashlib.sha256(
             block.replace(_digest_field(head.digest), _digest_field(_ZEROS))
@@ -152,19 +158,19 @@ def _digest_field(digest: str) -> bytes:
 
 
 def _inconsistencies(manifest: Manifest) -> Iterator[str]:
-    """Yield a sentence about each thing that cannot be."""
+    """Yield a message for each invalid or inconsistent field."""
     if manifest.index < 1 or manifest.term < 1:
-        yield "a state of no entry"
+        yield "the index and the term must be at least 1"
     if not re.fullmatch(r"[0-9a-f]{32}", manifest.state_hash):
         yield "the state hash is not 32 hex digits"
     if sum(part.pairs for part in manifest.parts) != manifest.pairs:
-        yield "the parts do not hold as many pairs as the whole"
+        yield "the pair counts of the parts do not add up to the total"
     last = ""
     for part in manifest.parts:
         if not _PART.fullmatch(part.name):
-            yield f"{part.name!r} is no name of a part"
+            yield f"{part.name!r} is not a valid part name"
         if not 0 < part.bytes <= PART_BYTES_MAX or not 0 < part.stored_bytes <= STORED_BYTES_MAX:
-            yield f"{part.name} has {part.bytes} bytes"
+            yield f"{part.name} has invalid sizes: {part.bytes} bytes, {part.stored_bytes} stored"
         if not last < part.first_key <= part.last_key:
-            yield f"{part.name} does not follow the part before it"
+            yield f"the keys of {part.name} do not follow those of the previous part"
         last = part.last_key

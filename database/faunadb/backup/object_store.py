@@ -1,12 +1,18 @@
-"""Where do backups lie? In one object store behind a few calls: S3, or a folder.
+"""The object store interface for backups, with S3 and local folder implementations.
 
     s3://bucket/prefix?region=us-east-1&endpoint=http://host:port&path_style=true
     file:///absolute/folder
 
-House rules: only this module knows obstore. Credentials come from a folder of files
-(`access-key-id`, `secret-access-key`, optional `session-token`, `ca.crt`), never from an argument;
-without a folder, from where we run (a role of the machine or pod). Keys are relative to the URL.
-Trap: an object is there when `put` returned, and whole; for a folder that needs our own fsyncs.
+Object keys are relative to the URL.
+
+Invariants:
+- Only this module imports obstore.
+- Credentials are never command-line arguments. They come from a folder with the files
+  `access-key-id`, `secret-access-key` and optionally `session-token` and `ca.crt`. Without a
+  folder, they come from the environment, such as the role of the machine or pod.
+
+Note: an object must be complete and durable when `put` returns. The folder implementation has to
+fsync for that.
 """
 
 import contextlib
@@ -29,29 +35,29 @@ from obstore.store import S3Store
 if TYPE_CHECKING:
     from obstore.store import S3Credential
 
-TRANSFER_S_MAX = 600  # of one object: 64 MiB at 0.1 MiB/s
-RETRY_S_MAX = 60  # that a store may be away; a Job is begun again later
+TRANSFER_S_MAX = 600  # per object: 64 MiB at 0.1 MiB/s
+RETRY_S_MAX = 60  # for longer outages, the Job is retried
 RETRIES_MAX = 40
 ALREADY_EXPIRED = dt.datetime.fromtimestamp(0, dt.UTC)
-_CODE = re.compile(r"<Code>(\w+)</Code>")  # a missing bucket is 404, too
+_CODE = re.compile(r"<Code>(\w+)</Code>")  # a missing bucket also returns 404
 _CAUSE = re.compile(r'(?<=message: ")[^"]+|InvalidCertificate\([^)]*\)|dns error')
 _S3_OPTIONS = frozenset({"region", "endpoint", "path_style"})
 
 
 class StoreFailed(OSError):
-    """The object store did not do what it was asked; a retry may help."""
+    """An object store operation failed. A retry may succeed."""
 
 
 class ObjectMissing(StoreFailed):
-    """There is no such object."""
+    """The object does not exist."""
 
 
 class ObjectExists(StoreFailed):
-    """`put_new` found one under this name."""
+    """`put_new` found an existing object with this key."""
 
 
 class InvalidStoreConfig(ValueError):
-    """A store's URL or credentials are not what they should be; the message is a sentence."""
+    """The store's URL or credentials are invalid."""
 
 
 class StoredObject(NamedTuple):
@@ -62,10 +68,10 @@ class StoredObject(NamedTuple):
 
 
 class ObjectStore(Protocol):
-    """An object store. All but the constructor raise `StoreFailed`."""
+    """An object store. Every method may raise `StoreFailed`."""
 
     def put(self, key: str, data: bytes | bytearray) -> None:
-        """Write an object, replacing one of this name; durable and whole on return."""
+        """Create or replace an object. It is complete and durable on return."""
         ...
 
     def put_new(self, key: str, data: bytes | bytearray) -> None:
@@ -73,21 +79,21 @@ class ObjectStore(Protocol):
         ...
 
     def get(self, key: str, bytes_max: int) -> memoryview:
-        """Read an object. Raises `ObjectMissing`; `StoreFailed` when it is larger."""
+        """Read an object. Raises `ObjectMissing`, or `StoreFailed` if it exceeds `bytes_max`."""
         ...
 
     def list(self, prefix: str) -> Iterator[StoredObject]:
-        """Yield all objects in the folder `prefix` and below, in no order."""
+        """Yield all objects under the folder `prefix`, recursively and in no particular order."""
         ...
 
     def delete(self, key: str) -> None:
-        """Remove an object; nothing happens when there is none."""
+        """Delete an object if it exists."""
         ...
 
 
 @dataclass(frozen=True)
 class StoreUrl:
-    """A store's URL, taken apart; `path` is the folder, or the prefix in the bucket."""
+    """A parsed store URL. `path` is the local folder or the key prefix within the bucket."""
 
     kind: str
     bucket: str
@@ -96,7 +102,7 @@ class StoreUrl:
 
 
 def parse_store_url(text: str) -> StoreUrl:
-    """Take a `--store` apart. Raises `InvalidStoreConfig`.
+    """Parse a `--store` URL. Raises `InvalidStoreConfig`.
 
     >>> parse_store_url("s3://backups/orders?region=eu-central-1").path
     'orders'
@@ -105,28 +111,31 @@ def parse_store_url(text: str) -> StoreUrl:
     try:
         options = {k: v[-1] for k, v in parse_qs(url.query, strict_parsing=bool(url.query)).items()}
     except ValueError:
-        raise InvalidStoreConfig(f"{text!r}: what stands behind ? is not name=value&…") from None
+        raise InvalidStoreConfig(f"{text!r}: the query string must be name=value&…") from None
     if url.scheme == "file":
         if url.netloc or not url.path.startswith("/") or options or url.path == "/":
             raise InvalidStoreConfig(f"{text!r} is not file:///absolute/folder")
         return StoreUrl("file", "", unquote(url.path))
     if url.scheme != "s3":
         raise InvalidStoreConfig(
-            f"{text!r}: a store is s3://bucket/prefix or file:///absolute/folder"
+            f"{text!r}: expected s3://bucket/prefix or file:///absolute/folder"
         )
     if not url.netloc:
-        raise InvalidStoreConfig(f"{text!r} names no bucket")
+        raise InvalidStoreConfig(f"{text!r} has no bucket name")
     if unknown := sorted(options.keys() - _S3_OPTIONS):
         raise InvalidStoreConfig(
-            f"{text!r}: {unknown[0]} is none of {', '.join(sorted(_S3_OPTIONS))}"
+            f"{text!r}: unknown option {unknown[0]}; use {', '.join(sorted(_S3_OPTIONS))}"
         )
     if options.get("path_style", "true") not in {"true", "false"}:
-        raise InvalidStoreConfig(f"{text!r}: path_style is true or false")
+        raise InvalidStoreConfig(f"{text!r}: path_style must be true or false")
     return StoreUrl("s3", url.netloc, unquote(url.path).strip("/"), options)
 
 
 def open_store(url: str, credentials_dir: Path | None = None) -> ObjectStore:
-    """Open a store by its URL. Raises `InvalidStoreConfig`, OSError for credentials that are missing."""
+    """Open the store at `url`.
+
+    Raises `InvalidStoreConfig`, or OSError if the credentials cannot be read.
+    """
     parsed = parse_store_url(url)
     if parsed.kind == "file":
         return FolderObjectStore(Path(parsed.path))
@@ -143,23 +152,23 @@ def _read_credentials(folder: Path | None) -> dict[str, str]:
     }
     for name in ("access-key-id", "secret-access-key"):
         if not found.get(name):
-            raise InvalidStoreConfig(f"{folder} holds no {name}")
+            raise InvalidStoreConfig(f"credentials file {name} is missing or empty in {folder}")
     return found
 
 
 def _current_credentials(folder: Path) -> "S3Credential":
-    """Return the keys of now: a Secret may be renewed while an archive runs for months."""
+    """Reread the credentials, because the Secret may be rotated while an archiver is running."""
     found = _read_credentials(folder)
     return {
         "access_key_id": found["access-key-id"],
         "secret_access_key": found["secret-access-key"],
         "token": found.get("session-token"),
-        "expires_at": ALREADY_EXPIRED,  # so that it is asked for each request
+        "expires_at": ALREADY_EXPIRED,  # makes obstore call this for every request
     }
 
 
 class S3ObjectStore:
-    """A bucket, below a prefix. One request for each object: no upload is ever half there."""
+    """An S3 bucket and prefix. Each object is uploaded in one request, so it is never partial."""
 
     def __init__(self, url: StoreUrl, credentials_dir: Path | None) -> None:
         credentials = _read_credentials(credentials_dir)
@@ -186,9 +195,9 @@ class S3ObjectStore:
         try:
             self._store = S3Store(
                 prefix=url.path or None,
-                config=config,  # type: ignore[arg-type]  # a dict made in steps
-                client_options=client,  # type: ignore[arg-type]  # the same
-                retry_config=retry,  # type: ignore[arg-type]  # the same
+                config=config,  # type: ignore[arg-type]  # built as a plain dict
+                client_options=client,  # type: ignore[arg-type]  # as above
+                retry_config=retry,  # type: ignore[arg-type]  # as above
                 credential_provider=partial(_current_credentials, credentials_dir)
                 if credentials_dir
                 else None,
@@ -204,7 +213,7 @@ class S3ObjectStore:
             self._fail(key, error)
 
     def put_new(self, key: str, data: bytes | bytearray) -> None:
-        """Write an object on the condition that there is none, where the store can do that."""
+        """Write an object that must not exist, with a conditional put where it is supported."""
         if self._exists(key):
             raise ObjectExists(f"{self._name}/{key} exists")
         try:
@@ -221,7 +230,9 @@ class S3ObjectStore:
         try:
             found = obstore.get(self._store, key)
             if found.meta["size"] > bytes_max:
-                raise StoreFailed(f"{self._name}/{key} has {found.meta['size']} bytes")
+                raise StoreFailed(
+                    f"{self._name}/{key} has {found.meta['size']} bytes; the limit is {bytes_max}"
+                )
             return memoryview(found.bytes())
         except (BaseError, OSError) as error:
             self._fail(key, error)
@@ -255,7 +266,7 @@ class S3ObjectStore:
         if isinstance(error, StoreFailed):
             raise error
         if isinstance(error, FileNotFoundError) and _s3_error_code(error) in {"", "NoSuchKey"}:
-            raise ObjectMissing(f"there is no {self._name}/{key}") from error
+            raise ObjectMissing(f"{self._name}/{key} does not exist") from error
         message, _, source = str(error).partition("\n\nDebug source:")
         cause = _CAUSE.search(source)
         why = f" ({cause[0]})" if cause else ""
@@ -263,17 +274,17 @@ class S3ObjectStore:
 
 
 def _s3_error_code(error: Exception) -> str:
-    """Return the code that S3 said, "" for none."""
+    """Return the S3 error code in an exception's message, or "" if there is none."""
     found = _CODE.search(str(error))
     return found[1] if found else ""
 
 
 class FolderObjectStore:
-    """A folder of a mounted volume; an object gets its name when its bytes are synced."""
+    """A folder on a mounted volume. An object is synced before it is renamed into place."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
-        self._writing = Lock()  # a put that nobody waits for any more goes on in its thread
+        self._writing = Lock()  # a cancelled put keeps running in its thread
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         with self._writing, self._translate_errors(key):
@@ -292,7 +303,7 @@ class FolderObjectStore:
             except FileExistsError:
                 temporary.unlink()
                 raise ObjectExists(f"{target} exists") from None
-            except OSError:  # this file system has no links
+            except OSError:  # the file system does not support hard links
                 temporary.replace(target)
             self._sync_folders(key)
 
@@ -304,7 +315,7 @@ class FolderObjectStore:
         return memoryview(data)
 
     def list(self, prefix: str) -> Iterator[StoredObject]:
-        """Yield what is there; what is removed meanwhile may be in it or not."""
+        """Yield the objects under `prefix`. Objects deleted concurrently may or may not appear."""
         with self._translate_errors(prefix):
             for folder, _, names in os.walk(self._root / prefix, onerror=_raise_unless_gone):
                 for name in names:
@@ -316,7 +327,7 @@ class FolderObjectStore:
                     yield StoredObject(str(path.relative_to(self._root)), size_bytes)
 
     def delete(self, key: str) -> None:
-        """Remove an object, and the folders that are empty without it."""
+        """Delete an object and any parent folders that become empty."""
         path = self._root / key
         with self._translate_errors(key):
             path.unlink(missing_ok=True)
@@ -325,7 +336,7 @@ class FolderObjectStore:
                     break
 
     def _write(self, key: str, data: bytes | bytearray) -> Path:
-        """Write and sync the bytes under a name that no reader looks for."""
+        """Write and sync the data to a temporary file, and return its path."""
         target = self._root / key
         target.parent.mkdir(parents=True, exist_ok=True)
         temporary = target.with_name(f".{target.name}.tmp")
@@ -350,13 +361,13 @@ class FolderObjectStore:
         except StoreFailed:
             raise
         except FileNotFoundError as error:
-            raise ObjectMissing(f"there is no {self._root / key}") from error
+            raise ObjectMissing(f"{self._root / key} does not exist") from error
         except OSError as error:
             raise StoreFailed(f"{self._root / key}: {error}") from error
 
 
 def _raise_unless_gone(error: OSError) -> None:
-    """A folder that cannot be read must not look empty."""
+    """Propagate listing errors, so that an unreadable folder is not mistaken for an empty one."""
     if not isinstance(error, FileNotFoundError):
         raise error
 

@@ -1,9 +1,11 @@
-"""How pairs become parts and parts become pairs; nothing is held but one part.
+"""Encoding and decoding of backup parts, which are compressed runs of sorted key-value pairs.
 
-    part = zstd( { key length u32, value length u32, key, value } … )      little endian, sorted
+    part = zstd( { key length u32, value length u32, key, value } … )      little endian
 
-House rules: no store, no clock. What comes from outside has a limit before it is unpacked.
-Trap: a part may be unpacked only after its SHA-256 agreed; `read_part` does both.
+Invariants: this module uses no object store and no clock. At most one part is held in memory, and
+the decompressed size of untrusted input is limited.
+
+Note: a part may be decompressed only after its SHA-256 has been verified. `read_part` does both.
 """
 
 import hashlib
@@ -23,26 +25,26 @@ from faunadb.store.keyspace.ports import Reader
 Pair = tuple[bytes, bytes]
 T = TypeVar("T")
 LEVEL = 3
-SLICE_BYTES = 1024 * 1024  # of pairs under one opening of a copy; it maps up to 16 times as much
+SLICE_BYTES = 1024 * 1024  # read each time a copy is opened; may map 16 times as much
 _HEAD = struct.Struct("<II")
 _DECOMPRESS_BYTES = 1024 * 1024
 
 
 class PartWriter:
-    """Fills one part. `number` counts from 1, `run` is eight hex digits."""
+    """Builds one part. `number` counts from 1, and `run` is eight hex digits."""
 
     def __init__(self, number: int, run: str) -> None:
         self.name = part_name(number, run)
         self._compressor = zstandard.ZstdCompressor(
             level=LEVEL, write_checksum=True, write_content_size=False
         ).compressobj()
-        self._compressed = bytearray()  # joined at the end it would be there twice
+        self._compressed = bytearray()  # joining chunks at the end would double the memory
         self._bytes = self._pairs = 0
         self._first_key = self._last_key = b""
 
     @property
     def bytes_held(self) -> int:
-        """Return the bytes of all pairs with their lengths, unpacked."""
+        """The uncompressed size so far, including the length prefixes."""
         return self._bytes
 
     @property
@@ -50,7 +52,7 @@ class PartWriter:
         return not self._pairs
 
     def add(self, pairs: Sequence[Pair]) -> None:
-        """Append pairs whose keys follow all earlier ones."""
+        """Append sorted key-value pairs whose keys are greater than all earlier ones."""
         if not pairs:
             return
         assert self._last_key < pairs[0][0], "keys are sorted"
@@ -65,7 +67,7 @@ class PartWriter:
         self._compressed += self._compressor.compress(block)
 
     def finish(self) -> tuple[Part, bytearray]:
-        """Return what the manifest says of the part, and the object."""
+        """Return the part's manifest entry and its compressed contents."""
         self._compressed += self._compressor.flush()
         block, self._compressed = self._compressed, bytearray()
         part = Part(
@@ -81,18 +83,18 @@ class PartWriter:
 
 
 def check_part(part: Part, block: memoryview, location: str) -> None:
-    """Compare an object with the manifest. Raises `Corrupt` that names it and both digests."""
+    """Check a part's size and SHA-256 against the manifest. Raises `Corrupt` on a mismatch."""
     found = hashlib.sha256(block).hexdigest()
     if found != part.sha256 or len(block) != part.stored_bytes:
         raise Corrupt(
             "backup",
-            f"{location}/{part.name}: expected {part.stored_bytes} bytes with SHA-256 {part.sha256},"
-            f" found {len(block)} bytes with {found}",
+            f"{location}/{part.name}: expected {part.stored_bytes} bytes"
+            f" with SHA-256 {part.sha256}, found {len(block)} bytes with {found}",
         )
 
 
 def read_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pair]]:
-    """Yield an object's pairs in slices. Raises `Corrupt` for whatever the manifest denies."""
+    """Yield a part's key-value pairs in batches. Raises `Corrupt` on any mismatch."""
     check_part(part, block, location)
     rest, count, unpacked = b"", 0, 0
     last = b""
@@ -106,11 +108,11 @@ def read_part(part: Part, block: memoryview, location: str) -> Iterator[list[Pai
             yield pairs
     found = (count, unpacked, last.hex(), rest)
     if found != (part.pairs, part.bytes, part.last_key, b""):
-        raise Corrupt("backup", f"{location}/{part.name} does not hold what the manifest says")
+        raise Corrupt("backup", f"{location}/{part.name} does not match the manifest")
 
 
 def _decompress(part: Part, block: memoryview, location: str) -> Iterator[bytes]:
-    """Yield the content in pieces, no more of it than the part may have."""
+    """Yield decompressed chunks, up to the size declared in the manifest."""
     left = min(part.bytes, PART_BYTES_MAX)
     try:
         with zstandard.ZstdDecompressor().stream_reader(block) as reader:
@@ -126,7 +128,7 @@ def _decompress(part: Part, block: memoryview, location: str) -> Iterator[bytes]
 
 
 def _split(data: bytes) -> tuple[list[Pair], bytes]:
-    """Return the whole pairs at the beginning, and the rest."""
+    """Return the complete pairs at the start of `data`, and the remaining bytes."""
     pairs: list[Pair] = []
     at, end = 0, len(data)
     while at + _HEAD.size <= end:
@@ -149,7 +151,10 @@ def _check_order(last: bytes, pairs: Sequence[Pair], location: str, part: Part) 
 
 
 def read_copy(engines: Engines, path: str, read: Callable[[Reader], T]) -> T:
-    """Return what `read` sees in a copy; it must not keep the reader. Raises `Corrupt`."""
+    """Open the state copy at `path` and return `read(reader)`. Raises `Corrupt`.
+
+    `read` must not keep a reference to the reader.
+    """
     results: list[T] = []
 
     def describe(reader: Reader) -> Description:
@@ -161,9 +166,9 @@ def read_copy(engines: Engines, path: str, read: Callable[[Reader], T]) -> T:
 
 
 def iter_copy_pairs(engines: Engines, path: str) -> Iterator[list[Pair]]:
-    """Yield all pairs of a copy but the bookkeeping, sorted, in slices. Raises `Corrupt`.
+    """Yield all pairs of a state copy except its metadata, in sorted batches. Raises `Corrupt`.
 
-    The copy is opened anew for each slice, because what a mapping has touched stays in memory.
+    The copy is reopened for each batch, because mapped pages stay resident until they are unmapped.
     """
     for start, end in ((b"", keys.META), (keys.REQUESTS, None)):
         after = start
@@ -173,7 +178,7 @@ def iter_copy_pairs(engines: Engines, path: str) -> Iterator[list[Pair]]:
 
 
 def _slice(reader: Reader, *, after: bytes, end: bytes | None) -> list[Pair]:
-    """Return pairs whose keys follow `after`."""
+    """Return about `SLICE_BYTES` of pairs with keys after `after` and before `end`."""
     pairs: list[Pair] = []
     size = 0
     for key, value in reader.scan(after, end):

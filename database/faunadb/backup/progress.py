@@ -1,7 +1,10 @@
-"""How far is it, and may it be faster? A line at least every five seconds, whatever it waits for.
+"""Progress logging and bandwidth limiting for backup and restore commands.
 
-House rules: the work says what it does (`stage`, `advance`), a thread of its own says it aloud.
-Trap: the thread says only what was told; work that hangs shows as a figure that does not move.
+The command reports its work with `stage` and `advance`. A background thread logs a progress line
+every five seconds, even while the command is blocked.
+
+Note: the thread logs only the reported byte count, so a hang appears as a count that does not
+change.
 """
 
 import threading
@@ -12,13 +15,13 @@ from typing import Self
 
 EVERY_S = 5.0
 MIB = 1024 * 1024
-LogEvent = Callable[..., None]  # (event, **facts), as `cli.logs.Logger.line`
+LogEvent = Callable[..., None]  # (event, **fields), like `server.log.Logger.line`
 
 
 class Progress:
-    """A context manager; inside, stages follow one another, none faster than `mib_s`.
+    """A context manager that logs the progress of consecutive stages.
 
-    0 is no limit.
+    Each stage is limited to `mib_s` MiB per second. 0 means no limit.
     """
 
     def __init__(self, log: LogEvent, every_s: float = EVERY_S, mib_s: float = 0) -> None:
@@ -41,13 +44,13 @@ class Progress:
         self._thread.join()
 
     def stage(self, name: str, total_bytes: int = 0, **fields: object) -> None:
-        """Begin another piece of work; `total_bytes` 0 is not known."""
+        """Start and log a new stage. `total_bytes` is 0 if the size is unknown."""
         self._stage, self._done, self._total = name, 0, total_bytes
         self._started_s = time.monotonic()
         self._log(name, **fields)
 
     def advance(self, byte_count: int) -> None:
-        """Count what was done, and wait until more may be."""
+        """Count processed bytes, and sleep if necessary to stay within the bandwidth limit."""
         self._done += byte_count
         if self._bytes_s:
             due_s = self._started_s + self._done / self._bytes_s

@@ -1,15 +1,17 @@
-"""From a backup to a point in time: archived entries on top of it, applied as members do.
+"""Point-in-time restore: replays archived log entries on top of a backup.
 
-    plan       the segments that lead from the backup's entry to the target; refused, before
-               anything is written, when one is missing or the target lies outside
-    apply      each entry through `machine.StateMachine`, up to the target and no further
-    floor      timestamps that the lost history had issued are never issued again (SAFETY 10)
+`make_plan` selects the segments between the backup and the target. It fails before anything is
+written if a segment is missing or the target is out of range. `apply` then reads one segment at a
+time and runs the entries through the same state machine as a member. Finally it raises the
+timestamp ceiling, so that timestamps from the discarded history are never issued again (safety rule
+10, docs/internals/safety.md).
 
-A target is an entry, or a time: then the last transaction that is not after it. Only the
-incarnation of the backup counts: another one may be another history.
+A target is a log index or a time. For a time, the replay includes every transaction up to and
+including that time. Only the backup's own incarnation is replayed, because another may have a
+different history.
 
-House rules: segments are read one at a time. Trap: a time is reached only when the archive holds
-a transaction at or after it; an archive that ends earlier may have missed some before it.
+Note: a target time is reachable only if the archive contains a transaction at or after it. An
+archive that ends earlier may be missing transactions before the target.
 """
 
 import datetime as dt
@@ -42,13 +44,15 @@ from faunadb.state_machine import StateMachine
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.metadata import metadata_pair
 
-BATCH_ENTRIES = 1000  # of one write transaction
-CLOCK_LEAD_US_MAX = 61_000_000  # of the clocks: what a client may name, and the ceiling above it
+BATCH_ENTRIES = 1000  # entries applied per write transaction
+# How far a timestamp can be ahead of real time: the allowance for clients plus the ceiling's
+# margin.
+CLOCK_LEAD_US_MAX = 61_000_000
 
 
 @dataclass(frozen=True)
 class Target:
-    """How far: an entry, a time in microseconds, or neither (the backup as it is)."""
+    """A restore target: a log index, a time in microseconds, or neither for the backup alone."""
 
     index: int | None = None
     ts_us: int | None = None
@@ -61,7 +65,7 @@ class Target:
 
 @dataclass(frozen=True)
 class ReplayEnd:
-    """Where a replay ends."""
+    """The last log entry and the last transaction timestamp of a replay."""
 
     term: int
     index: int
@@ -69,7 +73,7 @@ class ReplayEnd:
 
 
 class Plan(NamedTuple):
-    """What is to be applied to a backup. `min_timestamp_us`: the highest time in the whole archive."""
+    """The segments to replay. `min_timestamp_us` is the highest timestamp in the entire archive."""
 
     manifest: Manifest
     target: Target
@@ -78,7 +82,10 @@ class Plan(NamedTuple):
 
 
 def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
-    """Find the way from a backup to the target. Raises `TargetUnreachable`, `Corrupt`, `StoreFailed`."""
+    """Select the segments that lead from a backup to `target`.
+
+    Raises `TargetUnreachable`, `Corrupt` or `StoreFailed`.
+    """
     _check_not_before(manifest, target)
     incarnation = Incarnation(manifest.incarnation, manifest.incarnation_salt)
     folder = archive_folder(manifest.cluster_id, incarnation)
@@ -93,9 +100,9 @@ def make_plan(objects: ObjectStore, manifest: Manifest, target: Target) -> Plan:
 
 
 def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) -> None:
-    """Apply the archived entries up to the target to a state that holds the backup.
+    """Apply the planned entries to `kv`, which must contain the backup.
 
-    Raises `Corrupt` when they do not follow it, `StoreFailed`.
+    Raises `StoreFailed`, or `Corrupt` if the entries are damaged or do not follow the backup.
     """
     machine = StateMachine(kv)
     for entries in _entries(plan, objects, progress):
@@ -105,7 +112,7 @@ def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) ->
         try:
             machine.apply(entries)
         except Malformed as error:
-            raise Corrupt("archive", f"behind entry {index}: {error}") from error
+            raise Corrupt("archive", f"after entry {index}: {error}") from error
     min_timestamp_us = max(machine.record.ceiling, plan.min_timestamp_us)
     record = msgspec.structs.replace(machine.record, ceiling=min_timestamp_us)
     with kv.write() as writer:
@@ -113,7 +120,7 @@ def apply(plan: Plan, objects: ObjectStore, kv: KeyValue, progress: Progress) ->
 
 
 def predict_end(plan: Plan, objects: ObjectStore, progress: Progress) -> ReplayEnd:
-    """Return where `apply` would end, by reading the same segments."""
+    """Return where `apply` would end, by reading the segments without applying them."""
     manifest = plan.manifest
     point = ReplayEnd(manifest.term, manifest.index, manifest.last_ts)
     for entries in _entries(plan, objects, progress):
@@ -123,7 +130,7 @@ def predict_end(plan: Plan, objects: ObjectStore, progress: Progress) -> ReplayE
 
 
 def parse_time(text: str) -> int:
-    """Return an RFC 3339 time in microseconds since 1970. Raises ValueError with a sentence.
+    """Parse an RFC 3339 time into microseconds since the Unix epoch. Raises ValueError.
 
     >>> parse_time("1970-01-01T00:00:01.5Z")
     1500000
@@ -138,11 +145,11 @@ def parse_time(text: str) -> int:
 
 
 def format_time(us: int) -> str:
-    """Return microseconds since 1970 as RFC 3339."""
+    """Format microseconds since the Unix epoch as RFC 3339."""
     return (dt.datetime(1970, 1, 1) + dt.timedelta(microseconds=us)).isoformat() + "Z"  # noqa: DTZ001
 
 
-# ---------------------------------------------------------------- refusals
+# ---------------------------------------------------------------- target validation
 
 
 def _check_not_before(manifest: Manifest, target: Target) -> None:
@@ -150,14 +157,14 @@ def _check_not_before(manifest: Manifest, target: Target) -> None:
     if target.index is not None and target.index < manifest.index:
         raise TargetUnreachable(
             "before_backup",
-            f"entry {target.index} lies before {backup}, which is of entry {manifest.index}:"
-            " take an earlier backup",
+            f"entry {target.index} is before {backup}, which ends at entry {manifest.index}:"
+            " use an earlier backup",
         )
     if target.ts_us is not None and target.ts_us < manifest.last_ts:
         raise TargetUnreachable(
             "before_backup",
-            f"{format_time(target.ts_us)} lies before {backup}, whose last transaction is of"
-            f" {format_time(manifest.last_ts)}: take an earlier backup",
+            f"{format_time(target.ts_us)} is before {backup}, whose last transaction is at"
+            f" {format_time(manifest.last_ts)}: use an earlier backup",
         )
 
 
@@ -168,13 +175,13 @@ def _check_reaches(
     manifest: Manifest,
     ts_us: int,
 ) -> None:
-    """Raise `TargetUnreachable` unless the path holds a transaction at or after the wanted time."""
+    """Raise `TargetUnreachable` unless `path` contains a transaction at or after `ts_us`."""
     last_ts = manifest.last_ts
     for segment in reversed(path):
         try:
             times = _times(_read(objects, segment))
         except Corrupt:
-            continue  # it matters only if the way leads through it, which the replay will say
+            continue  # the replay reports the damage if it needs this segment
         if times:
             last_ts = times[-1]
             break
@@ -183,7 +190,7 @@ def _check_reaches(
     covered_to = path[-1].last if path else manifest.index
     raise gap_error_after(listing, covered_to) or TargetUnreachable(
         "beyond_archive",
-        f"{format_time(ts_us)} lies behind the last archived transaction, which is of"
+        f"{format_time(ts_us)} is after the last archived transaction, which is at"
         f" {format_time(last_ts)} (the archive ends at entry {covered_to})",
     )
 
@@ -192,7 +199,7 @@ def _check_reaches(
 
 
 def _entries(plan: Plan, objects: ObjectStore, progress: Progress) -> Iterator[Sequence[Entry]]:
-    """Yield the entries behind the backup up to the target, in batches."""
+    """Yield the entries after the backup and up to the target, in batches."""
     covered_to = plan.manifest.index
     if plan.path:
         progress.stage("replay", segments=len(plan.path), target=str(plan.target))
@@ -238,10 +245,10 @@ def _payload(entry: Entry) -> Payload | None:
 
 
 def _highest_archived_us(objects: ObjectStore, cluster_id: str) -> int:
-    """Return the highest time that any incarnation's archive tells of, 0 for none (SAFETY 10).
+    """Return the highest timestamp in the archive of any incarnation, or 0 (safety rule 10).
 
-    Of a segment that is damaged only this is known: no time in it was further ahead than the
-    clocks allow. The backup, and what lies before that segment, can be restored all the same.
+    For a damaged segment, assume the latest timestamp that it could contain: the current time plus
+    `CLOCK_LEAD_US_MAX`. The backup and the entries before that segment thus remain restorable.
     """
     highest, folders_done = 0, set[str]()
     segments = parse_listing(_keys(objects, f"{cluster_id}/{LOG}")).segments

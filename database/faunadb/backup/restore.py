@@ -1,18 +1,20 @@
-"""How does a backup become a member's directory? Kill it at any step, start it again: the same.
+"""Restore of a backup into a data directory. An interrupted restore can be safely repeated.
 
-    RESTORING    names what is being restored; what lies here without IDENTITY is ours to remove
-    base         the backup's pairs into a state of their own
-    replay       archived entries on top, when there are any (`Replay`)
-    snapshot     taken of that state as any member takes one, its hash computed anew from all pairs
-    log          begins behind the snapshot, as after an installation
-    RESTORED     what was restored, for a retry that finds it done
-    IDENTITY     its rename is the commit point (SAFETY 25); RESTORING goes
+1. Write the RESTORING marker. Until IDENTITY exists, a retry may delete the data in the directory.
+2. Load the backup's key-value pairs into a temporary state.
+3. Replay archived log entries on top of it, if requested.
+4. Take a snapshot of that state, and verify its state hash by recomputing it from all pairs.
+5. Create a WAL that starts after the snapshot, as if the snapshot had been installed.
+6. Write the RESTORED marker, so that a retry can return the same result.
+7. Write IDENTITY, which is the commit point, and remove RESTORING.
 
-What a start then finds is the ordinary case of recovery: a log that begins at a snapshot, whose
-bookkeeping holds a configuration with this one voter. Clients may not write yet (SAFETY 26).
+The member then starts through ordinary recovery, as the only voter of its cluster and with client
+writes disabled. See safety rules 25 and 26 in docs/internals/safety.md.
 
-House rules: only the ports `Files` and `Engines`; the ids and the time come in.
-Trap: the nonce is drawn anew by each attempt, before IDENTITY; only the last one ever counts.
+Invariants: all I/O goes through `Files` and `Engines`. IDs, randomness and the time are passed in.
+
+Note: each attempt generates a new nonce. Only the nonce of the attempt that writes IDENTITY is ever
+used.
 """
 
 from collections.abc import Callable, Iterable
@@ -68,11 +70,14 @@ _RESTORE_PREFIXES = (
 _DATA_PREFIXES = ("state-", "snap-", DIRECTORY, "FOUNDING")
 
 Replay = Callable[[KeyValue], None]
-"""Applies archived entries behind the base, through `machine.Machine`. Raises `Corrupt`."""
+"""Applies archived log entries to a state that contains the backup. Raises `Corrupt`."""
 
 
 class RestoreOptions(msgspec.Struct, frozen=True):
-    """What is to be restored, and as what. A retry must say the same."""
+    """The backup to restore and the identity of the new member. A retry must use the same.
+
+    This struct is stored in the marker files, so its encoded field names must not change.
+    """
 
     from_cluster_id: str
     backup_id: str
@@ -81,11 +86,11 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     member_id: int
     name: str
     min_timestamp_us: int = msgspec.field(default=0, name="floor_us")
-    target: str = ""  # how far beyond the backup: "", "index I" or "ts T"
+    target: str = ""  # point-in-time target: "", "index I" or "ts T"
 
 
 class RestoreResult(msgspec.Struct, frozen=True):
-    """What was restored. `state_hash` was computed anew from all pairs."""
+    """The result of a restore, as stored in RESTORED. `state_hash` is the recomputed hash."""
 
     options: RestoreOptions = msgspec.field(name="order")
     nonce: bytes
@@ -98,11 +103,11 @@ class RestoreResult(msgspec.Struct, frozen=True):
 
 
 class DirectoryTaken(Exception):
-    """The directory is a member's already; it is never restored over."""
+    """The directory already belongs to a member. A restore never overwrites it."""
 
 
 class Restorer:
-    """One restore into one directory. `random_bytes` gives random bytes, `pause` waits for a moment."""
+    """Restores one backup into one directory. `pause` sleeps briefly to pace long syncs."""
 
     def __init__(
         self,
@@ -120,9 +125,10 @@ class Restorer:
         self._limits = limits
 
     def find_completed(self) -> RestoreResult | None:
-        """Return what was restored here, None when the directory is to be filled.
+        """Return the result if this restore has already completed, or None if it must run.
 
-        Raises `DirectoryTaken`, and `Corrupt` when there are data that no restore has left.
+        Raises `DirectoryTaken`, or `Corrupt` if the directory has data that a restore did not
+        write.
         """
         identity = read_identity(self._files)
         if identity is None:
@@ -131,7 +137,7 @@ class Restorer:
         result = self._read(RESTORED, _MAGIC_RESULT, RestoreResult)
         if result is None or result.options != self._options or result.nonce != identity.nonce:
             raise DirectoryTaken(
-                f"the directory is member {identity.member_id} of cluster"
+                f"the directory already belongs to member {identity.member_id} of cluster"
                 f" {identity.cluster_id.hex()}, incarnation {identity.incarnation}"
             )
         self._end()
@@ -140,9 +146,9 @@ class Restorer:
     def run(
         self, manifest: Manifest, base: Iterable[list[Pair]], replay: Replay | None = None
     ) -> RestoreResult:
-        """Fill the directory; it is a member on return. Raises `Corrupt`, OSError.
+        """Restore the key-value pairs in `base`, and apply `replay` if it is given.
 
-        `base` yields the backup's pairs. Nothing counts before the end.
+        The directory becomes a member only in the last step. Raises `Corrupt` or OSError.
         """
         self._begin()
         identity = Identity(
@@ -157,7 +163,8 @@ class Restorer:
         if state_hash != record.state_hash:
             raise Corrupt(
                 "backup",
-                f"the restored state has hash {state_hash.hex()}, expected {record.state_hash.hex()}",
+                f"the restored state has hash {state_hash.hex()},"
+                f" expected {record.state_hash.hex()}",
             )
         self._begin_log(identity, snapshot.id)
         result = RestoreResult(
@@ -178,7 +185,7 @@ class Restorer:
     # ------------------------------------------------------------ steps
 
     def _begin(self) -> None:
-        """Say what this is going to be, then remove what an earlier attempt left."""
+        """Write the RESTORING marker, then remove the files of an earlier attempt."""
         files = self._files
         replace_atomically(files, "", RESTORING, encode_marker(_MAGIC_OPTIONS, self._options))
         for name in files.list(""):
@@ -193,7 +200,7 @@ class Restorer:
         base: Iterable[list[Pair]],
         replay: Replay | None,
     ) -> tuple[StateMetadata, Snapshot]:
-        """Build the state apart, and take a snapshot of it as a running member does."""
+        """Build the state in a temporary directory and take a snapshot of it."""
         self._files.make_directory(_BUILDING)
         snapshots = Snapshots(
             self._files,
@@ -212,12 +219,12 @@ class Restorer:
             snapshot = snapshots.take(engine)
         finally:
             engine.close()
-        assert snapshot is not None, "the state has a configuration, and nothing is kept"
+        assert snapshot is not None, "the first snapshot of a configured state is never skipped"
         self._files.remove(_BUILDING)
         return record, snapshot
 
     def _configure(self, engine: Engine, identity: Identity) -> StateMetadata:
-        """Make this member the only one, and close the doors."""
+        """Make this member the only voter and disable client writes."""
         with engine.read() as reader:
             record = describe_state(reader)
         peer = Peer(identity.member_id, self._options.name, identity.nonce)
@@ -241,7 +248,7 @@ class Restorer:
         return state_hash.digest()
 
     def _begin_log(self, identity: Identity, at: EntryId) -> None:
-        """Write a log that says: everything up to `at` came as a snapshot."""
+        """Create a WAL that records the installation of the snapshot at entry `at`."""
         self._files.make_directory(DIRECTORY)
         self._files.fsync_directory("")
         start = scan_log(self._files, identity, self._limits).start
@@ -260,11 +267,11 @@ class Restorer:
             self._files.fsync_directory("")
 
     def _check_no_foreign_data(self) -> None:
-        """Refuse to remove what no restore has left."""
+        """Raise `Corrupt` if the directory has data but no RESTORING marker."""
         names = self._files.list("")
         data = [name for name in names if name.startswith(_DATA_PREFIXES)]
         if data and RESTORING not in names:
-            raise Corrupt("identity", f"there is no IDENTITY, but there is {data[0]}")
+            raise Corrupt("identity", f"the directory contains {data[0]} but no IDENTITY file")
 
     def _read(self, name: str, magic: bytes, type_: type[RestoreResult]) -> RestoreResult | None:
         try:
@@ -274,9 +281,9 @@ class Restorer:
 
 
 def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> None:
-    """Put the backup's pairs into an empty state, with bookkeeping from which a log can go on.
+    """Load the backup's pairs into an empty state, and write the metadata needed for replay.
 
-    Raises `Corrupt` for a backup that needs a later version than this one.
+    Raises `Corrupt` if the backup requires a newer feature level.
     """
     check_feature_level(manifest.feature_level, FEATURE_LEVEL)
     for pairs in base:

@@ -1,14 +1,12 @@
-"""Which member gives its state, and how does it come here whole?
+"""Download of a fresh snapshot from a cluster member, for a backup.
 
-    survey     GET /cluster of all members at once
-    choose     a follower that is far, before the leader
-    fetch      GET /snapshot?fresh=true into a file; a broken connection goes on where it broke
+The client sends `GET /cluster` to all members concurrently, ranks them by role and applied index,
+and downloads `GET /snapshot?fresh=true` from the first that succeeds. The member takes the snapshot
+at a read point, so it contains every write that was acknowledged before the request. The download
+is not trusted until `create.py` has recomputed its state hash.
 
-The member takes a snapshot at a read point: everything that was acknowledged before the question
-is in it. What came is believed only when its state hash was computed anew (`take.py`).
-
-House rules: nobody is asked twice for what is here already (`If-Match`, `Range`). `rank_candidates` is pure.
-Trap: a download that goes on is of the very same snapshot, of the same member, or begins again.
+Note: an interrupted download resumes with `Range` and `If-Match`, but only for the same snapshot on
+the same member. Otherwise it starts again from the beginning.
 """
 
 import asyncio
@@ -28,20 +26,20 @@ from faunadb.net.tls import client_context
 Prefer = Literal["follower", "leader", "any"]
 ADMIN_PORT = 8444
 SURVEY_TIMEOUT_S = 10.0
-IDLE_TIMEOUT_S = 60.0  # of a member: no chunk, and while it takes the snapshot no other answer
-ATTEMPTS_MAX = 5  # without a byte of progress, for one member
-RESTARTS_MAX = 5  # because a snapshot was replaced while it was read
+IDLE_TIMEOUT_S = 60.0  # without data or, while the snapshot is taken, a status response
+ATTEMPTS_MAX = 5  # consecutive attempts without progress, per member
+RESTARTS_MAX = 5  # restarts after the snapshot was replaced during the download
 RETRY_S = 1.0
 CHUNK_BYTES = 1024 * 1024
 _SNAPSHOT_GONE, _UNAVAILABLE = 412, 503
 
 
 class NoMemberAvailable(OSError):
-    """No member gave its state; the message says what each of them said."""
+    """No member provided a snapshot. The message lists the failure of each."""
 
 
 class MemberRefused(Exception):
-    """A member refused for a reason that repeating does not change."""
+    """A member rejected the request with an error that a retry would not fix."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -50,7 +48,7 @@ class MemberRefused(Exception):
 
 @dataclass(frozen=True)
 class Candidate:
-    """A member that answered `GET /cluster`."""
+    """A member and its response to `GET /cluster`."""
 
     address: str
     report: dict[str, Any]
@@ -58,7 +56,7 @@ class Candidate:
 
 @dataclass(frozen=True)
 class FetchedSnapshot:
-    """A snapshot that is here: `{folder}/data.mdb`, unverified."""
+    """A snapshot that has been downloaded to `{folder}/data.mdb` but not verified."""
 
     candidate: Candidate
     term: int
@@ -67,7 +65,7 @@ class FetchedSnapshot:
 
 
 def admin_address(text: str) -> str:
-    """Return `host:port`, with the admin port where `text` names none."""
+    """Return `text` as `host:port`, adding the default admin port if it has none."""
     host, colon, port = text.strip().rpartition(":")
     if colon and port.isdecimal() and host:
         return f"{host}:{port}"
@@ -75,9 +73,10 @@ def admin_address(text: str) -> str:
 
 
 def rank_candidates(found: Iterable[Candidate], cluster_id: str, prefer: Prefer) -> list[Candidate]:
-    """Return who may be asked for the state, best first.
+    """Return the members that can provide a snapshot, best first.
 
-    Only the latest incarnation counts, and of two members the one that has applied more.
+    Only the latest incarnation is eligible. Members are ordered by preferred role, then by highest
+    applied index.
     """
     members = [
         each
@@ -97,7 +96,7 @@ def rank_candidates(found: Iterable[Candidate], cluster_id: str, prefer: Prefer)
 
 @dataclass(frozen=True)
 class MemberSnapshotSource:
-    """The members of a cluster as a client of their admin ports."""
+    """Downloads snapshots through the admin API of a cluster's members."""
 
     members: tuple[str, ...]
     tls_dir: Path
@@ -106,7 +105,10 @@ class MemberSnapshotSource:
     idle_timeout_s: float = IDLE_TIMEOUT_S
 
     async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
-        """Fetch a fresh snapshot into `folder`. Raises `NoMemberAvailable`, `MemberRefused`, OSError."""
+        """Download a fresh snapshot into `folder`.
+
+        Raises `NoMemberAvailable`, `MemberRefused` or OSError.
+        """
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=SURVEY_TIMEOUT_S)
         connector = aiohttp.TCPConnector(ssl=client_context(self.tls_dir))
         failures: list[str] = []
@@ -138,7 +140,7 @@ class MemberSnapshotSource:
                         return Candidate(address, body)
                     failures.append(f"{address}: {body['error']['message']}")
             except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-                failures.append(f"{address}: {error or 'no answer in time'}")
+                failures.append(f"{address}: {str(error) or 'request timed out'}")
             return None
 
         async with asyncio.TaskGroup() as group:
@@ -147,7 +149,7 @@ class MemberSnapshotSource:
 
 
 class _Download:
-    """One snapshot of one member, over as many connections as it takes."""
+    """A resumable download of one snapshot from one member."""
 
     def __init__(
         self,
@@ -162,7 +164,7 @@ class _Download:
         self._etag, self._size, self._restarts = "", 0, 0
 
     async def run(self) -> FetchedSnapshot:
-        """Raises `NoMemberAvailable` when the member gives up, or we do; `MemberRefused`."""
+        """Download with retries. Raises `NoMemberAvailable` or `MemberRefused`."""
         self._target.unlink(missing_ok=True)
         attempts, reason = 0, ""
         while attempts < ATTEMPTS_MAX:
@@ -182,7 +184,7 @@ class _Download:
         raise NoMemberAvailable(reason)
 
     async def _attempt(self) -> FetchedSnapshot | None:
-        """Ask for what is missing; None when the snapshot is gone and the next one begins at 0."""
+        """Request the remaining bytes. Return None if the download must restart from offset 0."""
         offset = self._downloaded_bytes()
         url = f"https://{self._candidate.address}/snapshot"
         headers = {"range": f"bytes={offset}-", "if-match": self._etag} if offset else {}
@@ -198,11 +200,11 @@ class _Download:
                 async with self._session.get(url, params=parameters, headers=headers) as response:
                     alive.cancel()
                     return await self._receive(response, offset, deadline)
-        except ExceptionGroup as failed:  # there is one
+        except ExceptionGroup as failed:  # the group contains exactly one exception
             raise failed.exceptions[0] from None
 
     async def _wait_while_alive(self, deadline: asyncio.Timeout) -> None:
-        """Wait on for as long as the member answers: to copy a large state may take an hour."""
+        """Extend the deadline while the member responds. A large snapshot can take an hour."""
         while True:
             await asyncio.sleep(self._idle_timeout_s / 6)
             with suppress(aiohttp.ClientError, TimeoutError, OSError):
@@ -242,16 +244,17 @@ class _Download:
         )
 
     def _check_incarnation(self, headers: Mapping[str, str]) -> None:
-        """Raise `NoMemberAvailable` when the member was restarted in another one since it was asked.
+        """Raise `NoMemberAvailable` if the member's incarnation has changed since the survey.
 
-        A backup that names the wrong one leads to no later moment. Earlier versions do not say it.
+        A backup with the wrong incarnation could not be used for point-in-time restore. Earlier
+        versions do not send these headers.
         """
         report = self._candidate.report
         expected = (str(report["incarnation"]), report["incarnation_salt"])
         reported = (headers.get("x-fauna-incarnation"), headers.get("x-fauna-incarnation-salt"))
         if reported not in {expected, (None, None)}:
             raise NoMemberAvailable(
-                f"{self._candidate.address} is in incarnation {reported[0]} now: ask again"
+                f"{self._candidate.address} is in incarnation {reported[0]} now; retry the backup"
             )
 
     async def _write(
@@ -265,19 +268,20 @@ class _Download:
                 self._progress.advance(len(chunk))
 
     def _restart(self) -> None:
-        """The snapshot that we read was replaced by another."""
+        """Discard the partial download after the member has replaced the snapshot."""
         self._target.unlink()
         self._restarts += 1
         if self._restarts > RESTARTS_MAX:
-            raise NoMemberAvailable("its snapshots are replaced faster than they are read")
+            raise NoMemberAvailable(
+                "the member's snapshots are replaced faster than they can be downloaded"
+            )
 
     def _downloaded_bytes(self) -> int:
-        """Return how many bytes are here."""
         return self._target.stat().st_size if self._target.exists() else 0
 
 
 class _RetryLater(Exception):
-    """The member cannot do it now."""
+    """The member is temporarily unable to provide a snapshot."""
 
 
 async def _raise_for_error(response: aiohttp.ClientResponse) -> None:
@@ -285,7 +289,7 @@ async def _raise_for_error(response: aiohttp.ClientResponse) -> None:
         error = json.loads(await response.text())["error"]
         code, message = str(error["code"]), str(error["message"])
     except (ValueError, KeyError, TypeError):
-        code, message = str(response.status), "no reason was given"
+        code, message = str(response.status), "the response contains no error message"
     if response.status == _UNAVAILABLE:
         raise _RetryLater(message)
     raise MemberRefused(code, message)

@@ -1,13 +1,12 @@
-"""Is a backup in its store what it should be? Read back, not believed.
+"""Reading, verification and deletion of the backups in an object store.
 
-    find_manifest   the commit point: without it there is no backup
-    read_back       every part again: size and SHA-256
-    base_pairs      every part again, unpacked; what restore reads
-    missing_part    the listing alone: is everything there, and as large as it should be?
-    discard         the manifest first: a backup that is half removed is none
+There are three levels of checking. `missing_part` compares only the listed object sizes.
+`read_back` downloads every part and checks its size and SHA-256. `base_pairs` also decompresses and
+validates the contents, for a restore. A checksum error names the first damaged object and both
+digests.
 
-House rules: the first damage is named with its object, the part, and both digests.
-Trap: a folder without a manifest is a backup that did not finish; its parts mean nothing.
+Note: the manifest is the commit point. A folder without one is an unfinished backup, and its parts
+are meaningless. `discard` therefore deletes the manifest first.
 """
 
 from collections.abc import Iterator
@@ -28,10 +27,10 @@ from faunadb.errors import Corrupt
 
 
 def find_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> Manifest | None:
-    """Return a complete backup's manifest, None without one. Raises `Corrupt`, `StoreFailed`.
+    """Return the manifest of a complete backup, or None. Raises `Corrupt` or `StoreFailed`.
 
-    "There is none" makes others remove what belongs to it, so a listing must say it as well: a
-    proxy without a backend answers 404, too.
+    Callers delete data when the result is None, so a 404 must be confirmed by a listing. A proxy
+    without a backend also returns 404.
     """
     folder = backup_folder(cluster_id, backup_id)
     location = f"{folder}/{MANIFEST}"
@@ -39,19 +38,21 @@ def find_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> Mani
         block = objects.get(location, MANIFEST_BYTES_MAX)
     except ObjectMissing as error:
         if any(stored.key == location for stored in objects.list(folder)):
-            raise StoreFailed(f"{location} is listed and was not found") from error
+            raise StoreFailed(
+                f"{location} is listed, but reading it returned 'not found'"
+            ) from error
         return None
     manifest = decode_manifest(block, location)
     if (manifest.cluster_id, manifest.backup_id) != (cluster_id, backup_id):
         raise Corrupt(
             "manifest",
-            f"{location} is of backup {manifest.backup_id} of cluster {manifest.cluster_id}",
+            f"{location} belongs to backup {manifest.backup_id} of cluster {manifest.cluster_id}",
         )
     return manifest
 
 
 def read_back(objects: ObjectStore, manifest: Manifest, progress: Progress) -> None:
-    """Compare every part with the manifest. Raises `Corrupt` for the first that differs."""
+    """Download every part and check it against the manifest. Raises `Corrupt` on a mismatch."""
     progress.stage("verify", manifest.stored_bytes(), parts=len(manifest.parts))
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
@@ -62,7 +63,7 @@ def read_back(objects: ObjectStore, manifest: Manifest, progress: Progress) -> N
 def base_pairs(
     objects: ObjectStore, manifest: Manifest, progress: Progress
 ) -> Iterator[list[Pair]]:
-    """Yield all pairs, sorted, in slices. Raises `Corrupt`, `StoreFailed`."""
+    """Yield the backup's key-value pairs in sorted batches. Raises `Corrupt` or `StoreFailed`."""
     progress.stage("restore", manifest.stored_bytes(), parts=len(manifest.parts))
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     for part in manifest.parts:
@@ -71,7 +72,7 @@ def base_pairs(
 
 
 def missing_part(objects: ObjectStore, manifest: Manifest) -> Part | None:
-    """Return the first part that is not listed with its size. Reads none."""
+    """Return the first part that is missing or has the wrong size, using only a listing."""
     folder = backup_folder(manifest.cluster_id, manifest.backup_id)
     listed = dict(objects.list(folder))
     for part in manifest.parts:
@@ -81,7 +82,7 @@ def missing_part(objects: ObjectStore, manifest: Manifest) -> Part | None:
 
 
 def discard(objects: ObjectStore, cluster_id: str, backup_id: str) -> int:
-    """Remove a backup, complete or not; return how many objects there were. May be repeated."""
+    """Delete a complete or partial backup and return its number of objects. Idempotent."""
     folder = backup_folder(cluster_id, backup_id)
     listed = [stored.key for stored in objects.list(folder)]
     for key in (f"{folder}/{MANIFEST}", *listed):
@@ -90,9 +91,9 @@ def discard(objects: ObjectStore, cluster_id: str, backup_id: str) -> int:
 
 
 def discard_unfinished(objects: ObjectStore, cluster_id: str, backup_id: str) -> int:
-    """Remove what an interrupted run left behind; return how many objects there were.
+    """Delete the objects of an interrupted run and return their number.
 
-    Raises `StoreFailed` when another run has completed the backup meanwhile.
+    Raises `StoreFailed` if another run has completed the backup in the meantime.
     """
     folder = backup_folder(cluster_id, backup_id)
     listed = [stored.key for stored in objects.list(folder)]

@@ -1,11 +1,13 @@
-"""Which life of the machine this is: while it lasts, the page cache keeps what a process wrote.
+"""Identification of the current boot, used to decide whether the page cache has survived.
 
-Two answers must agree before a state that was never synced is believed (SAFETY 16): the
-kernel's boot id, and the pod's UID or a nonce in memory that only this boot knows. The volume
-of a pod may have been on another node meanwhile and have come back.
+The LMDB state is not synced on every commit, so after a process crash it is intact only if the page
+cache is. Unsynced state is trusted only if two values are unchanged (safety rule 16,
+docs/internals/safety.md): the kernel's boot ID, and either the pod UID or, outside a pod, a nonce
+kept in shared memory. The pod UID is needed because the volume may have been attached to another
+node and back in the meantime.
 
-Trap: where no shared memory is writable every start is a new life; that costs a rebuild, never
-data.
+Note: outside a pod and without writable shared memory, every start counts as a new boot. That costs
+a state rebuild but loses no data.
 """
 
 import os
@@ -16,12 +18,12 @@ from pathlib import Path
 import msgspec
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 - a tmpfs is what is wanted: it ends with the boot
+SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 - a tmpfs is cleared on reboot, as required
 NONCE_BYTES = 16
 
 
 class Boot(msgspec.Struct, frozen=True, array_like=True):
-    """One life of the machine (and pod), as far as the page cache goes."""
+    """The identity of one boot. `pod` is the pod UID or the shared-memory nonce."""
 
     boot_id: str
     pod: str
@@ -30,7 +32,7 @@ class Boot(msgspec.Struct, frozen=True, array_like=True):
 def current_boot(
     pod_uid: str | None, *, boot_id: Path = BOOT_ID, shared_memory: Path = SHARED_MEMORY
 ) -> Boot:
-    """Return the present life; `pod_uid` comes from the downward API, None outside a pod."""
+    """Return the current boot. `pod_uid` comes from the downward API and is None outside a pod."""
     try:
         boot = boot_id.read_text().strip()
     except OSError:
@@ -39,7 +41,7 @@ def current_boot(
 
 
 def _boot_nonce(shared_memory: Path) -> str:
-    """Return the nonce of this boot, drawn by whoever comes first."""
+    """Return the nonce of this boot, creating it if this is the first process to need it."""
     path = shared_memory / f"faunadb-boot-{os.geteuid()}"
     try:
         return _read_nonce(path) or _create_nonce(path)
@@ -55,7 +57,7 @@ def _read_nonce(path: Path) -> str:
     try:
         info = os.fstat(fd)
         if not stat.S_ISREG(info.st_mode) or info.st_uid != os.geteuid():
-            raise PermissionError(f"{path} is not ours")
+            raise PermissionError(f"{path} is not a regular file owned by this user")
         text = os.read(fd, 2 * NONCE_BYTES + 1).decode("ascii", "replace")
     finally:
         os.close(fd)

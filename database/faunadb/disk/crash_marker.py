@@ -1,12 +1,13 @@
-"""Did the process before this one die of what it read?
+"""The CRASHED file, which records that a process was killed by a fatal signal.
 
-LMDB maps its file: a broken page is not an error there but a signal (SIGBUS behind a torn end,
-SIGABRT from an assertion, SIGSEGV), which kills the process, and would kill it again after every
-start. The standard library's fault handler writes into the file CRASHED when that happens; a
-start that finds something in it does not believe the state, whatever its marks say, and builds it
-anew. Nothing of the log's durability hangs on this.
+LMDB memory-maps its file, so a corrupt page raises a signal rather than an exception: SIGBUS beyond
+a truncated end, SIGABRT from an assertion, or SIGSEGV. Without a record, the member would crash
+again after every restart. `faulthandler` writes a traceback to CRASHED on these signals. If
+recovery finds the file non-empty, it rebuilds the state regardless of the state's marker files. The
+durability of the log does not depend on this file.
 
-Trap: kill -9 and a loss of power leave CRASHED empty, and they must: nothing is rebuilt for them.
+Note: SIGKILL and power loss leave CRASHED empty. This is intended, because they are no evidence of
+corruption.
 """
 
 import faulthandler
@@ -19,15 +20,15 @@ CRASHED = "CRASHED"
 
 
 def enable_crash_marker(root: Path) -> None:
-    """Let this process say in the data directory that it dies of a signal like SIGBUS.
+    """Record fatal signals such as SIGBUS in the data directory `root`.
 
-    For the rest of its life; the file is opened for that and never closed.
+    The file stays open for the rest of the process's lifetime.
     """
     faulthandler.enable((root / CRASHED).open("ab"))
 
 
 def has_crashed(files: Files) -> bool:
-    """Say whether a process before this one died of such a signal."""
+    """Return whether an earlier process was killed by a fatal signal."""
     if CRASHED not in files.list(""):
         return False
     file = files.open(CRASHED)
@@ -38,5 +39,5 @@ def has_crashed(files: Files) -> bool:
 
 
 def clear_crash_marker(files: Files) -> None:
-    """Begin anew, once the state that it read is not believed any more."""
+    """Empty the marker. Call this only after the suspect state has been invalidated."""
     write_synced(files, CRASHED, b"")

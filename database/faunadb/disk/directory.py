@@ -1,14 +1,16 @@
-"""The one way to open and to close a data directory; the command line calls it.
+"""The data directory of a member, and the entry points that open and close it.
 
-    IDENTITY              what the directory is                     identity.py
-    LOCK                  one process at a time                     files.py
-    CRASHED               a process died of a signal                crashes.py
-    wal/                  the log                                   wal.py, scan.py
-    state-{n}/            the state, VALID, CLEAN                   states.py, engine.py
+    IDENTITY              cluster, member and incarnation           identity.py
+    LOCK                  excludes other processes                  files.py
+    CRASHED               records a fatal signal                    crash_marker.py
+    wal/                  write-ahead log                           wal/
+    state-{n}/            LMDB state and its marker files           state_dirs.py
     snap-{index}-{term}/  snapshots                                 snapshots.py
 
-Trap: an empty directory is nobody. It waits until it is told what it is; a directory with data
-and without IDENTITY is never taken for an empty one.
+"Safety rule" refers to docs/internals/safety.md.
+
+Note: an empty directory has no identity until the member is bootstrapped or added to a cluster. A
+directory that has data but no IDENTITY file is corrupt and is never treated as empty.
 """
 
 from collections.abc import Callable
@@ -30,14 +32,14 @@ from faunadb.raft.entries import EntryId, MemberId
 
 
 class BuiltState(NamedTuple):
-    """A state that nobody uses yet."""
+    """A state that has been built from a snapshot but is not in use yet."""
 
     number: int
     engine: Engine
 
 
 class ExpectedIdentity(msgspec.Struct, frozen=True):
-    """What the caller was told that the directory is."""
+    """The identity that the member's configuration expects the directory to have."""
 
     cluster_id: bytes
     member_id: MemberId
@@ -45,9 +47,9 @@ class ExpectedIdentity(msgspec.Struct, frozen=True):
 
 
 class DataDirectory:
-    """An open data directory.
+    """An open data directory: the WAL, the state and the snapshots.
 
-    `recovered` was made durable again; `notes` are sentences for the process's log.
+    Everything in `recovered` is durable. `notes` holds messages from recovery for the process log.
     """
 
     def __init__(self, identity: Identity, result: RecoveryResult) -> None:
@@ -62,29 +64,29 @@ class DataDirectory:
         self._replaced: list[Engine] = []
 
     def build_state(self, id_: EntryId) -> BuiltState:
-        """Build a state from the snapshot of `id_`, after the log recorded its installation.
+        """Build a new state by copying the snapshot at `id_`.
 
-        It takes as long as the copy, and any thread may do it; from the end on the next start
-        finds the new state. Raises `Corrupt`, OSError.
+        The WAL must already record the snapshot's installation. This may run on any thread. Once it
+        returns, a restart uses the new state. Raises `Corrupt` or OSError.
         """
         snapshot = next((retained for retained in self.snapshots.all() if retained.id == id_), None)
         if snapshot is None:
-            raise Corrupt("snapshot", f"the snapshot at {id_.index} is not there any more")
+            raise Corrupt("snapshot", f"the snapshot at {id_.index} no longer exists")
         number, path = self._states.prepare()
         self.snapshots.copy(snapshot, f"{path}/{DATA_NAME}")
         self._states.mark_valid(number)
         return BuiltState(number, self._states.open(number))
 
     def swap_state(self, built: BuiltState) -> Engine:
-        """Go on with a state that was built: nothing new may read from the old one."""
+        """Switch to `built` and return its engine. No new reader may use the old state."""
         self._replaced.append(self.engine)
         self._state_number, self.engine = built
         return self.engine
 
     def remove_old(self) -> None:
-        """Close and remove what was replaced, states and snapshots; nobody may read from them.
+        """Close and delete replaced states and surplus snapshots.
 
-        Any thread may do it.
+        They must have no readers left. This may run on any thread.
         """
         while self._replaced:
             self._replaced.pop().close()
@@ -92,19 +94,19 @@ class DataDirectory:
         self.snapshots.prune()
 
     def invalidate_state(self) -> None:
-        """A sync of the state failed: it is not believed at the next start. Crash after it."""
+        """Force a rebuild at the next start after a failed sync. The caller must then exit."""
         self._states.invalidate(self._state_number)
 
     def close(self) -> None:
-        """Let go without saying that all is well, as a crash would."""
+        """Close without writing the CLEAN marker, which leaves the directory as a crash would."""
         self.engine.close()
         self.wal.close()
 
     def close_cleanly(self) -> None:
-        """Sync everything and say so, so that the next start believes the state (SAFETY 16).
+        """Sync the state, close, and write the CLEAN marker (safety rule 16).
 
-        The writer thread of the log has ended and nothing is written after it. OSError: the mark
-        is not written, and the next start takes the longer way.
+        The WAL writer thread must have stopped. If this raises OSError, the marker is not written
+        and the next start recovers as after a crash.
         """
         position: WalPosition = self.wal.position()
         self.engine.force_sync()
@@ -125,11 +127,12 @@ def open_data_directory(
     begin: BeginIncarnation | None = None,
     limits: WalLimits = WalLimits(),  # noqa: B008 - frozen
 ) -> DataDirectory | None:
-    """Open a directory, or return None when it is empty.
+    """Open and recover a data directory, or return None if it is empty.
 
-    `random_bytes` gives random bytes for salts, `pause` waits a moment between pieces of a long sync,
-    `begin` says how the log goes on in an incarnation that `recover_single` named.
-    Raises `Corrupt` (exit code 78) when it is another member's or cannot be believed.
+    `random_bytes` generates salts. `pause` sleeps briefly between the steps of a long sync. `begin`
+    creates the first entries of an incarnation that `recover_single` has started.
+
+    Raises `Corrupt` (exit code 78) if the directory is damaged or belongs to another member.
     """
     identity = read_identity(files)
     if identity is None:
@@ -160,11 +163,13 @@ def recover_single(
     random_bytes: Callable[[int], bytes],
     created_us: int,
 ) -> None:
-    """Name this member's directory the beginning of `target`, if it is of incarnation `source`.
+    """Move a surviving member's directory from incarnation `source` to that of `target`.
 
-    It is opened as what it is first: nothing is named that could not go on. IDENTITY is the
-    commit point; one that says `target` already stays, with its salt. Raises `Corrupt` for any
-    other directory, an empty one and one whose log is empty too.
+    The directory is first opened under its old identity, to prove that it is usable. Rewriting
+    IDENTITY is the commit point. A directory that already has the target incarnation is left
+    unchanged, including its salt.
+
+    Raises `Corrupt` if the directory has any other identity, is empty or has an empty log.
     """
     identity = read_identity(files)
     if identity is None:
@@ -173,11 +178,11 @@ def recover_single(
     if identity.incarnation == target.incarnation:
         return
     directory = open_as(msgspec.structs.replace(target, incarnation=source))
-    assert directory is not None, "it has an IDENTITY"
+    assert directory is not None, "the directory has an IDENTITY file"
     recovered = directory.recovered
     directory.close()
     if not recovered.entries and recovered.snapshot is None:
-        raise Corrupt("log", "the log is empty: this member never had anything to recover")
+        raise Corrupt("log", "the log is empty: this member has no data to recover")
     salt = random_bytes(ID_BYTES)
     new_identity = msgspec.structs.replace(
         identity, incarnation=target.incarnation, incarnation_salt=salt
@@ -187,12 +192,12 @@ def recover_single(
 
 def _check_empty(files: Files) -> None:
     if RESTORING in files.list(""):
-        raise Corrupt("identity", "a restore was begun here and did not finish")
+        raise Corrupt("identity", "a restore into this directory did not finish; run it again")
     data = [
         name for name in files.list("") if name == DIRECTORY or name.startswith(("state-", "snap-"))
     ]
     if data:
-        raise Corrupt("identity", f"there is no IDENTITY, but there is {data[0]}")
+        raise Corrupt("identity", f"the directory contains {data[0]} but no IDENTITY file")
 
 
 def _check_expected(identity: Identity, expected: ExpectedIdentity) -> None:
@@ -201,4 +206,4 @@ def _check_expected(identity: Identity, expected: ExpectedIdentity) -> None:
     if identity.member_id != expected.member_id:
         raise Corrupt("identity", f"the directory belongs to member {identity.member_id}")
     if identity.incarnation != expected.incarnation:
-        raise Corrupt("identity", f"the directory is of incarnation {identity.incarnation}")
+        raise Corrupt("identity", f"the directory belongs to incarnation {identity.incarnation}")

@@ -1,10 +1,10 @@
-"""The real file system under one data directory, behind the port `Files`.
+"""The implementation of `faunadb.ports.Files` on the real file system.
 
-One process at a time: `DirectoryFiles` holds an exclusive lock on `LOCK` for its life, because
-two writers would each believe their own log.
+`DirectoryFiles` holds an exclusive lock on the LOCK file while it is open, because two processes
+writing to one log would corrupt it.
 
-Trap: a lock of `flock` ends with the process, also by kill -9; the file LOCK stays and says
-nothing by itself.
+Note: the `flock` lock is released when the process exits, even on SIGKILL. The LOCK file remains,
+so its presence does not mean that the directory is in use.
 """
 
 import contextlib
@@ -21,9 +21,10 @@ from faunadb.disk.ports import PACE_BYTES
 from faunadb.errors import Unavailable
 
 ZEROS = bytes(1024 * 1024)
-FREED_AT_ONCE_BYTES_MAX = 64 * 1024 * 1024  # a GiB at once held the log's syncs for 0.3 s
+# Larger files are truncated in steps: freeing 1 GiB at once stalled WAL fsyncs for 0.3 s.
+FREED_AT_ONCE_BYTES_MAX = 64 * 1024 * 1024
 _WRITE_OUT = 1 | 2 | 4  # SYNC_FILE_RANGE: WAIT_BEFORE, WRITE, WAIT_AFTER
-_BEGIN_WRITE_OUT = 2  # WRITE alone: an error is kept for who waits
+_BEGIN_WRITE_OUT = 2  # WRITE only: a later waiting call reports any error
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -35,7 +36,7 @@ class DirectoryInUse(Unavailable):
 
 
 class DirectoryFile:
-    """An open file; see `node.ports.File`."""
+    """An open file. Implements `faunadb.ports.File`."""
 
     def __init__(self, fd: int) -> None:
         self.fd = fd
@@ -57,7 +58,7 @@ class DirectoryFile:
         while view:
             written = os.pwrite(self.fd, view, offset)
             if written == 0:
-                raise OSError(errno.EIO, "wrote nothing")
+                raise OSError(errno.EIO, "pwrite wrote 0 bytes")
             offset += written
             view = view[written:]
 
@@ -68,9 +69,9 @@ class DirectoryFile:
         self._sync_range(length, offset, _BEGIN_WRITE_OUT)
 
     def write_out(self, length: int, offset: int) -> None:
-        """Wait until a range was handed to the device: paces a later fdatasync, promises nothing.
+        """Wait until a range has been written to the device, to shorten a later fdatasync.
 
-        Does nothing where the system cannot.
+        This does not guarantee durability. It does nothing where `sync_file_range` is unavailable.
         """
         self._sync_range(length, offset, _WRITE_OUT)
 
@@ -106,9 +107,10 @@ class DirectoryFile:
 
 
 class DirectoryFiles:
-    """See `node.ports.Files`. Creates the directory; raises `DirectoryInUse` when it is taken.
+    """The files of one data directory. Implements `faunadb.ports.Files`.
 
-    `read_only` creates nothing, and takes the lock only where a member left the file.
+    Creates the directory if necessary, and raises `DirectoryInUse` if another process has locked
+    it. With `read_only`, nothing is created, and the lock is taken only if LOCK already exists.
     """
 
     def __init__(self, root: Path, *, read_only: bool = False) -> None:
@@ -136,7 +138,7 @@ class DirectoryFiles:
         (self.root / old).rename(self.root / new)
 
     def remove(self, path: str) -> None:
-        """Remove a file or a directory; large files in a directory are freed piece by piece."""
+        """Remove a file or a directory. Large files in a directory are freed in steps."""
         target = self.root / path
         if not target.is_dir() or target.is_symlink():
             target.unlink()
@@ -147,7 +149,8 @@ class DirectoryFiles:
             ]
             shutil.rmtree(target)
             if large:
-                self.fsync_directory(path.rpartition("/")[0])  # no crash brings back half a file
+                # Make the removal durable first, or a crash could restore a truncated file.
+                self.fsync_directory(path.rpartition("/")[0])
             for file in large:
                 _shrink(file)
 
@@ -172,7 +175,7 @@ class DirectoryFiles:
         return stat.f_bavail * stat.f_frsize
 
     def close(self) -> None:
-        """Give the directory back."""
+        """Release the directory lock."""
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
@@ -186,15 +189,16 @@ def _open_large_files(directory: Path) -> Iterator[DirectoryFile]:
 
 
 def _shrink(file: DirectoryFile) -> None:
-    """Free a removed file from its end, unless somebody may still read it.
+    """Truncate an unlinked file in steps, unless it is still open or mapped elsewhere.
 
-    The kernel grants a write lease only to the one who has a file open or mapped (fcntl(2)).
-    Whatever fails here, the last `close` frees the rest.
+    The kernel grants a write lease only if there is no other user of the file (fcntl(2)). Errors
+    are ignored, because the last `close` frees the remaining space anyway.
     """
     if os.fstat(file.fd).st_nlink or not hasattr(fcntl, "F_SETLEASE"):
         return
     with contextlib.suppress(OSError):
-        fcntl.fcntl(file.fd, fcntl.F_SETSIG, signal.SIGURG)  # a broken lease says SIGIO: fatal
+        # A lease break sends SIGIO by default, which would kill the process.
+        fcntl.fcntl(file.fd, fcntl.F_SETSIG, signal.SIGURG)
         fcntl.fcntl(file.fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)
         for size in reversed(range(0, file.size(), PACE_BYTES)):
             file.truncate(size)

@@ -1,9 +1,10 @@
-"""The thread that syncs the state now and then: to hear of I/O errors, and to bound dirty pages.
+"""A background thread that syncs the LMDB state periodically.
 
-Durability does not need it; the log has everything (SAFETY 18).
+The syncs surface I/O errors and limit the number of dirty pages. Durability does not depend on
+them, because the WAL holds every write (safety rule 18, docs/internals/safety.md).
 
-Trap: after an error the state's marks go first, then the process ends: the kernel has forgotten
-which pages never reached the disk, so the page cache is not to be believed either.
+Note: after a failed sync, the state's marker files are removed before the process exits. The kernel
+no longer tracks which pages failed to reach the disk, so the page cache cannot be trusted either.
 """
 
 import threading
@@ -18,10 +19,10 @@ STOP_TIMEOUT_S = 60.0
 
 
 class Flusher:
-    """Syncs `engine()` every `interval_s` when something was written, or after 64 MiB.
+    """Syncs `engine()` after `interval_s` if it has changed, or sooner after `dirty_bytes_max`.
 
-    `invalidate` takes the state's marks back, `on_fatal` must end the process; both are called on
-    this thread.
+    If a sync fails, the flusher thread calls `invalidate` to remove the state's marker files, and
+    then `on_fatal`, which must end the process.
     """
 
     def __init__(
@@ -44,15 +45,15 @@ class Flusher:
 
     @property
     def syncs(self) -> int:
-        """How often the state was synced."""
+        """The number of completed syncs."""
         return self._syncs
 
     def paused(self) -> threading.Lock:
-        """Return the lock that keeps the engine from being synced while it is swapped."""
+        """Return a lock that suspends syncing. Hold it while replacing the engine."""
         return self._pause
 
     def stop(self) -> None:
-        """End the thread; a sync that runs is waited for."""
+        """Stop the thread, waiting for a sync in progress."""
         self._stop.set()
         self._thread.join(STOP_TIMEOUT_S)
 
@@ -78,7 +79,7 @@ class Flusher:
     def _sync(self, engine: Engine) -> bool:
         try:
             engine.force_sync()
-        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+        except BaseException as error:  # noqa: BLE001 - every failure must reach on_fatal
             self._invalidate()
             self._on_fatal(error)
             return False

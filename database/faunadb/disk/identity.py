@@ -1,9 +1,10 @@
-"""The file IDENTITY: what a data directory is, for its life (SAFETY 22, 25).
+"""The IDENTITY file, which binds a data directory to a cluster, a member and an incarnation.
 
-Its atomic rename is the only commit point of bootstrap, restore and recovery: before it the
-directory is empty, after it the member exists. The nonce is drawn with it and never again.
+The atomic rename of this file is the only commit point of bootstrap, restore and disaster recovery.
+The member's nonce is generated when the file is created and never changes. See safety rules 22 and
+25 in docs/internals/safety.md.
 
-Trap: a directory with data and without IDENTITY is not empty, it is `Corrupt`.
+Note: a directory that has data but no IDENTITY file is corrupt, not empty.
 """
 
 from collections.abc import Callable
@@ -21,7 +22,8 @@ from faunadb.ports import Files, Identity
 from faunadb.raft.entries import MemberId
 
 NAME = "IDENTITY"
-RESTORING = "RESTORING"  # beside no IDENTITY: a restore has begun (backup/restore.py)
+# Without IDENTITY, this file marks an unfinished restore (see backup/restore.py).
+RESTORING = "RESTORING"
 MAGIC = b"FaunaIDN"
 ID_BYTES = 16
 
@@ -32,7 +34,7 @@ class _IdentityFile(msgspec.Struct, frozen=True):
 
 
 def read_identity(files: Files) -> Identity | None:
-    """Return what the directory is, None when it is empty. Raises `Corrupt`."""
+    """Return the directory's identity, or None if it has no IDENTITY file. Raises `Corrupt`."""
     try:
         identity = decode_marker(MAGIC, _IdentityFile, read_small_file(files, NAME)).identity
     except FileNotFoundError:
@@ -41,7 +43,7 @@ def read_identity(files: Files) -> Identity | None:
         raise Corrupt("identity", f"{NAME}: {error}") from error
     for part in (identity.cluster_id, identity.nonce, identity.incarnation_salt):
         if len(part) != ID_BYTES:
-            raise Corrupt("identity", f"{NAME} holds an id of {len(part)} bytes")
+            raise Corrupt("identity", f"{NAME} contains an ID of {len(part)} bytes, not {ID_BYTES}")
     return identity
 
 
@@ -55,8 +57,8 @@ def create_identity(
     created_us: int,
     random_bytes: Callable[[int], bytes],
 ) -> Identity:
-    """Make an empty directory a member, with a nonce of its own; durable on return."""
-    assert read_identity(files) is None, "a directory is one member for its life"
+    """Give an empty directory an identity with a new nonce. It is durable on return."""
+    assert read_identity(files) is None, "the directory already has an identity"
     identity = Identity(
         cluster_id=cluster_id,
         member_id=member_id,
@@ -69,7 +71,7 @@ def create_identity(
 
 
 def write_identity(files: Files, identity: Identity, created_us: int) -> None:
-    """Put IDENTITY in place at once; also how a later incarnation of the same member begins."""
+    """Write IDENTITY atomically. Also used to move a member to a later incarnation."""
     for part in (identity.cluster_id, identity.nonce, identity.incarnation_salt):
         assert len(part) == ID_BYTES
     replace_atomically(files, "", NAME, encode_marker(MAGIC, _IdentityFile(identity, created_us)))

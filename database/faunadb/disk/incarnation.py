@@ -1,15 +1,15 @@
-"""How a lone survivor's log goes on in a later incarnation (SAFETY 25).
+"""Continuation of a surviving member's log in a new incarnation, after quorum loss.
 
-IDENTITY names the new incarnation first, that is the commit point (directory.py). A log whose
-newest segment is of an earlier one has not heard of it yet: its next segment begins with a frame
-that holds, besides what every first frame repeats, the entries with which the incarnation
-begins. A segment gets its name when it is synced, so they are all there or not at all, and a
-kill at any step is finished by the next start.
+`directory.recover_single` first writes the new incarnation to IDENTITY, which is the commit point
+(safety rule 25, docs/internals/safety.md). Recovery then finds that the newest WAL segment has an
+earlier incarnation, and adds the first entries of the new one to the first frame of the next
+segment. A segment is renamed into place only after it is synced, so these entries appear
+atomically. If the process is killed at any step, the next start completes the change.
 
-Everything in the log is kept, the tail that is not known to be committed too: see
+The whole log is kept, including entries that were not known to be committed. See
 `raft.core.recovered_cluster`.
 
-Trap: entries that only the lost members had are gone, and nobody here can name them.
+Note: entries that only the lost members had are gone, and the survivor cannot identify them.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,20 +31,20 @@ from faunadb.raft.entries import (
 )
 
 BeginIncarnation = Callable[[HardState, Index, MemberId], tuple[HardState, tuple[Entry, ...]]]
-"""From the hard state, the last index and the highest member id of a log: how it goes on."""
+"""Maps (hard state, last index, highest member ID) to the new hard state and the first entries."""
 
 
 def needs_new_incarnation(scan: LogScan, identity: Identity) -> bool:
-    """Say whether the log ends in an incarnation before the directory's own."""
+    """Return whether the log ends in an earlier incarnation than the one in IDENTITY."""
     return scan.newest is not None and scan.incarnation < identity.incarnation
 
 
 def begin_incarnation(
     scan: LogScan, retained: Sequence[Snapshot], identity: Identity, begin: BeginIncarnation | None
 ) -> tuple[LogScan, str]:
-    """Return the log with the entries that begin our incarnation, and a sentence about it.
+    """Return the scan with the new incarnation's first entries appended, and a log message.
 
-    Raises `Corrupt` when nobody said how (`begin` is None).
+    Raises `Corrupt` if `begin` is None.
     """
     if begin is None:
         raise Corrupt("identity", f"the log ends in incarnation {scan.incarnation}")
@@ -74,7 +74,7 @@ def begin_incarnation(
 
 
 def _highest_member_id(entries: Sequence[Entry], retained: Sequence[Snapshot]) -> MemberId:
-    """Return the highest member id that was ever given out, as far as log and snapshots say."""
+    """Return the highest member ID ever assigned, according to the log and the snapshots."""
     configurations = [snapshot.manifest.configuration for snapshot in retained]
     configurations += [
         decode_configuration(entry.payload)

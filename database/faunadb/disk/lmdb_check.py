@@ -1,10 +1,11 @@
-"""Walk a copy of the state in a process of its own: `python -m faunadb.disk.lmdb_check PATH
-PARENT`.
+"""The subprocess that checks the integrity of an LMDB copy.
 
-Prints how many pairs verified. Exit code 1 with a sentence on standard error when one did not;
-a tree that kills the process says so by its exit code.
+Usage: `python -m faunadb.disk.lmdb_check PATH PARENT_PID`. On success it prints the number of
+verified keys. On corruption it prints a message to standard error and exits with 1. If a corrupt
+page crashes the process, the parent sees the signal in the exit status.
 
-Trap: it must not outlive the member that waits for it, nor compete with it for the processor.
+Note: the process must not outlive its parent or compete with it for CPU, so it sets a parent-death
+signal and runs at the lowest priority.
 """
 
 import ctypes
@@ -21,7 +22,7 @@ _NICENESS = 19
 
 
 def main(arguments: list[str]) -> int:
-    """Walk and print; return the exit code."""
+    """Run the check, print its result and return the exit code."""
     path, parent = Path(arguments[0]), int(arguments[1])
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     os.nice(_NICENESS)

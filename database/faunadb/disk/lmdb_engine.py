@@ -1,13 +1,18 @@
-"""LMDB behind the port `KeyValue`: the state of a member, atomic but not durable by itself.
+"""The LMDB implementation of `KeyValue`, which stores a member's state.
 
-Durability is the log's. LMDB runs without fsync and writes through `pwrite`, so that a crash of
-the process leaves whole transactions and an I/O error is heard by `force_sync`. Every stored
-value begins with the CRC32C of key and value; a mismatch is `Corrupt`, never an answer.
+Transactions are atomic but not durable: durability comes from the WAL. LMDB runs without fsync and
+writes with `pwrite` rather than through its mapping. A process crash therefore leaves only complete
+transactions, and `force_sync` reports I/O errors. Every stored value starts with a CRC32C of its
+key and value. A mismatch raises `Corrupt`, so damaged data is never returned.
 
-House rules: only this directory imports lmdb. Readers are opened for one piece of work: LMDB
-keeps a spare one, so opening costs a microsecond.
-Trap: one open reader stops the reuse of pages, and the file grows (SAFETY 19); `set_mapsize`
-would kill readers of other processes, therefore the map is 1 TiB from the first day.
+Invariants:
+- Only the `disk` package imports lmdb.
+- A reader is opened for one unit of work. LMDB caches read transactions, so opening one costs about
+  a microsecond.
+
+Note: an open reader prevents page reuse and makes the file grow (safety rule 19,
+docs/internals/safety.md). The map size is fixed at 1 TiB, because `set_mapsize` would crash readers
+in other processes.
 """
 
 import errno
@@ -32,12 +37,12 @@ from faunadb.store.keyspace.ports import Reader
 MAP_BYTES = 1 << 40
 READERS_MAX = 512
 CACHED_READERS = 16
-META_PAGES = 2  # each names one of the last two transactions
-GROWTH_BYTES_MIN = 64 << 20  # a small state may grow by this while it is copied
-CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are walked by a process of their own
-CHECK_POLL_S = 0.1  # how soon a walk hears that it shall end
-CHECK_SLICE_BYTES = 4 << 20  # maps up to 16 times as much
-SCRUB_BYTES_MAX = 1 << 20  # of values, in one slice
+META_PAGES = 2  # one for each of the last two transactions
+GROWTH_BYTES_MIN = 64 << 20  # growth that is always allowed during a copy
+CHECK_IN_PROCESS_BYTES_MAX = 16 << 20  # larger copies are checked in a subprocess
+CHECK_POLL_S = 0.1  # interval between cancellation checks
+CHECK_SLICE_BYTES = 4 << 20  # reading a slice may map up to 16 times as much
+SCRUB_BYTES_MAX = 1 << 20  # value bytes checked per `scrub` call
 CRC_BYTES = 4
 _pack_crc = struct.Struct("<I").pack
 
@@ -69,11 +74,11 @@ class LmdbEngine:
                 metasync=False,
                 writemap=False,
                 readahead=False,  # the state may be larger than memory
-                meminit=True,  # what was in memory never reaches the disk
+                meminit=True,  # do not leak uninitialized memory to disk
                 mode=0o600,
             )
         except _CORRUPTION_ERRORS as error:
-            raise Corrupt("state", f"{path} is not a state: {error}") from error
+            raise Corrupt("state", f"{path} is not a valid LMDB database: {error}") from error
         except lmdb.Error as error:
             raise _as_oserror(error) from error
         self._env.reader_check()
@@ -98,11 +103,11 @@ class LmdbEngine:
         return self._written
 
     def reader_check(self) -> int:
-        """Free the slots of readers whose process died; return how many."""
+        """Release the reader slots of dead processes and return their number."""
         return int(self._env.reader_check())
 
     def stats(self) -> dict[str, int]:
-        """Return sizes and counts for metrics: bytes, pairs, pages, readers."""
+        """Return size, key, page and reader counts for metrics."""
         stat, info = self._env.stat(), self._env.info()
         return {
             "data_bytes": self.data_bytes(),
@@ -114,10 +119,11 @@ class LmdbEngine:
         }
 
     def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        """Copy what is committed now: what LMDB does itself, but not through its mapping.
+        """Write a consistent copy of the committed data to `path`. See `Engine.copy_to`.
 
-        Reading all of the state there would drive out of a small memory what queries need, and the
-        event loop would wait for the disk (measured: an election every two seconds).
+        Unlike LMDB's own copy, this does not read through the mapping. With little memory, that
+        would evict the pages that queries need and block the event loop on disk reads. In
+        measurements, it caused a leader election every two seconds.
         """
         limit = max(self.data_bytes() * 5 // 4, self.data_bytes() + GROWTH_BYTES_MIN)
         source = DirectoryFile(os.open(self._root / self.path / DATA_NAME, _READ))
@@ -139,7 +145,7 @@ class LmdbEngine:
                     target.drop_cache(length, start)
                     check_cancelled()
                     if self.data_bytes() > limit:
-                        raise CopyAborted("the state grew by a quarter while it was copied")
+                        raise CopyAborted("the state grew by more than 25% during the copy")
             finally:
                 reader.abort()
         except lmdb.Error as error:
@@ -152,12 +158,12 @@ class LmdbEngine:
         self._env.close()
 
     def count_written(self, byte_count: int) -> None:
-        """Count what a transaction put."""
+        """Add a committed transaction's bytes to `written_bytes`."""
         self._written += byte_count
 
 
 class LmdbReader:
-    """One consistent state; a context manager, and the `Reader` that it gives."""
+    """A read transaction. It is a context manager and implements `Reader`."""
 
     __slots__ = ("_env", "_txn")
 
@@ -199,7 +205,7 @@ class LmdbReader:
 
 
 class LmdbWriter(LmdbReader):
-    """A write transaction; leaving the context with an exception undoes it."""
+    """A write transaction. It commits on exit, or aborts if an exception was raised."""
 
     __slots__ = ("_byte_count", "_engine")
 
@@ -275,21 +281,21 @@ class LmdbEngines:
 
 
 def _copy_range(source: DirectoryFile, target: DirectoryFile, start: int, length: int) -> None:
-    """Copy a range from file to file inside the kernel; the last pages may not be written yet."""
+    """Copy a byte range inside the kernel. The range may extend past the end of `source`."""
     os.lseek(target.fd, start, os.SEEK_SET)
     end = start + length
     while start < end:
         moved = os.sendfile(target.fd, source.fd, start, end - start)
         if not moved:
-            target.truncate(end)  # allocated by LMDB and never written: no tree leads there
+            target.truncate(end)  # pages that LMDB allocated but never wrote or referenced
             return
         start += moved
 
 
 def check_integrity(path: Path) -> int:
-    """Read every pair of the copy in a directory and return how many. Raises `Corrupt`.
+    """Verify every key of the LMDB copy at `path` and return their number. Raises `Corrupt`.
 
-    It is opened anew for each slice: what a mapping has touched stays in the process's memory.
+    The copy is reopened for each slice, because mapped pages stay resident until they are unmapped.
     """
     count, after = 0, b""
     while True:
@@ -308,29 +314,29 @@ def check_integrity(path: Path) -> int:
             break
         after = last
     if count != entries:
-        raise Corrupt("snapshot", f"{path.name} holds {count} pairs, not {entries}")
+        raise Corrupt("snapshot", f"{path.name} has {count} readable keys, expected {entries}")
     return count
 
 
 def _drop_page_cache(path: Path) -> None:
-    """Nobody reads a snapshot again soon; its pages would drive out those of the state."""
+    """Evict a snapshot from the page cache, where it would displace the live state."""
     file = DirectoryFile(os.open(path, _READ))
-    file.drop_cache(0, 0)  # all of it
+    file.drop_cache(0, 0)  # length 0 means the entire file
     file.close()
 
 
 def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
-    """Check pairs behind the key `after`; return how many, and the last key.
+    """Verify one slice of keys after `after`. Return their number and the last key.
 
-    Each key is looked for from the root as well: a leaf that is whole helps nobody who is led past
-    it. Keys that do not rise would lead in a circle.
+    Each key is also looked up from the root, because a corrupt branch page can hide an intact leaf.
+    Keys must ascend, or the scan could loop forever.
     """
     count, size, last = 0, 0, after
     for key, value in _iterate(txn, after, None, reverse=False):
         if key == after:
             continue
         if key < last or txn.get(key) is None:
-            raise Corrupt("snapshot", f"no way leads to the key {key.hex()}")
+            raise Corrupt("snapshot", f"key {key.hex()} is not reachable from the tree root")
         count, size, last = count + 1, size + len(value), key
         if size >= CHECK_SLICE_BYTES:
             break
@@ -338,9 +344,11 @@ def _check_slice(txn: Any, after: bytes) -> tuple[int, bytes]:
 
 
 def check_in_subprocess(path: Path, check_cancelled: Callable[[], None]) -> int:
-    """Walk a copy in a process of its own: a broken tree may kill it, and it holds no lock of ours.
+    """Run `check_integrity` in a subprocess and return the number of keys.
 
-    Raises `Corrupt`, and what `check_cancelled` raises, which is called again and again.
+    A corrupt page can crash the reader, and a subprocess holds none of this process's locks.
+    `check_cancelled` is called periodically and may raise to cancel. Raises `Corrupt` if the check
+    fails.
     """
     with subprocess.Popen(  # noqa: S603 - our own interpreter and module
         [sys.executable, "-P", "-m", "faunadb.disk.lmdb_check", str(path), str(os.getpid())],
@@ -356,7 +364,9 @@ def check_in_subprocess(path: Path, check_cancelled: Callable[[], None]) -> int:
             raise
     if process.returncode != 0:
         last = stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        raise Corrupt("snapshot", f"walking {path.name} ended with {process.returncode}: {last}")
+        raise Corrupt(
+            "snapshot", f"integrity check of {path.name} exited with {process.returncode}: {last}"
+        )
     return int(stdout)
 
 
@@ -371,10 +381,10 @@ def _wait_for_output(
 
 
 def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:
-    """Check up to `pairs_max` pairs from `start` on; return where to go on, None at the end.
+    """Verify up to `pairs_max` keys from `start`. Return the next key, or None at the end.
 
-    Raises `Corrupt` for a value that does not match its checksum, for a key that is not found from
-    the root, and for a broken tree (SAFETY 18).
+    Raises `Corrupt` for a checksum mismatch, a key that is not reachable from the root, or a
+    corrupt page (safety rule 18).
     """
     size = 0
     try:
@@ -382,10 +392,10 @@ def scrub(reader: Reader, start: bytes, pairs_max: int) -> bytes | None:
             if count == pairs_max or size > SCRUB_BYTES_MAX:
                 return key
             if reader.get(key) is None:
-                raise Corrupt("state", f"no way leads to the key {key.hex()}")
+                raise Corrupt("state", f"key {key.hex()} is not reachable from the tree root")
             size += len(value)
     except lmdb.Error as error:
-        raise Corrupt("state", f"a scrub met a broken page: {error}") from error
+        raise Corrupt("state", f"the scrub found a corrupt page: {error}") from error
     return None
 
 
@@ -393,7 +403,7 @@ def _open_copy(path: Path) -> Any:
     try:
         return lmdb.open(str(path), readonly=True, lock=False, create=False, readahead=False)
     except lmdb.Error as error:
-        raise Corrupt("snapshot", f"{path.name} is not a state: {error}") from error
+        raise Corrupt("snapshot", f"{path.name} is not a valid LMDB database: {error}") from error
 
 
 def _scan(
@@ -435,7 +445,7 @@ def _verified_value(key: bytes, stored: bytes) -> bytes:
 
 
 def _as_corrupt(error: Exception) -> Corrupt:
-    return Corrupt("state", f"a page of the state is broken: {error}")
+    return Corrupt("state", f"a page of the LMDB database is corrupt: {error}")
 
 
 def _as_oserror(error: Exception) -> OSError:

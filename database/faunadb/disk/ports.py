@@ -1,10 +1,11 @@
-"""What recovery and snapshots ask of whoever keeps the state: LMDB, or the simulator's map.
+"""The storage engine interfaces that recovery and snapshots depend on.
 
-An engine lives in a directory of its own under the data directory. Its data are one file,
-`data.mdb`, so that a snapshot is that file and a state is rebuilt by copying it.
+They are implemented by `lmdb_engine` and by the simulator's in-memory engine. An engine has its own
+subdirectory of the data directory and keeps its data in a single file, `data.mdb`. A snapshot is a
+copy of that file, and a state is rebuilt by copying it back.
 
-Trap: what an engine committed is not durable; whether it may be opened again after a crash is
-decided by the marks in `states.py`, never by looking at its bytes.
+Note: an engine's commits are not durable. The marker files in `state_dirs.py` decide whether a
+state may be reopened after a crash. Its contents alone never do.
 """
 
 from collections.abc import Callable
@@ -16,11 +17,11 @@ from faunadb.raft.entries import NO_ENTRY, Configuration, EntryId
 from faunadb.store.keyspace.ports import KeyValue, Reader
 
 DATA_NAME = "data.mdb"
-PACE_BYTES = 8 * 1024 * 1024  # of a large file that are written, handed to the device, forgotten
+PACE_BYTES = 8 * 1024 * 1024  # step size for writing, flushing and evicting large files
 
 
 class Description(msgspec.Struct, frozen=True):
-    """What a state says of itself; `configuration` is None while nothing was applied."""
+    """The Raft position stored in a state. `configuration` is None until one has been applied."""
 
     applied: EntryId = NO_ENTRY
     configuration: Configuration | None = None
@@ -31,49 +32,52 @@ Describe = Callable[[Reader], Description]
 
 
 class CopyAborted(Exception):
-    """The state grew too much while it was copied (SAFETY 19), or the member stops."""
+    """A copy was abandoned because the state grew too much or the member is shutting down.
+
+    See safety rule 19 in docs/internals/safety.md.
+    """
 
 
 class Engine(KeyValue, Protocol):
-    """An open state."""
+    """An open state database."""
 
     def data_bytes(self) -> int:
-        """Return how large the data are, free pages included."""
+        """Return the size of the data, including free pages."""
         ...
 
     def written_bytes(self) -> int:
-        """Return the bytes put since the state was opened: it only grows."""
+        """Return the total number of bytes written since the state was opened."""
         ...
 
     def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
-        """Write a consistent copy of the data to the file `path`, not synced.
+        """Write a consistent copy of the data to the file `path`, without syncing it.
 
-        Raises `CopyAborted` when the data grow by a quarter meanwhile, and what `check_cancelled` raises,
-        which is called between two pieces.
+        `check_cancelled` is called between chunks and may raise to cancel. Raises `CopyAborted` if
+        the data grows by more than a quarter during the copy.
         """
         ...
 
     def reader_check(self) -> int:
-        """Free the slots of readers whose process died; return how many."""
+        """Release the reader slots of dead processes and return their number."""
         ...
 
     def close(self) -> None: ...
 
 
 class Engines(Protocol):
-    """Opens states by the name of their directory."""
+    """A factory for engines. Paths are relative to the data directory."""
 
     def open(self, path: str) -> Engine:
-        """Open the state in a directory, an empty one when there are no data yet."""
+        """Open the state in the directory `path`, creating an empty one if there is no data."""
         ...
 
     def describe(self, path: str, describe: Describe) -> Description:
-        """Open a copy read-only and let it describe itself. Raises `Corrupt`."""
+        """Open a copy read-only and return the result of `describe`. Raises `Corrupt`."""
         ...
 
     def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
-        """Walk all pairs of a copy and return how many.
+        """Verify every key of a copy and return their number. Raises `Corrupt`.
 
-        Raises `Corrupt`, and what `check_cancelled` raises, which is called while it takes long.
+        `check_cancelled` is called periodically during a long check and may raise to cancel.
         """
         ...

@@ -1,16 +1,18 @@
-"""What a data directory holds after a crash, and what of it is believed (SAFETY 14-17, 20).
+"""Startup recovery of a data directory (safety rules 14-17 and 20, docs/internals/safety.md).
 
-    read      the log (scan.py), the manifests, the marks of the state
-    judge     every proof that something durable is missing makes the directory `Corrupt`
-    begin     a later incarnation, when IDENTITY names one that the log does not know yet
-    rebuild   a state that is not believed, from the newest snapshot that verifies, by copy
-    reopen    the log in a new segment that repeats the last frame; durable before anybody hears
+1. Read the WAL (`wal/scan.py`), the snapshot manifests and the state's marker files.
+2. Raise `Corrupt` if there is evidence that durable data is missing.
+3. Start a new incarnation if IDENTITY has a later one than the log.
+4. If the state is not trusted, rebuild it by copying the newest snapshot that verifies.
+5. Reopen the WAL with a new segment that repeats the last frame. Everything recovered is then
+   durable before the member acts on it.
 
-Proofs that a tail was durable: the commit index in an earlier frame, the end of the log in
-CLEAN, what a believed state has applied, the index of a snapshot that we took ourselves.
+Four things prove that a log entry was once durable: the commit index in an earlier frame, the log
+position in CLEAN, the applied index of a trusted state, and the index of a snapshot that this
+member took itself.
 
-Trap: a *received* snapshot ahead of the log proves nothing about it: its installation was
-interrupted before the log recorded it. Recovery finishes the installation.
+Note: a *received* snapshot that is ahead of the log is no such proof. Its installation was
+interrupted before the log recorded it, and recovery completes the installation.
 """
 
 import contextlib
@@ -43,7 +45,7 @@ from faunadb.raft.entries import HardState, Index, MemberId, Term
 
 
 class RecoveryResult(msgspec.Struct, frozen=True):
-    """A data directory that is open. `notes` are sentences for the log of the process."""
+    """The opened parts of a data directory. `notes` holds messages for the process log."""
 
     recovered: Recovered
     wal: Wal
@@ -66,7 +68,7 @@ def recover(
     pause: Callable[[], None],
     begin: BeginIncarnation | None,
 ) -> RecoveryResult:
-    """Open a member's directory. Raises `Corrupt` with one word and a sentence, or OSError."""
+    """Recover and open a member's data directory. Raises `Corrupt` or OSError."""
     files.make_directory(DIRECTORY)
     files.fsync_directory("")
     _remove_temporary_files(files)
@@ -79,7 +81,7 @@ def recover(
     _check_snapshot_meets_log(scan, retained, notes)
     if number and has_crashed(files):
         states.invalidate(number)
-        notes.append("a process died of a signal while it used the state: rebuilding")
+        notes.append("the previous process crashed while using the state: rebuilding")
     if needs_new_incarnation(scan, identity):
         scan, note = begin_incarnation(scan, retained, identity, begin)
         notes.append(note)
@@ -87,7 +89,7 @@ def recover(
     wal = Wal(files, identity, scan.start, random_bytes, limits) if fresh else None
     state = _StateOpener(files, states, describe, notes)
     engine, number, description, usable = state.open(number, scan, retained)
-    if wal is None:  # a directory that turns out to be `Corrupt` stays as it is
+    if wal is None:  # opened late so that a corrupt directory gets no new segment
         wal = Wal(files, identity, scan.start, random_bytes, limits)
     states.activate(number)
     if has_crashed(files):
@@ -105,7 +107,7 @@ def recover(
 
 
 def _remove_temporary_files(files: Files) -> None:
-    """Remove what never got its name; a part of a snapshot that is received only for its room."""
+    """Remove unfinished files. A partly received snapshot is kept unless disk space is low."""
     present = files.list(DIRECTORY)
     for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
@@ -117,7 +119,7 @@ def _remove_temporary_files(files: Files) -> None:
 
 
 def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:
-    """Remove snapshots that cannot be used: a state stands without them."""
+    """Remove every snapshot that is not in `usable`. The state no longer depends on them."""
     good = {snapshot.path for snapshot in usable}
     for name in files.list(""):
         if is_snapshot_name(name) and name not in good:
@@ -125,19 +127,20 @@ def _remove_unusable_snapshots(files: Files, usable: list[Snapshot]) -> None:
     files.fsync_directory("")
 
 
-# ---------------------------------------------------------------- judging
+# ---------------------------------------------------------------- consistency checks
 
 
 def _check_tail(scan: LogScan, retained: list[Snapshot], states: StateDirs, number: int) -> None:
-    """Raise `Corrupt` when something proves that the log was longer."""
+    """Raise `Corrupt` if a snapshot or the CLEAN marker proves that the log was longer."""
     if scan.newest is None:
         if number or retained:
-            raise Corrupt("log", "there is a state, but no log")
+            raise Corrupt("log", "the directory contains a state or a snapshot but no log")
         return
     own = [snapshot.id.index for snapshot in retained if not snapshot.received]
     if own and own[-1] > scan.last_index:
         raise Corrupt(
-            "tail", f"we made a snapshot at {own[-1]}, but the log ends at {scan.last_index}"
+            "tail",
+            f"this member took a snapshot at {own[-1]}, but the log ends at {scan.last_index}",
         )
     clean = states.clean_marker(number) if number else None
     if clean is None:
@@ -158,14 +161,15 @@ def _check_snapshot_meets_log(scan: LogScan, retained: list[Snapshot], notes: li
     """Raise `Corrupt` when entries between the newest snapshot and the log are missing."""
     first_index = _first_index(scan)
     if first_index > 1 and (not retained or retained[-1].id.index < first_index - 1):
-        details = "; ".join(notes) or "there is none"
+        details = "; ".join(notes) or "no snapshot exists"
         raise Corrupt(
-            "snapshot", f"the log begins at {first_index} and no snapshot fits: {details}"
+            "snapshot",
+            f"the log begins at {first_index} and no snapshot covers earlier entries: {details}",
         )
 
 
 def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
-    """Restart the log behind a received snapshot whose record is missing."""
+    """Restart the log after a received snapshot whose installation it does not record yet."""
     if not retained:
         return scan
     newest = retained[-1]
@@ -174,7 +178,9 @@ def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
     if matches:
         return scan
     if not newest.received:
-        raise Corrupt("snapshot", f"we made a snapshot at {newest.id}, but the log holds {known}")
+        raise Corrupt(
+            "snapshot", f"this member took a snapshot at {newest.id}, but the log holds {known}"
+        )
     old = scan.hard_state
     hard_state = HardState(
         term=Term(max(old.term, newest.id.term)),
@@ -202,7 +208,7 @@ def _finish_installation(scan: LogScan, retained: list[Snapshot]) -> LogScan:
 
 
 class _StateOpener:
-    """Opens the state that is believed, or builds one from the newest snapshot that verifies."""
+    """Opens the trusted state, or rebuilds it from the newest snapshot that verifies."""
 
     def __init__(
         self, files: Files, states: StateDirs, describe: Describe, notes: list[str]
@@ -212,7 +218,7 @@ class _StateOpener:
     def open(
         self, number: int, scan: LogScan, retained: list[Snapshot]
     ) -> tuple[Engine, int, Description, list[Snapshot]]:
-        """Return the state, its number, what it holds, and the snapshots that may be used."""
+        """Return the engine, its state number, its description and the usable snapshots."""
         trusted = self._open_trusted(number)
         if trusted is not None:
             engine, description = trusted
@@ -220,22 +226,22 @@ class _StateOpener:
                 return engine, number, description, retained
             engine.close()
             self._notes.append(
-                f"the state ends at {description.applied.index}: a snapshot replaces it"
+                f"the state ends at {description.applied.index}: rebuilding from a snapshot"
             )
             self._free_space(number, retained)
         return self._build(scan, list(retained))
 
     def _free_space(self, number: int, retained: list[Snapshot]) -> None:
-        """Give up a state that a whole snapshot replaces, when there is no room for both."""
+        """Invalidate the old state if an intact snapshot replaces it and both do not fit."""
         needed_bytes = retained[-1].manifest.data_bytes + LAST_RESERVE_BYTES if retained else 0
         if self._files.free_bytes() < needed_bytes:
-            with contextlib.suppress(Corrupt):  # said when the state is built
+            with contextlib.suppress(Corrupt):  # `_build` reports the corruption
                 for _ in verified_chunks(self._files, retained[-1]):
                     pass
                 self._states.invalidate(number)
 
     def _open_trusted(self, number: int) -> tuple[Engine, Description] | None:
-        """Open the state if its marks say so, and if it can be read."""
+        """Open the state, or return None if it is untrusted or unreadable."""
         if not self._states.is_trusted(number):
             if number:
                 self._notes.append(
@@ -279,7 +285,10 @@ def _describe_engine(engine: Engine, describe: Describe) -> Description:
 
 
 def _can_resume(scan: LogScan, retained: list[Snapshot], description: Description) -> bool:
-    """Say whether the log goes on where a believed state ends. Raises `Corrupt` when it cannot."""
+    """Return whether a trusted state can be brought up to date from the log alone.
+
+    Raises `Corrupt` if the state is ahead of the log or contradicts it.
+    """
     applied = description.applied
     if applied.index > scan.last_index:
         raise Corrupt(

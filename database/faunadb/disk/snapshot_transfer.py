@@ -1,17 +1,21 @@
-"""Sending and receiving a snapshot: 1 MiB chunks with checksums, resumable by offset.
+"""The disk side of a snapshot transfer: checksummed 1 MiB chunks, resumable by offset.
 
-The manifest goes first; its SHA-256 names the transfer. The receiver answers with the offset
-from which it wants data: 0 for a manifest that it does not know, else what it already verified.
+The sender starts with the manifest, whose SHA-256 identifies the transfer. The receiver replies
+with the offset to send from: 0 for a new manifest, otherwise the length that it has already
+verified.
 
     sender                         receiver
-    Source(snapshot)               Receiver.begin(manifest, digest) -> offset
+    ChunkReader(files, snapshot)   Receiver.begin(manifest, digest) -> offset
     chunk(offset) -> data          Receiver.add(offset, data)
     ...                            Receiver.finish() -> Snapshot, verified and durable
 
-House rules: everything blocks; a thread of the node calls it. What a peer sent is never trusted:
-each chunk is checked against the manifest, the manifest against its digest. The SHA-256 is of the
-bytes as they come; what the disk made of them is read back and held against the checksums.
-Trap: a snapshot that was received says nothing about our own log; it is marked so.
+Invariants:
+- All calls block, so they must not run on the event loop.
+- Data from a peer is never trusted. The manifest is checked against its digest, and each chunk
+  against the manifest. The SHA-256 is computed as data arrives. The file is then read back from
+  disk and checked against the chunk checksums.
+
+Note: a received snapshot proves nothing about the local log, so it is marked with a RECEIVED file.
 """
 
 import errno
@@ -42,7 +46,7 @@ RECEIVING = "snap.receiving.tmp"
 
 
 class ChunkReader:
-    """Reads the chunks of one snapshot; it may be removed meanwhile."""
+    """Reads the chunks of a snapshot. It keeps working if the snapshot is removed meanwhile."""
 
     def __init__(self, files: Files, snapshot: Snapshot) -> None:
         self._file = files.open(snapshot.data_path)
@@ -53,7 +57,10 @@ class ChunkReader:
         self.data_bytes = snapshot.manifest.data_bytes
 
     def chunk(self, offset: int) -> bytes:
-        """Return the chunk at a multiple of 1 MiB. Raises `Corrupt` when the disk lies or fails."""
+        """Return the chunk at `offset`, which must be a multiple of 1 MiB.
+
+        Raises `Corrupt` on a read error or a checksum mismatch.
+        """
         number, rest = divmod(offset, CHUNK_BYTES)
         assert rest == 0
         try:
@@ -61,7 +68,7 @@ class ChunkReader:
         except OSError as error:
             raise Corrupt("snapshot", f"{self.path}: chunk {number}: {error}") from error
         if crc32c(data) != self._manifest.chunk_crc(number):
-            raise Corrupt("snapshot", f"{self.path}: chunk {number} does not match")
+            raise Corrupt("snapshot", f"{self.path}: chunk {number} does not match its checksum")
         return data
 
     def close(self) -> None:
@@ -69,7 +76,7 @@ class ChunkReader:
 
 
 class Receiver:
-    """Takes one snapshot at a time; what was verified survives a lost connection and a restart."""
+    """Receives one snapshot at a time. Verified chunks survive a disconnect or a restart."""
 
     def __init__(
         self,
@@ -89,10 +96,10 @@ class Receiver:
         self._hasher = hashlib.sha256()  # of the data before `_offset`
 
     def begin(self, manifest_block: bytes, digest: bytes) -> int:
-        """Start or go on with the transfer named `digest`; return from where data are wanted.
+        """Start or resume the transfer identified by `digest`, and return the next offset.
 
-        Raises `Malformed` when the manifest is not what it says, or not of our cluster, and OSError
-        when the disk has no room for the data.
+        Raises `Malformed` if the manifest is invalid or belongs to another cluster or incarnation,
+        and OSError if there is not enough disk space.
         """
         if manifest_digest(manifest_block) != digest:
             raise Malformed("the manifest does not match its digest")
@@ -111,27 +118,27 @@ class Receiver:
         return self._offset
 
     def _require_free_space(self, needed_bytes: int) -> None:
-        """Leave the log its reserve: a member whose disk is full to the last byte cannot start."""
+        """Refuse a snapshot that would use the last reserve. A full disk prevents startup."""
         free_bytes = self._files.free_bytes()
         if needed_bytes > free_bytes - LAST_RESERVE_BYTES:
             self._close()
             self._files.remove(RECEIVING)
-            text = f"a snapshot of {needed_bytes} more bytes, and {free_bytes} are free"
+            text = f"the snapshot needs {needed_bytes} more bytes, but only {free_bytes} are free"
             raise OSError(errno.ENOSPC, text)
 
     def add(self, offset: int, data: bytes) -> int:
-        """Write a chunk; return the offset of the next. One that we have already is ignored.
+        """Write a chunk and return the next offset. A duplicate chunk is ignored.
 
-        Raises `Malformed` when it does not match the manifest, OSError when the disk failed: then
-        all that is there is written again, for a later sync would not hear of it.
+        Raises `Malformed` if the chunk does not match the manifest. After an OSError, the next
+        `begin` rewrites all received data, because a later fsync would not report the error again.
         """
         manifest, file = self._manifest, self._file
         if manifest is None or file is None:
-            raise Malformed("a chunk without a manifest")
+            raise Malformed("received a chunk before the manifest")
         number, rest = divmod(offset, CHUNK_BYTES)
         length = min(CHUNK_BYTES, manifest.data_bytes - offset)
         if rest or offset > self._offset or len(data) != length or not length:
-            raise Malformed(f"{len(data)} bytes at {offset}: that is not a chunk that we wait for")
+            raise Malformed(f"unexpected chunk of {len(data)} bytes at offset {offset}")
         if crc32c(data) != manifest.chunk_crc(number):
             raise Malformed(f"chunk {number} does not match the manifest")
         if offset == self._offset:
@@ -150,18 +157,20 @@ class Receiver:
         self._offset += len(data)
 
     def finish(self) -> Snapshot:
-        """Verify everything, make it durable and keep it.
+        """Verify the received snapshot, make it durable and add it to the retained snapshots.
 
-        The caller then records it in the log and swaps the state. Raises `Corrupt` when the data
-        are not what the manifest says, and the transfer starts at 0; OSError. The trees were walked
-        by who took the snapshot; its digest says that these are the same bytes.
+        The caller then records it in the log and swaps the state. The LMDB integrity check is not
+        repeated: the sender ran it, and the digest proves that the bytes are the same.
+
+        Raises OSError, or `Corrupt` if the data does not match the manifest. In that case the
+        transfer restarts at offset 0.
         """
         manifest, block, file = self._manifest, self._block, self._file
         if manifest is None or file is None or self._offset != manifest.data_bytes:
-            raise Malformed("the end of a snapshot whose chunks are missing")
+            raise Malformed("the transfer ended while chunks are missing")
         sha256 = self._hasher.digest()
         try:
-            file.fdatasync()  # short: the device has all but `WRITEBACK_LAG_BYTES`
+            file.fdatasync()  # fast: at most `WRITEBACK_LAG_BYTES` are still unwritten
             file.drop_cache(manifest.data_bytes, 0)
         finally:
             self._close()
@@ -176,15 +185,15 @@ class Receiver:
         if sha256 != manifest.data_sha256:
             raise Corrupt("snapshot", f"{RECEIVING} does not match its digest")
         partial = Snapshot(RECEIVING, manifest, b"", received=True)
-        for _ in checked_chunks(self._files, partial, forget=False):  # they are copied next
+        for _ in checked_chunks(self._files, partial, forget=False):  # copied soon
             pass
         expected = Description(manifest.id, manifest.configuration, manifest.configuration_id)
         found = self._engines.describe(RECEIVING, self._describe)
         if found != expected:
-            raise Corrupt("snapshot", f"the data hold {found.applied}, not {manifest.id}")
+            raise Corrupt("snapshot", f"the data is at {found.applied}, expected {manifest.id}")
 
     def _resume(self, manifest: Manifest, manifest_block: bytes) -> None:
-        """Open the partial data, and take as much of them as verifies as if it came now."""
+        """Open the partial data file and keep its longest prefix of valid chunks."""
         is_same_transfer = self._manifest_block() == manifest_block
         if not is_same_transfer:
             if RECEIVING in self._files.list(""):
@@ -199,7 +208,8 @@ class Receiver:
             if len(data) != length or crc32c(data) != manifest.chunk_crc(number):
                 self._file.truncate(at)
                 return
-            self._write(self._file, data)  # the kernel may believe that it is on the disk
+            # Rewrite the chunk: after an I/O error, its pages may be wrongly marked clean.
+            self._write(self._file, data)
 
     def _manifest_block(self) -> bytes:
         try:

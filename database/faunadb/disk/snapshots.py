@@ -1,14 +1,19 @@
-"""Snapshot directories `snap-{index}-{term}`: taken, received, verified, kept in pairs.
+"""Snapshot directories (`snap-{index}-{term}`): creation, verification and retention.
 
-    MANIFEST   what the data are: entry, configuration, size, SHA-256, a CRC32C for each MiB
+    MANIFEST   log position, configuration, size, SHA-256, and a CRC32C for each MiB
     data.mdb   a copy of the state
-    RECEIVED   present when another member made it: it says nothing about our own log
+    RECEIVED   present if another member took the snapshot
 
-MANIFEST is derived by opening the copy, never from what the live state says; its SHA-256 is the
-snapshot's name on the wire (SAFETY 17). A directory gets its name when all of it is synced.
+The manifest is derived from the copy, never from the live state. Its SHA-256 identifies the
+snapshot between members (safety rule 17, docs/internals/safety.md). A directory gets its final name
+only after all its contents are synced. The two newest snapshots are retained.
 
-House rules: everything here blocks; a thread of the node calls it. One `take` at a time.
-Trap: the log is cut only behind the older of two snapshots whose data were read and verified.
+Invariants:
+- All I/O here blocks, so it must not run on the event loop.
+- Only one `take` runs at a time.
+
+Note: the log is compacted only up to the older of two snapshots whose data has been read and
+verified. A received snapshot proves nothing about the local log.
 """
 
 import hashlib
@@ -27,9 +32,7 @@ from faunadb.ports import File, Files, Identity
 from faunadb.raft.entries import Configuration, EntryId, Index, SnapshotMeta
 
 CHUNK_BYTES = 1024 * 1024
-WRITEBACK_LAG_BYTES = (
-    2 * CHUNK_BYTES
-)  # that the device may lag: a sync of the log stands behind them
+WRITEBACK_LAG_BYTES = 2 * CHUNK_BYTES  # limits the writeback that a WAL fsync can queue behind
 RETAINED_COUNT = 2
 MANIFEST, RECEIVED = "MANIFEST", "RECEIVED"
 TAKING = "snap.taking.tmp"
@@ -39,7 +42,7 @@ _CRC_BYTES = 4
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """What a snapshot's data are."""
+    """The metadata and checksums of a snapshot, as stored in its MANIFEST file."""
 
     cluster_id: bytes
     incarnation: int
@@ -60,7 +63,7 @@ class Manifest(msgspec.Struct, frozen=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True):
-    """A snapshot directory whose manifest is whole; its data may not have been read yet."""
+    """A snapshot directory with a valid manifest. Its data may not have been verified yet."""
 
     path: str
     manifest: Manifest
@@ -86,43 +89,43 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
-    """Return the bytes of the file MANIFEST."""
+    """Return the contents of a MANIFEST file."""
     return encode_marker(_MAGIC, manifest)
 
 
 def decode_manifest(block: bytes) -> Manifest:
-    """Undo `encode_manifest`. Raises `Malformed` for anything else."""
+    """Decode a MANIFEST file. Raises `Malformed` if it is invalid."""
     manifest = decode_marker(_MAGIC, Manifest, block)
     if manifest.data_bytes < 0 or manifest.id.index < 1:
-        raise Malformed("a snapshot of nothing")
+        raise Malformed("the manifest has an invalid size or index")
     if len(manifest.chunk_crcs) != manifest.chunk_count() * _CRC_BYTES:
-        raise Malformed("a manifest has one checksum for each chunk")
+        raise Malformed("the manifest does not have one checksum for each chunk")
     return manifest
 
 
 def manifest_digest(manifest_block: bytes) -> bytes:
-    """Return the name of a snapshot on the wire."""
+    """Return the SHA-256 that identifies a snapshot between members."""
     return hashlib.sha256(manifest_block).digest()
 
 
 def matches_incarnation(manifest: Manifest, identity: Identity) -> bool:
-    """Say whether a snapshot was made in this very incarnation of the cluster."""
+    """Return whether a snapshot was taken in the cluster and incarnation of `identity`."""
     ours = (identity.cluster_id, identity.incarnation, identity.incarnation_salt)
     return (manifest.cluster_id, manifest.incarnation, manifest.incarnation_salt) == ours
 
 
 def snapshot_path(id_: EntryId) -> str:
-    """Return where a snapshot lies."""
+    """Return the path of a snapshot, relative to the data directory."""
     return f"snap-{id_.index}-{id_.term}"
 
 
 def is_snapshot_name(name: str) -> bool:
-    """Say whether a name in the data directory is that of a snapshot."""
+    """Return whether `name` has the form of a snapshot directory name."""
     return _NAME.fullmatch(name) is not None
 
 
 def list_snapshots(files: Files, identity: Identity) -> tuple[list[Snapshot], list[str]]:
-    """Return the snapshots in order of index, and sentences about those that are broken."""
+    """Return the usable snapshots in index order, and a message for each unusable one."""
     found: list[Snapshot] = []
     problems: list[str] = []
     for name in files.list(""):
@@ -135,7 +138,7 @@ def list_snapshots(files: Files, identity: Identity) -> tuple[list[Snapshot], li
             problems.append(f"{name}: {error}")
             continue
         if manifest.cluster_id != identity.cluster_id or snapshot_path(manifest.id) != name:
-            problems.append(f"{name}: belongs to another cluster or place")
+            problems.append(f"{name}: the manifest is for another cluster or log entry")
             continue
         if (
             not matches_incarnation(manifest, identity)
@@ -148,7 +151,7 @@ def list_snapshots(files: Files, identity: Identity) -> tuple[list[Snapshot], li
 
 
 def copy_verified(files: Files, snapshot: Snapshot, target: str) -> None:
-    """Copy a snapshot's data to a new file, not synced. Raises `Corrupt` when they do not match."""
+    """Copy a snapshot's data to `target` without syncing. Raises `Corrupt` on a mismatch."""
     _copy(files, verified_chunks(files, snapshot), target)
 
 
@@ -163,7 +166,7 @@ def _copy(files: Files, chunks: Iterable[bytes], target: str) -> None:
 
 
 def write_paced(file: File, chunk: bytes, offset: int) -> None:
-    """Write the next chunk of a large file; wait until the device lags `WRITEBACK_LAG_BYTES` at most."""
+    """Write the next chunk of a large file, limiting unwritten data to `WRITEBACK_LAG_BYTES`."""
     file.pwrite(chunk, offset)
     file.begin_write_out(len(chunk), offset)
     if offset >= WRITEBACK_LAG_BYTES:
@@ -171,7 +174,7 @@ def write_paced(file: File, chunk: bytes, offset: int) -> None:
 
 
 def verified_chunks(files: Files, snapshot: Snapshot) -> Iterator[bytes]:
-    """Yield the data; raises `Corrupt` at the first chunk, or at the end, that does not match."""
+    """Yield a snapshot's data, checking each CRC32C and finally the SHA-256. Raises `Corrupt`."""
     hasher = hashlib.sha256()
     for chunk in checked_chunks(files, snapshot):
         hasher.update(chunk)
@@ -181,7 +184,10 @@ def verified_chunks(files: Files, snapshot: Snapshot) -> Iterator[bytes]:
 
 
 def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> Iterator[bytes]:
-    """Yield data whose SHA-256 the caller answers for; raises `Corrupt` where a CRC32C differs."""
+    """Yield a snapshot's data, checking each CRC32C but not the SHA-256. Raises `Corrupt`.
+
+    By default each chunk is evicted from the page cache after it is read.
+    """
     try:
         file = files.open(snapshot.data_path)
     except FileNotFoundError:
@@ -189,7 +195,10 @@ def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> 
     manifest = snapshot.manifest
     try:
         if file.size() != manifest.data_bytes:
-            raise Corrupt("snapshot", f"{snapshot.path} has {file.size()} bytes of data")
+            raise Corrupt(
+                "snapshot",
+                f"{snapshot.path} has {file.size()} bytes of data, expected {manifest.data_bytes}",
+            )
         for number in range(manifest.chunk_count()):
             try:
                 chunk = file.pread(CHUNK_BYTES, number * CHUNK_BYTES)
@@ -199,7 +208,9 @@ def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> 
             if forget:
                 file.drop_cache(CHUNK_BYTES, number * CHUNK_BYTES)
             if crc32c(chunk) != manifest.chunk_crc(number):
-                raise Corrupt("snapshot", f"{snapshot.path}: chunk {number} does not match")
+                raise Corrupt(
+                    "snapshot", f"{snapshot.path}: chunk {number} does not match its checksum"
+                )
             yield chunk
     finally:
         file.close()
@@ -207,15 +218,15 @@ def checked_chunks(files: Files, snapshot: Snapshot, *, forget: bool = True) -> 
 
 @contextmanager
 def _attribute_corruption_to_state() -> Iterator[None]:
-    """What is broken in a copy that was just made is broken in the state, which says so here."""
+    """Report corruption in a fresh copy as corruption of the state it was copied from."""
     try:
         yield
     except Corrupt as error:
-        raise Corrupt("state", f"a copy of it is broken: {error.detail}") from error
+        raise Corrupt("state", f"a fresh copy of the state is corrupt: {error.detail}") from error
 
 
 class Snapshots:
-    """The snapshots of one data directory. `pause` is called between pieces of a sync."""
+    """The retained snapshots of a data directory. `pause` is called to pace long I/O."""
 
     def __init__(
         self,
@@ -231,48 +242,48 @@ class Snapshots:
         self._describe, self._pause = describe, pause
         self._retained = tuple(retained)
         self._verified: set[str] = set()
-        self._removing_bytes = 0  # given up, and not yet free
+        self._removing_bytes = 0  # size of discarded snapshots that are still being deleted
         self._lock = threading.Lock()
         self.is_stopping = False
 
     def stop(self) -> None:
-        """Let what is being taken or verified end soon, as `CopyAborted`; any thread may say so.
+        """Make a running copy or verification raise `CopyAborted` soon. Safe on any thread.
 
-        A copy of gigabytes takes longer than the time that is given to a member to stop.
+        Copying gigabytes takes longer than a member's shutdown grace period.
         """
         self.is_stopping = True
 
     def _check_cancelled(self) -> None:
         if self.is_stopping:
-            raise CopyAborted("the member stops")
+            raise CopyAborted("the member is shutting down")
 
     def all(self) -> tuple[Snapshot, ...]:
-        """Return what is kept, in order of index."""
+        """Return the retained snapshots in index order."""
         return self._retained
 
     def newest(self) -> Snapshot | None:
         return self._retained[-1] if self._retained else None
 
     def older_bytes(self) -> int:
-        """Return what is free once only the newest is left."""
+        """Return the bytes that would be freed by keeping only the newest snapshot."""
         with self._lock:
             return self._removing_bytes + sum(
                 older.manifest.data_bytes for older in self._retained[:-1]
             )
 
     def copied_bytes(self) -> int:
-        """Return how much space the copy takes that is under way."""
+        """Return the current size of the copy in progress, or 0 if there is none."""
         try:
             with closing(self._files.open(f"{TAKING}/{DATA_NAME}")) as file:
                 return file.size()
         except OSError:
-            return 0  # there is none, or who makes it hears of the error
+            return 0  # no copy is in progress, or `take` will report the error
 
     def find(self, index_min: Index) -> Snapshot | None:
-        """Return the newest snapshot if it reaches `index_min` and may be sent to a member.
+        """Return the newest snapshot if it includes `index_min` and may be sent to a peer.
 
-        One of an earlier incarnation may not: this directory can be rebuilt from it, because
-        its own log goes on from there, but nobody else would know that.
+        A snapshot from an earlier incarnation is never sent. It is valid only for this member,
+        whose log continues from it.
         """
         newest = self.newest()
         if newest is None or newest.id.index < index_min:
@@ -280,7 +291,10 @@ class Snapshots:
         return newest if matches_incarnation(newest.manifest, self._identity) else None
 
     def compaction_index(self) -> Index:
-        """Return up to where the log may be cut: the older of two verified snapshots, else 0."""
+        """Return the index up to which the log may be compacted.
+
+        This is the index of the older of two verified snapshots, or 0 if there are not two.
+        """
         retained = self._retained
         if len(retained) < RETAINED_COUNT or any(
             s.path not in self._verified for s in retained[-RETAINED_COUNT:]
@@ -289,9 +303,9 @@ class Snapshots:
         return retained[-RETAINED_COUNT].id.index
 
     def verify_all(self) -> list[str]:
-        """Read what was not read since the start; return sentences about what is broken.
+        """Verify all unverified snapshots, and return a message for each corrupt one.
 
-        A broken snapshot is given up, so that it never counts; another one will be taken.
+        A corrupt snapshot is discarded so that compaction never relies on it.
         """
         problems: list[str] = []
         for snapshot in self._retained:
@@ -303,7 +317,7 @@ class Snapshots:
         return problems
 
     def _verify(self, snapshot: Snapshot) -> None:
-        """Read a snapshot whole, once in the life of this process. Raises `Corrupt`."""
+        """Read and verify a snapshot, at most once per process. Raises `Corrupt`."""
         if snapshot.path not in self._verified:
             for _ in verified_chunks(self._files, snapshot):
                 self._check_cancelled()
@@ -311,15 +325,15 @@ class Snapshots:
             self._verified.add(snapshot.path)
 
     def copy(self, snapshot: Snapshot, target: str) -> None:
-        """As `copy_verified`; what this process has hashed before is held against its CRCs only."""
+        """Like `copy_verified`, but skip the SHA-256 if this process has already checked it."""
         read = checked_chunks if snapshot.path in self._verified else verified_chunks
         _copy(self._files, read(self._files, snapshot), target)
 
     def take(self, engine: Engine) -> Snapshot | None:
-        """Copy, sync, walk and keep the present state; None when nothing new was applied.
+        """Take, verify and retain a snapshot. Return None if nothing new has been applied.
 
-        Raises `CopyAborted`, OSError, and `Corrupt` when the copy does not verify: then the state
-        that it was made of is to be built anew.
+        Raises `CopyAborted` or OSError. Raises `Corrupt` if the copy fails verification, in which
+        case the live state must be rebuilt.
         """
         self.discard_partial()
         self._files.make_directory(TAKING)
@@ -337,7 +351,7 @@ class Snapshots:
         size, sha256, crcs = self._digest(data)
         with (
             _attribute_corruption_to_state()
-        ):  # last: what has this digest was walked, wherever it lies
+        ):  # Check after hashing, so that any file with this digest has passed the integrity check.
             self._engines.check(TAKING, self._check_cancelled)
         manifest = Manifest(
             cluster_id=self._identity.cluster_id,
@@ -355,10 +369,10 @@ class Snapshots:
         return snapshot
 
     def publish(self, path: str, manifest: Manifest, block: bytes, *, received: bool) -> Snapshot:
-        """Give verified and synced data their place among the snapshots; durable on return.
+        """Rename the verified and synced directory `path` into place. Durable on return.
 
-        Returns the snapshot of the same entry that is there already, if that is whole: it may be
-        the only one, and its place must not be empty at any moment.
+        If an intact snapshot of the same entry exists, return it and delete `path`. The existing
+        one may be the only snapshot, so it must not be absent even briefly.
         """
         target = snapshot_path(manifest.id)
         for retained in self._retained:
@@ -391,14 +405,14 @@ class Snapshots:
         return True
 
     def prune(self) -> None:
-        """Remove all but the two newest."""
+        """Remove all but the two newest snapshots."""
         for snapshot in self._retained[:-RETAINED_COUNT]:
             self.discard(snapshot)
 
     def drop_older(self) -> bool:
-        """Give up the older of two, because space is short; say whether there was one.
+        """Delete all but the newest snapshot to free space. Return whether any was deleted.
 
-        The newest is read before, unless it was since the start: it will be the only one.
+        The snapshots are verified first, so that the remaining one is known to be intact.
         """
         self.verify_all()
         if len(self._retained) < RETAINED_COUNT:
@@ -408,7 +422,7 @@ class Snapshots:
         return True
 
     def discard(self, snapshot: Snapshot) -> None:
-        """Remove one whose data turned out to be broken; any thread may say so, and twice."""
+        """Delete a snapshot. This is idempotent and safe on any thread."""
         with self._lock:
             if snapshot not in self._retained:
                 return
@@ -425,12 +439,12 @@ class Snapshots:
         self._files.fsync_directory("")
 
     def discard_partial(self) -> None:
-        """Remove what an interrupted `take` left."""
+        """Remove the files of an interrupted `take`."""
         if TAKING in self._files.list(""):
             self._files.remove(TAKING)
 
     def _sync_paced(self, path: str) -> None:
-        """Make a large file durable in pieces: one big fsync would look like a hanging disk."""
+        """Sync a large file in steps, because one long fsync would look like a stalled disk."""
         file = self._files.open(path)
         try:
             for at in range(0, file.size(), PACE_BYTES):

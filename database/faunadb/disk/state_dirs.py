@@ -1,16 +1,17 @@
-"""The directories `state-{n}`: which one holds the state, and whether it is believed.
+"""The `state-{n}` directories and the marker files that record whether a state can be trusted.
 
-The state is never synced in the ordinary course, so after a crash its bytes mean nothing unless
-one of two marks says so (SAFETY 16):
+The state is not synced on commit. After a restart it is trusted only if one of two markers applies
+(safety rule 16, docs/internals/safety.md):
 
-    VALID   written and synced before the first write: the page cache of this boot and pod still
-            holds all that was committed
-    CLEAN   written after a forced sync at a clean stop, removed before the first write after it;
-            it also says where the log ended
+    VALID   Synced before the first write. It records the boot and the pod. If both are
+            unchanged, the page cache still holds every commit.
+    CLEAN   Written after a full sync at a clean shutdown, and removed before the next write.
+            It also records where the log ended.
 
-A state that is not believed is never opened: it is built anew as `state-{n+1}`.
+An untrusted state is never opened. It is rebuilt as `state-{n+1}`.
 
-Trap: the order of the marks. VALID of the new life first, then CLEAN is removed, then a write.
+Note: the order matters at startup. Write the new VALID, then remove CLEAN, and only then write to
+the state.
 """
 
 import contextlib
@@ -37,12 +38,14 @@ _VALID_MAGIC, _CLEAN_MAGIC = b"FaunaVAL", b"FaunaCLN"
 
 
 class ValidMarker(msgspec.Struct, frozen=True):
+    """The contents of VALID: the boot during which state `number` is being written."""
+
     boot: Boot
     number: int
 
 
 class CleanMarker(msgspec.Struct, frozen=True):
-    """`log`: where the log ended when the member stopped; nothing of it may be missing."""
+    """The contents of CLEAN. `log` is the end of the WAL at shutdown, which recovery must reach."""
 
     number: int
     log: WalPosition
@@ -52,7 +55,7 @@ Marker = TypeVar("Marker", ValidMarker, CleanMarker)
 
 
 def state_path(number: int) -> str:
-    """Return where a state lies."""
+    """Return the path of a state directory, relative to the data directory."""
     return f"state-{number}"
 
 
@@ -63,16 +66,16 @@ class StateDirs:
         self._files, self._engines, self._boot = files, engines, boot
 
     def newest(self) -> int:
-        """Return the highest number in use, 0 for none."""
+        """Return the highest state number, or 0 if there is no state."""
         return max(self._numbers(), default=0)
 
     def clean_marker(self, number: int) -> CleanMarker | None:
-        """Return the mark of a clean stop when it stands."""
+        """Return the state's CLEAN marker, or None if it is missing or invalid."""
         marker = self._read(number, _CLEAN, _CLEAN_MAGIC, CleanMarker)
         return marker if marker is not None and marker.number == number else None
 
     def is_trusted(self, number: int) -> bool:
-        """Say whether what the state's files hold is what was committed to it."""
+        """Return whether the state's files are known to contain everything committed to it."""
         if number == 0:
             return False
         if self.clean_marker(number) is not None:
@@ -81,21 +84,21 @@ class StateDirs:
         return marker == ValidMarker(self._boot, number)
 
     def open(self, number: int) -> Engine:
-        """Open a state that is believed."""
+        """Open a state. The caller must know that it is trusted or newly built."""
         return self._engines.open(state_path(number))
 
     def prepare(self) -> tuple[int, str]:
-        """Make the directory of the next state; return its number and path."""
+        """Create the next state directory and return its number and path."""
         number = self.newest() + 1
         path = state_path(number)
         self._files.make_directory(path)
         return number, path
 
     def prepare_rebuild(self) -> tuple[int, str]:
-        """Make the directory of the next state, and remove all that no start can believe.
+        """Like `prepare`, but also remove all untrusted states.
 
-        A start that is interrupted while it builds a state leaves a part of it. The new directory
-        comes first, so that no number is used twice.
+        An interrupted rebuild leaves a partial state behind. The new directory is created first so
+        that a number is never reused.
         """
         number, path = self.prepare()
         for other in self._numbers():
@@ -105,14 +108,14 @@ class StateDirs:
         return number, path
 
     def activate(self, number: int) -> None:
-        """Let a state be written from now on, and remove every other one."""
+        """Mark a state as valid and remove all others."""
         self.mark_valid(number)
         self.remove_others(number)
 
     def mark_valid(self, number: int) -> None:
-        """Let a state be written from now on.
+        """Write VALID and remove CLEAN, so that the caller may write to the state.
 
-        VALID is durable before CLEAN goes, and both before the caller writes.
+        VALID is durable before CLEAN is removed, and both changes are durable on return.
         """
         path = state_path(number)
         replace_atomically(
@@ -124,21 +127,24 @@ class StateDirs:
         self._files.fsync_directory("")
 
     def remove_others(self, number: int) -> None:
-        """Remove every state but one; a large file takes a while to go."""
+        """Remove every state except `number`. This can be slow for large states."""
         for other in self._numbers():
             if other != number:
                 self._files.remove(state_path(other))
         self._files.fsync_directory("")
 
     def mark_clean(self, number: int, log: WalPosition) -> None:
-        """Say that state and log are whole and synced; nothing is written after it."""
+        """Record a clean shutdown. The state and the log must be synced and not written again."""
         path = state_path(number)
         replace_atomically(
             self._files, path, _CLEAN, encode_marker(_CLEAN_MAGIC, CleanMarker(number, log))
         )
 
     def invalidate(self, number: int) -> None:
-        """Take back VALID because a sync failed; does what it can, the caller crashes anyway."""
+        """Remove both markers so that the state is rebuilt.
+
+        Errors are ignored, because this is called on a failing disk just before the process exits.
+        """
         path = state_path(number)
         for name in (_VALID, _CLEAN):
             with contextlib.suppress(OSError):

@@ -1,16 +1,15 @@
-"""Whose request is this: secrets in the Authorization header, and what they claim.
+"""Parsing of the Authorization header into a `Caller`.
 
     secret [":" [path ":"] role]
     role := admin | server | server-readonly | client | @role/Name | @doc/Coll/ID
 
-The root secret is compared here, in constant time. Of every other one only the claim goes on
-(which key, and the digest of its random part); it is proven in the snapshot that the query is
-evaluated at, so that a caller is to be believed only once a query of his was answered
-(`verify_caller` for requests that are none). So is the database that the path leads to: here it is names.
+The root secret is compared here, in constant time. Any other secret is reduced to a claim: the key
+it refers to and a digest of its random part. The claim is verified, and the database path resolved,
+in the snapshot in which the query runs. A caller is therefore authenticated only once a query has
+accepted it. Requests that run no query must use `verify_caller`.
 
-Trap: a secret of Fauna may not hold a colon, so the first one always begins the scope. What
-follows it and is no scope opens nothing, unlike in the original: a misspelt role must not give
-the rights of the whole key.
+Note: a secret cannot contain a colon, so the first colon always starts the scope. Unlike in Fauna,
+an invalid scope is rejected. A misspelled role must not grant the key's full privileges.
 """
 
 import base64
@@ -26,31 +25,31 @@ import msgspec
 
 from faunadb.api.ports import Database, Secret
 from faunadb.errors import Unauthorized
-from faunadb.fql.auth.credentials import claim_of
+from faunadb.fql.auth.credentials import decode_secret
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.query.request import Caller, Outcome, Query
 
 _PATH = re.compile(r"[A-Za-z0-9_/-]+", re.ASCII)
 ROOT_KEY_FORMAT = (
-    "a root secret is of printable ASCII characters, without `:`, and begins and ends with no space"
+    "the root secret must be printable ASCII, without `:` and without leading or trailing spaces"
 )
 HEADERS_CACHED_MAX = 256
 _SECRET_CHARACTERS_MAX = 16 * 1024  # a JWT may list many groups
 
 
 class Authenticator:
-    """Turns an Authorization header into a caller."""
+    """Converts Authorization headers to callers, with a cache."""
 
     def __init__(self, root_secret: str) -> None:
-        assert root_secret, "an empty root secret would open to everybody"
+        assert root_secret, "the root secret must not be empty"
         self._root = root_secret.encode()
-        # What a header claims never changes; whether that is true is not decided here.
+        # Caching is safe because these functions only parse. Claims are verified on every query.
         self.jwt = lru_cache(HEADERS_CACHED_MAX)(self._jwt)
         self.caller = lru_cache(HEADERS_CACHED_MAX)(self._caller)
 
     def _jwt(self, authorization: str | None) -> str | None:
-        """Return the JWT that a request comes with instead of a secret, for `bearers`."""
+        """Return the JWT in the header, or None if the header holds anything else."""
         secret = parse_secret(authorization)
         if secret is None or not secret.key.startswith("ey") or "." not in secret.key:
             return None
@@ -58,13 +57,13 @@ class Authenticator:
         return None if is_root or secret.role is not None else secret.key
 
     def _caller(self, authorization: str | None) -> Caller:
-        """Return who asks, for the language to prove; raises `Unauthorized`."""
+        """Return the caller, whose claim is not verified yet. Raises `Unauthorized`."""
         secret = parse_secret(authorization)
         if secret is None:
             raise Unauthorized("Access token required")
         if hmac.compare_digest(secret.key.encode(), self._root):
             return Caller(role=secret.role or "admin", path=secret.database)
-        claim = claim_of(secret.key)
+        claim = decode_secret(secret.key)
         if claim is None:
             raise Unauthorized("Access token required")
         return Caller(role="", path=secret.database, claim=claim, requested_role=secret.role or "")
@@ -73,11 +72,11 @@ class Authenticator:
 def verify_caller(
     database: Database, caller: Caller, done: Callable[[Outcome | None], None]
 ) -> None:
-    """Find out whether a caller is to be believed: `done(None)`, else with what to answer.
+    """Authenticate the caller of a request that runs no query of its own.
 
-    For requests that are no query themselves. The root is known at once; a claim is proven by a
-    query that reads nothing, at a point in time like that of others. What comes is for
-    `bodies.query_response`.
+    Calls `done(None)` on success, and otherwise `done` with an outcome for
+    `responses.query_response`. The root secret with a built-in role and no path is accepted
+    immediately. Any other caller is verified by running the query `null`.
     """
     if caller.claim is None and not caller.path and caller.role in BUILT_IN_ROLES:
         done(None)
@@ -91,9 +90,10 @@ def verify_caller(
 
 
 def scope_request_id(caller: Caller, request: RequestId | None) -> RequestId | None:
-    """Return a request id as only this caller can ask with it: an answer is kept under it.
+    """Derive a request ID that is specific to `caller`.
 
-    The same id from somebody else, or for another database, is another request.
+    Responses are stored under this ID for deduplication. The same client-supplied ID from another
+    caller or for another database must count as a different request.
     """
     if request is None:
         return None
@@ -105,7 +105,7 @@ def scope_request_id(caller: Caller, request: RequestId | None) -> RequestId | N
 
 
 def parse_secret(authorization: str | None) -> Secret | None:
-    """Read `Bearer <secret>` or Basic with the secret as user; None when there is none."""
+    """Parse `Bearer <secret>`, or Basic auth with the secret as the user. None if invalid."""
     scheme, _, credentials = (authorization or "").partition(" ")
     credentials = credentials.strip()
     if len(credentials) > _SECRET_CHARACTERS_MAX:
@@ -122,7 +122,9 @@ def parse_secret(authorization: str | None) -> Secret | None:
 
 
 def is_valid_root_secret(secret: str) -> bool:
-    """Return whether somebody can log in with a root secret: a `:` would begin a scope."""
+    """Return whether `secret` can be used in a header. A `:` is not allowed, as it starts a
+    scope.
+    """
     is_text = secret.isascii() and secret.isprintable() and secret == secret.strip()
     return is_text and secret != "" and ":" not in secret
 

@@ -1,10 +1,11 @@
-"""The public keys of access providers, fetched over HTTPS from where they are published (JWKS).
+"""A cache of the public keys of access providers, fetched over HTTPS as JSON Web Key Sets (JWKS).
 
-One fetch at a time and place. A set is kept for an hour; a key that it lacks has it fetched anew,
-but not every time that somebody invents one.
+At most one fetch per URI runs at a time. A key set is cached for an hour. An unknown key ID
+triggers a new fetch, but at most every 30 s, so that forged tokens cannot cause a flood of
+requests.
 
-Trap: whoever may write an access provider chooses the address. He learns whether keys were found,
-and nothing else of what answered, or did not.
+Note: any user who can write an access provider chooses the URI. To limit server-side request
+forgery, errors reveal only whether keys were found, and nothing else about the response.
 """
 
 import asyncio
@@ -16,16 +17,16 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey, RSAPubli
 
 from faunadb.errors import FaunaError, KeysUnreachable
 from faunadb.fql.auth.credentials import decode_base64url
-from faunadb.fql.auth.database_scope import refused
+from faunadb.fql.auth.database_scope import unauthorized
 
 CACHE_TTL_S = 3600.0
-REFETCH_INTERVAL_S = 30.0  # between two fetches from one place
-FETCH_S = 5.0  # in all, as long as a driver waits for a query
+REFETCH_INTERVAL_S = 30.0  # minimum time between two fetches of one URI
+FETCH_S = 5.0  # total; equal to the drivers' default query timeout
 SET_BYTES_MAX = 256 * 1024
 SETS_MAX = 256
-_KEY_BITS = range(2048, 4097)  # a weak key protects nobody, a huge one takes the loop's time
+_KEY_BITS = range(2048, 4097)  # smaller keys are insecure; larger ones block the event loop
 _EXPONENT_MAX = 2**32
-_UNREACHABLE = "The keys of this token's issuer cannot be fetched from here."
+_UNREACHABLE = "The public keys of the token's issuer could not be fetched. Check the jwks_uri."
 KeyCallback = Callable[[RSAPublicKey | FaunaError], None]
 
 
@@ -42,20 +43,20 @@ class _JwksDocument(msgspec.Struct, frozen=True):
 
 
 class KeySet(msgspec.Struct):
-    """What one place published, and when it was asked last."""
+    """The cached keys of one URI, with the times of the last success and the last attempt."""
 
     keys: list[tuple[str | None, RSAPublicKey]]
     fetched_s: float
     tried_s: float
 
     def find(self, kid: str | None) -> RSAPublicKey | None:
-        """Return the key of that name; a token that names none means the only one."""
+        """Return the unique key with ID `kid`. If `kid` is None, the set must have one key."""
         matching = [key for name, key in self.keys if kid is None or name == kid]
         return matching[0] if len(matching) == 1 else None
 
 
 def parse_keys(body: bytes) -> list[tuple[str | None, RSAPublicKey]]:
-    """Read a JSON Web Key Set; keys of other kinds are left out. Raises `msgspec.MsgspecError`."""
+    """Return (key ID, key) for each usable RSA signing key. Raises `msgspec.MsgspecError`."""
     keys = []
     for item in msgspec.json.decode(body, type=_JwksDocument).keys:
         if item.kty != "RSA" or item.use not in (None, "sig"):
@@ -74,7 +75,7 @@ def _number(text: str) -> int:
 
 
 class KeySets:
-    """Implements `bearers.Keys`. `tls` is for tests; without it the system's authorities count."""
+    """Implements `jwt.KeyProvider`. Tests pass `tls`; by default the system CAs are trusted."""
 
     def __init__(self, now_s: Callable[[], float], tls: ssl.SSLContext | None = None) -> None:
         self._now_s, self._tls = now_s, tls
@@ -83,7 +84,9 @@ class KeySets:
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
-        """Fetch what `find` asks for, until cancelled; who waits then is told nothing."""
+        """Run the fetches that `find` starts, until cancelled. Pending callbacks are then
+        dropped.
+        """
         async with asyncio.TaskGroup() as group:
             self._group = group
             try:
@@ -92,7 +95,7 @@ class KeySets:
                 self._group = None
 
     def find(self, uri: str, kid: str | None, done: KeyCallback) -> None:
-        """Call `done` once, now or when the keys have come."""
+        """Call `done` once with the key or an error, either immediately or after a fetch."""
         key_set, now_s = self._sets.get(uri), self._now_s()
         if key_set is not None:
             is_fresh = now_s - key_set.fetched_s < CACHE_TTL_S and key_set.find(kid) is not None
@@ -109,15 +112,15 @@ class KeySets:
     def _lookup(self, key_set: KeySet, kid: str | None) -> RSAPublicKey | FaunaError:
         if self._now_s() - key_set.fetched_s >= CACHE_TTL_S:
             return KeysUnreachable(_UNREACHABLE)
-        return key_set.find(kid) or refused()
+        return key_set.find(kid) or unauthorized()
 
     async def _fetch(self, uri: str) -> None:
         key_set = self._sets.get(uri) or KeySet([], -CACHE_TTL_S, 0.0)
         try:
             key_set.keys = parse_keys(await self._download(uri))
             key_set.fetched_s = self._now_s()
-        except Exception:  # noqa: BLE001, S110 - whatever a stranger's server does to us
-            pass  # what is known stays so for its hour
+        except Exception:  # noqa: BLE001, S110 - an untrusted server can cause any error
+            pass  # the cached keys remain valid until they expire
         key_set.tried_s = self._now_s()
         self._sets.pop(uri, None)
         while len(self._sets) >= SETS_MAX:
@@ -127,7 +130,7 @@ class KeySets:
             done(self._lookup(key_set, kid))
 
     async def _download(self, uri: str) -> bytes:
-        """Return what is published; a redirection is none, it might leave HTTPS."""
+        """Return the response body. Redirects are not followed, as they could leave HTTPS."""
         import aiohttp  # noqa: PLC0415 - `faunadb dev` starts without it
 
         body = b""
@@ -147,5 +150,5 @@ class KeySets:
             async for chunk in response.content.iter_chunked(64 * 1024):
                 body += chunk
                 if len(body) > SET_BYTES_MAX:
-                    raise ValueError("too large for keys")
+                    raise ValueError("the JWKS document is too large")
         return body

@@ -1,12 +1,13 @@
-"""JWTs as secrets: whose signature is it, and is it good?
+"""Authentication with JSON Web Tokens (JWTs).
 
-    what the token says       its issuer, its database: unproven
-    the provider there        found by a query of this member, as the root
-    his key                   `KeyProvider`: fetched from where he publishes them
-    the signature is good     a claim, that the language judges like any other
-    (`fql/auth/access_providers.py`)
+1. Parse the token to get its issuer and database, which are not trusted yet.
+2. Look up the issuer's access provider in that database, with a query that runs as root.
+3. Get the provider's public key from its JWKS URI, through a `KeyProvider`.
+4. Verify the signature and produce a claim. The query engine checks it like any other claim
+   (`fql/auth/access_providers.py`).
 
-Trap: only RS256 and its like. With `none` or HS256 whoever knows a public key could sign.
+Note: only RS256, RS384 and RS512 are accepted. With `none` or HS256, knowing the public key would
+be enough to forge a token.
 """
 
 from collections.abc import Callable
@@ -21,10 +22,10 @@ from cryptography.hazmat.primitives.hashes import SHA256, SHA384, SHA512
 
 from faunadb.api.ports import Database
 from faunadb.errors import FaunaError
-from faunadb.fql.auth.access_providers import claim_of_jwt, database_of, promises_of
+from faunadb.fql.auth.access_providers import audience_database, jwt_secret_claim, parse_jwt_claims
 from faunadb.fql.auth.credentials import decode_base64url
-from faunadb.fql.auth.database_scope import refused
-from faunadb.fql.schema_api.endpoints import SchemaAsked
+from faunadb.fql.auth.database_scope import unauthorized
+from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller, Outcome, Query
 
@@ -33,19 +34,19 @@ AuthCallback = Callable[[Caller | FaunaError], None]
 
 
 class KeyProvider(Protocol):
-    """Public keys that are published somewhere."""
+    """A source of the public keys published at a JWKS URI."""
 
     def find(
         self, uri: str, kid: str | None, done: Callable[[RSAPublicKey | FaunaError], None]
     ) -> None:
-        """Call `done` once, now or later: with the key, or with why there is none."""
+        """Call `done` once, immediately or later, with the key or an error."""
         ...
 
 
 class _Header(msgspec.Struct, frozen=True):
     alg: Literal["RS256", "RS384", "RS512"]
     kid: str | None = None
-    crit: None = None  # extensions that one has to understand: none
+    crit: None = None  # tokens with critical extensions are rejected
 
 
 class _ProviderKeys(msgspec.Struct, frozen=True):
@@ -53,7 +54,7 @@ class _ProviderKeys(msgspec.Struct, frozen=True):
 
 
 class Token(msgspec.Struct, frozen=True):
-    """A JWT taken apart; nothing of it is proven."""
+    """A parsed but unverified JWT."""
 
     alg: str
     kid: str | None
@@ -72,7 +73,7 @@ class Token(msgspec.Struct, frozen=True):
 
 
 def parse_token(text: str) -> Token | None:
-    """Take a JWT apart; None when it cannot open any database."""
+    """Parse a JWT. Return None if it is malformed or does not identify a database."""
     signed, _, last = text.rpartition(".")
     try:
         head, payload = map(decode_base64url, signed.split("."))
@@ -80,35 +81,35 @@ def parse_token(text: str) -> Token | None:
         signature = decode_base64url(last)
     except (ValueError, msgspec.MsgspecError, RecursionError):
         return None
-    claims = promises_of(payload)
-    database = None if claims is None else database_of(claims)
+    claims = parse_jwt_claims(payload)
+    database = None if claims is None else audience_database(claims)
     if claims is None or database is None:
         return None
     return Token(header.alg, header.kid, claims.iss, database, payload, signed.encode(), signature)
 
 
 class JwtAuthenticator:
-    """Turns JWTs into callers."""
+    """Verifies JWT signatures and converts the tokens to callers."""
 
     def __init__(self, database: Database, keys: KeyProvider) -> None:
         self._database, self._keys = database, keys
 
     def authenticate(self, text: str, done: AuthCallback) -> None:
-        """Find out who comes with a token: `done` is called once, with him or with a refusal."""
+        """Verify the token `text`, and call `done` once with the caller or an error."""
         token = parse_token(text)
         if token is None:
-            done(refused())
+            done(unauthorized())
             return
 
         def on_provider(outcome: Outcome) -> None:
             if isinstance(outcome, FaunaError):
                 done(outcome)
             elif outcome.http_status != HTTPStatus.OK:
-                done(refused())
+                done(unauthorized())
             else:
                 self._verify_signature(token, _jwks_uri(outcome), done)
 
-        request = SchemaAsked("keys", name=token.issuer, kind=str(token.database))
+        request = SchemaRequest("keys", name=token.issuer, kind=str(token.database))
         self._database.submit(Query(b"", schema=request), on_provider)
 
     def _verify_signature(self, token: Token, uri: str, done: AuthCallback) -> None:
@@ -116,9 +117,9 @@ class JwtAuthenticator:
             if isinstance(key, FaunaError):
                 done(key)
             elif token.is_signed_with(key):
-                done(Caller("", claim=claim_of_jwt(token.payload, uri, token.database)))
+                done(Caller("", claim=jwt_secret_claim(token.payload, uri, token.database)))
             else:
-                done(refused())
+                done(unauthorized())
 
         self._keys.find(uri, token.kid, on_key)
 

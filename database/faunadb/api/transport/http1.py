@@ -1,13 +1,13 @@
-"""One client connection that speaks HTTP/1.1: parsed by httptools, answered in order.
+"""An HTTP/1.1 client connection, parsed with httptools.
 
-Pipelined requests wait in `_queue` and are handled one after the other: each sees what the one
-before it did. What is wrong with the connection itself waits there too, as a finished answer.
+Pipelined requests wait in `_queue` and are handled sequentially, so each sees the effects of the
+previous one. Protocol errors are queued as ready-made responses to keep their order.
 
-A client that offers HTTP/2 gets it for a stream only: there each event is a frame of its own, and
-Fauna's driver for the JVM reads one event of whatever arrives at once.
+An `Upgrade: h2c` offer is accepted only for event streams. HTTP/2 sends each event in its own
+frame, and Fauna's JVM driver reads only one event from each chunk of data that it receives.
 
-Trap: httptools hides exceptions of its callbacks. They only collect; the work is done after
-`feed_data` has returned, where a broken invariant is seen.
+Note: httptools hides exceptions raised in its callbacks. The callbacks therefore only collect data.
+Requests are handled after `feed_data` returns, where a failed assertion is visible.
 """
 
 import asyncio
@@ -42,21 +42,21 @@ _REASONS = {
     500: b"Internal Server Error",
     503: b"Service Unavailable",
 }
-_LINE_BYTES = 32  # what a header line counts for beside its text, as in HTTP/2
-_ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # as to a proxy (RFC 9112, 3.2.2)
-_THROTTLE_S = 0.002  # between pieces of an upload that was refused; whoever waits is its sender
+_LINE_BYTES = 32  # overhead counted per header line, as in HTTP/2
+_ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # absolute-form (RFC 9112, 3.2.2)
+_THROTTLE_S = 0.002  # pause between reads of a rejected upload, to throttle its sender
 _SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
 _BAD_REQUEST = channel_error(400, "bad request")
 _REQUEST_TIMEOUT = channel_error(408, "request timeout: Client timed out.")
 
 
 def _head(status: int, headers: Headers) -> bytes:
-    """Return what a response begins with."""
+    """Encode the status line and headers, without the final blank line."""
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
     return b"HTTP/1.1 %d %s\r\n" % (status, _REASONS.get(status, b"-")) + lines.encode("latin-1")
 
 
-_cached_head = lru_cache(64)(_head)  # nearly all are alike
+_cached_head = lru_cache(64)(_head)  # nearly all responses have the same headers
 
 
 @lru_cache(256)
@@ -65,29 +65,30 @@ def _header_name(name: bytes) -> str:
 
 
 class Http1:
-    """The state of one connection; `front.Front` carries its bytes, until `switch` is called."""
+    """The protocol state of one HTTP/1.1 connection.
+
+    `server._Connection` feeds it data until it calls `switch` to upgrade to HTTP/2.
+    """
 
     def __init__(
         self, state: ServerState, transport: asyncio.Transport, switch: Callable[[Http2], None]
     ) -> None:
         self._state, self._limits, self._transport = state, state.limits, transport
         self._switch = switch
-        self._next_h2c_settings: str | None = (
-            None  # settings for HTTP/2, with the head that is read next
-        )
-        self._h2c_settings: str | None = None  # with the head that was read last
+        self._next_h2c_settings: str | None = None  # h2c offer of the request about to be reparsed
+        self._h2c_settings: str | None = None  # h2c offer of the most recent request
         self._parser = httptools.HttpRequestParser(self)
         self._queue: deque[tuple[Request | Response, bool]] = deque()
-        self._responding = False  # one request was handed over and not answered yet
+        self._responding = False  # a request has been dispatched and has no response yet
         self._pumping = False
         self._paused = self._throttled = self._reading_paused = False
-        self._finished = False  # nothing more is read
-        self._eof_received = False  # the client sends no more: close after the last answer
+        self._finished = False  # no further input is parsed
+        self._eof_received = False  # close after the last response
         self._request_began_s: float | None = None
         self._idle_since_s = state.now_s()
         self._messages = 0
         self._stalled_since_s: float | None = None
-        self._stream: StreamProducer | None = None  # the answer that is under way and does not end
+        self._stream: StreamProducer | None = None  # the streaming response in progress
         self._unsent_bytes = 0
         self._start_message()
 
@@ -100,10 +101,10 @@ class Http1:
         self._wants_continue = False
         self._rejection: Response | None = None
 
-    # ------------------------------------------------------------ bytes in
+    # ------------------------------------------------------------ input
 
     def feed(self, data: bytes) -> None:
-        """Take bytes of the client."""
+        """Process bytes received from the client."""
         if self._finished:
             self._throttled = True
             asyncio.get_running_loop().call_later(_THROTTLE_S, self._end_throttle)
@@ -117,12 +118,12 @@ class Http1:
         self._update_reading()
 
     def refuse(self) -> None:
-        """Answer 400 to whatever this is, and close."""
+        """Respond with 400 and close the connection."""
         self._fail(_BAD_REQUEST)
         self._pump()
 
     def _feed(self, data: bytes) -> bytes:
-        """Parse; return what is left when a client asked for another protocol in vain."""
+        """Parse `data`. After an upgrade request, return the bytes that must be parsed again."""
         rest, before = b"", self._progress()
         try:
             self._parser.feed_data(data)
@@ -133,7 +134,7 @@ class Http1:
             self._fail(_BAD_REQUEST)
             return b""
         if before == self._progress():
-            self._unfinished_bytes += len(data)  # a line that the parser holds back grows, too
+            self._unfinished_bytes += len(data)  # bounds a partial line buffered in the parser
         if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
             self._fail(_BAD_REQUEST)
         if self._rejection is not None:
@@ -145,11 +146,14 @@ class Http1:
         return rest
 
     def _progress(self) -> tuple[int, bool, int]:
-        """Return what changes with each head and each piece of a body, not with lines of either."""
+        """Return a value that changes when the parser completes headers or reads body data."""
         return self._messages, self._in_headers, self._body_bytes
 
     def _decline_upgrade(self) -> bytes:
-        """Return the head again without its offer: the parser would not read a body after it."""
+        """Re-encode the request head without its upgrade headers, for a new parser.
+
+        httptools does not parse the body of an upgrade request.
+        """
         if not self._queue or self._parser.get_method() == b"CONNECT":
             self._fail(_BAD_REQUEST)
             return b""
@@ -167,7 +171,7 @@ class Http1:
         return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
     def _fail(self, response: Response) -> None:
-        """Answer after all that was asked before, then hear no more."""
+        """Queue an error response after the pending requests, and stop parsing input."""
         if not self._finished:
             self._state.release_body(self._body_bytes)
             self._body_bytes = 0
@@ -175,7 +179,7 @@ class Http1:
             self._finished = True
             self._request_began_s = None
 
-    # ------------------------------------------------------------ callbacks of the parser
+    # ------------------------------------------------------------ parser callbacks
 
     def on_message_begin(self) -> None:
         self._start_message()
@@ -189,7 +193,7 @@ class Http1:
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if not self._in_headers:
-            return  # behind the body: it may not change who asks (RFC 9110, 6.5.1)
+            return  # ignore trailers, which must not alter credentials (RFC 9110, 6.5.1)
         self._header_bytes += len(name) + len(value) + _LINE_BYTES
         if self._header_bytes <= self._limits.header_bytes_max:
             self._headers[_header_name(name)] = value.decode("latin-1")
@@ -214,10 +218,10 @@ class Http1:
             self._rejection = self._state.too_many
         else:
             if not self._body:
-                self._body = body  # most come in one piece
+                self._body = body  # most bodies arrive in one chunk
             elif isinstance(self._body, bytes):
                 self._body = bytearray(self._body + body)
-            else:  # joined at once: a thousand pieces take much more than their bytes
+            else:  # append now, because a list of tiny chunks would use far more memory
                 self._body += body
             self._body_bytes += len(body)
             self._unfinished_bytes = 0
@@ -236,10 +240,10 @@ class Http1:
         self._wants_continue = False
         self._body_bytes, self._body = 0, b""
 
-    # ------------------------------------------------------------ answers out
+    # ------------------------------------------------------------ request dispatch
 
     def _pump(self) -> None:
-        """Handle queued requests until one must be waited for."""
+        """Handle queued requests until one is pending or the client stops reading."""
         if self._pumping:
             return
         self._pumping = True
@@ -266,7 +270,7 @@ class Http1:
         self._state.dispatch(request, respond)
 
     def _upgrade_to_http2(self, streaming: StreamingResponse, request: Request) -> bool:
-        """Take a client's offer, if it sent nothing since; return whether there was one."""
+        """Upgrade to HTTP/2 if the client offered it and sent nothing since. Return success."""
         busy = bool(self._queue) or self._finished or self._request_began_s is not None
         if self._h2c_settings is None or busy or self._transport.is_closing():
             return False
@@ -280,7 +284,7 @@ class Http1:
         return True
 
     def _begin_stream(self, streaming: StreamingResponse, trace: str) -> None:
-        """Begin an answer in chunks, the last one of this connection."""
+        """Start a chunked response, which is the last one on this connection."""
         if self._transport.is_closing() or self._eof_received:
             streaming.stream.lost()
             self._transport.close()
@@ -300,12 +304,12 @@ class Http1:
         return self._paused
 
     def write(self, data: bytes) -> None:
-        """Write a chunk; nothing to a connection that is being closed."""
+        """Write one chunk, unless the connection is closing."""
         if not self._transport.is_closing():
             self._transport.write(b"%x\r\n%s\r\n" % (len(data), data))
 
     def end(self) -> None:
-        """End the answer and, once it is written, the connection."""
+        """End the response, and close the connection once the output is flushed."""
         if not self._transport.is_closing():
             self._transport.write(b"0\r\n\r\n")
         self.abort()
@@ -314,7 +318,7 @@ class Http1:
         self._stream = None
         self._transport.close()
 
-    # ------------------------------------------------------------ answers that end
+    # ------------------------------------------------------------ complete responses
 
     def _respond(
         self, response: Response, method: str, *, keep_alive: bool, trace: str = ""
@@ -341,7 +345,7 @@ class Http1:
             self._update_reading()
 
     def _count_unsent(self) -> None:
-        """Tell the hub what the client has not read yet; who has much of too much is cut off."""
+        """Update the unsent byte count. Above the global limit, drop a client with a backlog."""
         waiting = self._transport.get_write_buffer_size()
         if waiting or self._unsent_bytes:
             self._state.unsent_bytes += waiting - self._unsent_bytes
@@ -351,7 +355,7 @@ class Http1:
                 self._transport.abort()
 
     def _close(self) -> None:
-        """Close once everything is written; what a refused upload still sends is thrown away."""
+        """Close after flushing the output. The rest of a rejected upload is read and discarded."""
         lingering = self._finished and not self._eof_received
         self._finished = True
         self._drop()
@@ -362,15 +366,15 @@ class Http1:
             self._transport.close()
 
     def _drop(self) -> None:
-        """Forget what was asked and not begun."""
+        """Discard the queued requests."""
         held = sum(len(one.body) for one, _ in self._queue if isinstance(one, Request))
         self._state.release_body(held)
         self._queue.clear()
 
-    # ------------------------------------------------------------ back-pressure, time, end
+    # ------------------------------------------------------------ backpressure, timeouts, closing
 
     def pause(self) -> None:
-        """The client reads too slowly: take no more of it."""
+        """Stop reading requests, because the client is not reading its responses."""
         self._paused = True
         self._stalled_since_s = self._state.now_s()
         self._update_reading()
@@ -396,7 +400,7 @@ class Http1:
             self._transport.resume_reading()
 
     def eof(self) -> bool:
-        """The client sends no more; return whether to keep the connection for its answers."""
+        """Handle the client's half-close. Return whether responses are still pending."""
         waiting = self._stream is None and (self._responding or bool(self._queue))
         self._state.release_body(self._body_bytes)
         self._body_bytes = 0
@@ -405,7 +409,7 @@ class Http1:
         return waiting
 
     def expire(self, now_s: float) -> None:
-        """Called once a second: end what takes too long."""
+        """Enforce the write, request and idle timeouts. Called once a second."""
         self._count_unsent()
         began, limits = self._request_began_s, self._limits
         if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:
@@ -419,7 +423,7 @@ class Http1:
             self._transport.close()
 
     def lost(self) -> None:
-        """The connection is gone; answers that still come go nowhere."""
+        """Release the resources of a closed connection. Later responses are discarded."""
         if self._stream is not None:
             self._stream.lost()
         self._state.unsent_bytes -= self._unsent_bytes

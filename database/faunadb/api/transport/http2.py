@@ -1,10 +1,10 @@
-"""One client connection that speaks HTTP/2 in the clear or within TLS: streams side by side, by h2.
+"""An HTTP/2 client connection, in cleartext or over TLS, implemented with the h2 library.
 
-Answers of one turn of the event loop leave in one write. Bodies wait in `_unsent` for the
-client's flow-control window.
+Responses produced in one iteration of the event loop are sent in a single write. Response bodies
+wait in `_unsent` until the client's flow-control window allows them.
 
-Trap: a client that cancels a stream has not cancelled its query. Cancelled ones count as under
-way until they are answered, so that opening and cancelling cannot pile up work.
+Note: resetting a stream does not cancel its query. The request counts as in flight until the query
+finishes, so a client cannot accumulate work by opening and resetting streams.
 """
 
 import asyncio
@@ -25,29 +25,29 @@ from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
 
 PREFACE_BYTES = 24
-_FRAME_BYTES_MAX = 16_384  # the protocol's default, which we keep
-_WINDOW_BYTES = 1024 * 1024  # what one stream may send before we acknowledge
+_FRAME_BYTES_MAX = 16_384  # the protocol's default maximum frame size
+_WINDOW_BYTES = 1024 * 1024  # flow-control window for request bodies
 _ERROR = h2.errors.ErrorCodes
 _SETTING = h2.settings.SettingCodes
 
 
 class InvalidUpgradeSettings(Exception):
-    """The settings of an offer say nothing."""
+    """The HTTP2-Settings header of an h2c upgrade request is invalid."""
 
 
 class _Stream(msgspec.Struct):
-    """A request that is not complete yet, or (began_s None) waits for its answer."""
+    """A request that is being received or, if `began_s` is None, is waiting for its response."""
 
     headers: dict[str, str]
     method: str
     target: str
     began_s: float | None
     body: bytearray
-    body_bytes: int = 0  # with the head, until it is complete
+    body_bytes: int = 0  # bytes reserved for the headers and the body until dispatch
 
 
 class _StreamSink:
-    """Where the bytes of one stream of events go: implements `streams.Sink`."""
+    """The output of one event stream on an HTTP/2 connection. Implements `streams.Sink`."""
 
     def __init__(self, connection: "Http2", stream_id: int) -> None:
         self._connection, self._stream_id = connection, stream_id
@@ -67,10 +67,11 @@ class _StreamSink:
 
 
 class Http2:
-    """The state of one connection; `front.Front` carries its bytes.
+    """The protocol state of one HTTP/2 connection. `server._Connection` feeds it data.
 
-    With `h2c_settings`, the settings that came with a request in HTTP/1.1 (RFC 7540, 3.2.1), nothing is
-    written before `start_upgraded_stream`. Raises NotOffered.
+    For an upgrade from HTTP/1.1, `h2c_settings` is the HTTP2-Settings header (RFC 7540, 3.2.1). The
+    constructor writes nothing itself, so the caller can first send the 101 response and then call
+    `start_upgraded_stream`. Raises `InvalidUpgradeSettings`.
     """
 
     def __init__(
@@ -82,12 +83,13 @@ class Http2:
         self._streams: dict[int, _Stream] = {}
         self._unsent: dict[int, memoryview] = {}
         self._unsent_bytes = 0
-        self._producers: dict[int, StreamProducer] = {}  # answers that go on
+        self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
         self._in_flight = 0
         self._resets = 0
-        self._skip, self._head = PREFACE_BYTES, b""  # of the frame that is coming in
+        # Frame boundary tracking for `_is_overlong`: bytes to skip, and a partial length field.
+        self._skip, self._head = PREFACE_BYTES, b""
         self._closed = False
-        self._goaway_received = False  # the client said goodbye
+        self._goaway_received = False
         self._paused = False
         self._flush_scheduled = False
         self._idle_since_s = self._progress_s = state.now_s()
@@ -117,16 +119,16 @@ class Http2:
             raise InvalidUpgradeSettings from error
 
     def start_upgraded_stream(self, request: Request, streaming: StreamingResponse) -> None:
-        """Begin the answer to the request that came with the offer: it is stream 1."""
+        """Start the response to the request that carried the upgrade, which becomes stream 1."""
         self._streams[1] = _Stream(
             request.headers, request.method, request.target, None, bytearray()
         )
         self._begin_streaming(1, streaming)
 
-    # ------------------------------------------------------------ bytes in
+    # ------------------------------------------------------------ input
 
     def feed(self, data: bytes) -> None:
-        """Take bytes of the client."""
+        """Process bytes received from the client."""
         if self._closed:
             return
         if self._is_overlong(data):
@@ -143,7 +145,9 @@ class Http2:
         self._flush()
 
     def _is_overlong(self, data: bytes) -> bool:
-        """Return whether a frame announces more than we allow; h2 would first collect all of it."""
+        """Return whether a frame declares an excessive length. h2 would buffer it before
+        checking.
+        """
         at, size = self._skip, len(data)
         while at < size:
             head = self._head + data[at : at + 3 - len(self._head)]
@@ -175,7 +179,10 @@ class Http2:
                 self._on_goaway(event)
 
     def _on_goaway(self, event: h2.events.ConnectionTerminated) -> None:
-        """The client asks no more but waits for answers (RFC 9113, 6.8), which h2 would refuse."""
+        """Keep sending pending responses after a graceful GOAWAY (RFC 9113, 6.8).
+
+        h2 treats the connection as closed at this point, so its state is reset to open.
+        """
         if event.error_code != _ERROR.NO_ERROR or not self._streams:
             self._close()
             return
@@ -221,7 +228,7 @@ class Http2:
             stream.body_bytes += len(data)
 
     def _on_request_complete(self, stream_id: int) -> None:
-        """The request is whole: hand it over."""
+        """Dispatch a fully received request."""
         stream = self._streams.get(stream_id)
         if stream is None or stream.began_s is None:
             return
@@ -242,7 +249,7 @@ class Http2:
         self._state.dispatch(request, respond)
 
     def _refuse(self, stream_id: int, response: Response) -> None:
-        """Answer before the request is complete, and take no more of it."""
+        """Respond before the request is complete, and discard the rest of its body."""
         self._release(self._streams[stream_id])
         self._streams[stream_id].began_s = None
         self._respond(stream_id, response, head_only=False)
@@ -270,11 +277,11 @@ class Http2:
         self._idle_since_s = self._state.now_s()
 
     def _release(self, stream: _Stream) -> None:
-        """Let go of a body that is not complete."""
+        """Release the memory reserved for an incomplete request."""
         self._state.release_body(stream.body_bytes)
         stream.body_bytes, stream.body = 0, bytearray()
 
-    # ------------------------------------------------------------ answers out
+    # ------------------------------------------------------------ output
 
     def _respond(self, stream_id: int, response: Response, *, head_only: bool) -> None:
         if self._closed or stream_id not in self._streams:
@@ -297,7 +304,7 @@ class Http2:
         return response_traceparent(self._streams[stream_id].headers.get("traceparent"))
 
     def _begin_streaming(self, stream_id: int, streaming: StreamingResponse) -> None:
-        """Begin an answer that goes on."""
+        """Send the headers of a streaming response and start its producer."""
         if self._closed or stream_id not in self._streams:
             streaming.stream.lost()
             return
@@ -309,7 +316,7 @@ class Http2:
         streaming.stream.begin(_StreamSink(self, stream_id))
 
     def _add_body(self, stream_id: int, data: bytes) -> None:
-        """Append to an answer, and send what the client takes."""
+        """Append data to a response and send as much as flow control allows."""
         waiting = self._unsent.get(stream_id)
         self._unsent[stream_id] = memoryview(data if waiting is None else bytes(waiting) + data)
         if not self._unsent_bytes:
@@ -327,7 +334,7 @@ class Http2:
         self._state.unsent_bytes += more_bytes
 
     def _send_body(self, stream_id: int) -> None:
-        """Send as much of an answer as the client's window takes."""
+        """Send as much pending data as the client's flow-control window allows."""
         unsent = self._unsent.get(stream_id)
         if unsent is None:
             return
@@ -350,7 +357,7 @@ class Http2:
             else:
                 self._remove_stream(stream_id)
 
-    # ------------------------------------------------------------ what a flow asks
+    # ------------------------------------------------------------ calls from `_StreamSink`
 
     def is_stream_full(self, stream_id: int) -> bool:
         return self._paused or stream_id in self._unsent
@@ -360,7 +367,7 @@ class Http2:
             self._add_body(stream_id, data)
 
     def end_stream(self, stream_id: int) -> None:
-        """End an answer once all of it is sent."""
+        """End a streaming response after its pending data has been sent."""
         if self._closed or self._producers.pop(stream_id, None) is None:
             return
         if stream_id not in self._unsent:
@@ -369,7 +376,7 @@ class Http2:
         self._schedule_flush()
 
     def abort_stream(self, stream_id: int) -> None:
-        """Break an answer off, as an error of ours: a driver asks again."""
+        """Reset a streaming response with INTERNAL_ERROR, which makes drivers reconnect."""
         if not self._closed and self._producers.pop(stream_id, None) is not None:
             self._reset(stream_id, _ERROR.INTERNAL_ERROR)
 
@@ -385,7 +392,10 @@ class Http2:
             self._transport.write(data)
 
     def _close(self, code: h2.errors.ErrorCodes = _ERROR.NO_ERROR) -> None:
-        """Say goodbye and close; after an error of the protocol h2 has said it already."""
+        """Close the connection, sending GOAWAY if `code` is an error.
+
+        After a protocol error, h2 has already queued its own GOAWAY.
+        """
         if self._closed:
             return
         self._closed = True
@@ -394,10 +404,10 @@ class Http2:
         self._flush()
         self._transport.close()
 
-    # ------------------------------------------------------------ back-pressure, time, end
+    # ------------------------------------------------------------ backpressure, timeouts, closing
 
     def pause(self) -> None:
-        """The client reads too slowly: take no more of it."""
+        """Stop reading requests, because the client is not reading its responses."""
         self._paused = True
         self._progress_s = self._state.now_s()
         self._transport.pause_reading()
@@ -410,7 +420,7 @@ class Http2:
             self._transport.resume_reading()
 
     def expire(self, now_s: float) -> None:
-        """Called once a second: end what takes too long."""
+        """Enforce the write, request and idle timeouts. Called once a second."""
         stalled = self._paused or self._unsent
         if stalled and now_s - self._progress_s > self._limits.write_s:
             self._transport.abort()
@@ -425,7 +435,7 @@ class Http2:
             self._close()
 
     def lost(self) -> None:
-        """The connection is gone; answers that still come go nowhere."""
+        """Release the resources of a closed connection. Later responses are discarded."""
         self._closed = True
         for stream_id in list(self._streams):
             self._remove_stream(stream_id)

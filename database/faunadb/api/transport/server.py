@@ -1,9 +1,10 @@
-"""The client port: one raw protocol for HTTP/1.1 and HTTP/2, in the clear or within TLS.
+"""The HTTP server of the client port: HTTP/1.1 and HTTP/2, in cleartext or over TLS.
 
-The first bytes decide: the preface of HTTP/2 goes to h2, everything else to httptools.
+The first bytes of a connection select the protocol. The HTTP/2 preface selects `Http2`, and
+anything else selects `Http1`.
 
-Trap: `connection_lost` is the only end of a connection; answers to its requests may come later
-and must find nobody.
+Note: `connection_lost` is the only place where a connection is cleaned up. Responses to its
+requests may still arrive afterwards and must be discarded.
 """
 
 import asyncio
@@ -24,11 +25,14 @@ from faunadb.api.transport.tls_listener import BACKLOG, TlsListener
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _SWEEP_S = 1.0
-_WRITE_BUFFER_BYTES = 256 * 1024  # beyond it a client counts as one that does not read
+_WRITE_BUFFER_BYTES = 256 * 1024  # above this, backpressure pauses the connection
 
 
 class HttpServer:
-    """The client API of one member. `start`, `run` as a task, then `drain` and `close`."""
+    """The client API server of a member.
+
+    Call `start`, then run `run` as a task. To shut down, call `drain` and then `close`.
+    """
 
     def __init__(
         self, database: Database, authenticator: Authenticator, limits: Limits | None = None
@@ -43,9 +47,9 @@ class HttpServer:
         self._sweeper: asyncio.TimerHandle | None = None
 
     async def start(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> int:
-        """Listen, and return the port (of use when 0 was asked). Raises OSError.
+        """Start listening and return the bound port, which is useful if `port` is 0.
 
-        With `tls` the port speaks nothing else.
+        With `tls`, only TLS connections are accepted. Raises OSError.
         """
         bound: socket.socket
         if tls is None:
@@ -60,7 +64,7 @@ class HttpServer:
         return int(bound.getsockname()[1])
 
     async def run(self) -> None:
-        """Do what goes on beside requests, until cancelled: handshakes, keys of who signs JWTs."""
+        """Run the background tasks until cancelled: TLS handshakes and JWKS fetches."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keys.run())
             if isinstance(self._server, TlsListener):
@@ -73,26 +77,29 @@ class HttpServer:
         return len(self._connections) + handshakes < self.state.limits.connections_max
 
     async def drain(self, timeout_s: float) -> bool:
-        """Accept nobody, answer what was asked, and say whether all of it was answered."""
+        """Stop accepting connections, abort streams and wait for the requests in flight.
+
+        Returns whether all of them finished within `timeout_s`.
+        """
         assert self._server is not None
         self._server.close()
         self.state.draining = True
         self.state.streams.abort_all()
         self._sweep_once()
         deadline_s = self._loop.time() + timeout_s
-        while self.state.requests_in_flight and self._loop.time() < deadline_s:  # noqa: ASYNC110 - once
+        while self.state.requests_in_flight and self._loop.time() < deadline_s:  # noqa: ASYNC110
             await asyncio.sleep(0.005)
         return not self.state.requests_in_flight
 
     async def close(self) -> None:
-        """End all connections at once."""
+        """Abort all connections immediately."""
         if self._sweeper is not None:
             self._sweeper.cancel()
         if self._server is not None:
             self._server.close()
         for connection in list(self._connections):
             connection.abort()
-        while self._connections:  # noqa: ASYNC110 - once in a process
+        while self._connections:  # noqa: ASYNC110 - only at shutdown
             await asyncio.sleep(0)
 
     def _sweep(self) -> None:
@@ -107,7 +114,7 @@ class HttpServer:
 
 
 class _Connection(asyncio.Protocol):
-    """Carries bytes between a socket and whichever protocol they turn out to be."""
+    """Detects the HTTP version of a connection and forwards transport events to its handler."""
 
     def __init__(self, state: ServerState, connections: "set[_Connection]") -> None:
         self._state, self._connections = state, connections
@@ -117,7 +124,7 @@ class _Connection(asyncio.Protocol):
         self._began_s = state.now_s()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports have the shape of asyncio.Transport and not its class
+        # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         self._transport = transport = cast("asyncio.Transport", transport)
         if len(self._connections) >= self._state.limits.connections_max or self._state.draining:
             transport.abort()
@@ -148,7 +155,7 @@ class _Connection(asyncio.Protocol):
         self._protocol = http2
 
     def eof_received(self) -> bool:
-        """A client that only half closes still gets its answer; TLS knows no such thing."""
+        """Keep a half-closed HTTP/1.1 connection open for its responses, except over TLS."""
         assert self._transport is not None
         if self._transport.get_extra_info("sslcontext") is not None:
             return False

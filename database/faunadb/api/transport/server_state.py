@@ -1,7 +1,7 @@
-"""What all connections of the client port share: limits, counters, the routes, the clock.
+"""State shared by all connections of the client port: limits, counters, routes and the clock.
 
-House rule: no task per request and no timer per connection; one sweep a second ends what takes
-too long.
+Invariants: there is no task per request and no timer per connection. One sweep per second enforces
+all timeouts.
 """
 
 import asyncio
@@ -14,11 +14,11 @@ from faunadb.api.streams import StreamingResponse, Streams
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 
-THROTTLE_S = 0.01  # how long a refused request waits for its answer: it may come in a loop
+THROTTLE_S = 0.01  # delay of a throttled response, which slows down tight retry loops
 
 
 class ServerState:
-    """Counts what is under way; `now_s` is the monotonic clock of the loop."""
+    """Tracks in-flight requests and buffered bytes. `now_s` is the loop's monotonic clock."""
 
     def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
         self.limits, self.now_s = limits, now_s
@@ -26,16 +26,16 @@ class ServerState:
         self.connections = 0
         self.requests_in_flight = 0
         self.bodies_bytes = 0
-        self.unsent_bytes = 0  # of answers that clients have not read yet
+        self.unsent_bytes = 0  # response bytes that clients have not read yet
         self.requests_total = 0
-        self.internal_errors_total = 0  # requests that the database failed on by a fault of its own
+        self.internal_errors_total = 0  # responses with status 500
         self.durations = Histogram()
-        self.draining = False  # answer what was asked, then close
+        self.draining = False  # finish the requests in flight, then close connections
         self.too_large = error_response(RequestTooLarge("Request entity is too large"))
         self.too_many = error_response(TooManyPending("Too many pending requests", retry_after_s=1))
 
     def dispatch(self, request: Request, respond: Respond) -> None:
-        """Handle a request, or refuse it when too many are under way."""
+        """Route a request, or reject it if too many are in flight."""
         self.requests_total += 1
         if self.requests_in_flight >= self.limits.requests_in_flight_max:
             respond(self.too_many)
@@ -59,7 +59,7 @@ class ServerState:
         return self._routes.streams
 
     def reserve_body(self, size_bytes: int) -> bool:
-        """Count bytes of a body that must be held; False when there is no room for them."""
+        """Reserve memory for request body bytes. Return False if that would exceed the limit."""
         if self.bodies_bytes + size_bytes > self.limits.bodies_bytes_max:
             return False
         self.bodies_bytes += size_bytes

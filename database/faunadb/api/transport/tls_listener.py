@@ -1,7 +1,7 @@
-"""Accepts clients that speak TLS, and no more of them at once than there is room for.
+"""A TLS listener that counts pending handshakes against the connection limit.
 
-asyncio's own server holds any number of sockets that have not agreed on a key yet: whoever reaches
-the port could fill the memory without a secret. Here they count like connections.
+asyncio's own server accepts any number of sockets that have not completed the handshake, which
+would let an unauthenticated client exhaust the member's memory.
 """
 
 import asyncio
@@ -11,13 +11,15 @@ from collections.abc import Callable
 
 BACKLOG = 1024
 HANDSHAKE_S = 10.0
-ACCEPT_RETRY_S = 0.1  # to wait when the process has too many open files
+ACCEPT_RETRY_S = 0.1  # delay after a failed accept, such as for too many open files
 
 
 class TlsListener:
-    """Listens on one address; `accept` makes a protocol, `can_accept` is asked with each socket.
+    """Listens on one address and accepts TLS connections while `run` is running.
 
-    Nobody is answered before `run`. Raises OSError when the address cannot be had.
+    `accept` creates the protocol for a connection. `can_accept` receives the number of pending
+    handshakes and decides whether to admit a new socket. Raises OSError if the address cannot be
+    bound.
     """
 
     def __init__(
@@ -49,7 +51,7 @@ class TlsListener:
                     accepted.close()
 
     def close(self) -> None:
-        """Accept nobody any more."""
+        """Stop accepting connections."""
         self._loop.remove_reader(self.socket)
         self.socket.close()
 
@@ -59,7 +61,7 @@ class TlsListener:
             await self._loop.connect_accepted_socket(
                 self._accept, accepted, ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_S
             )
-        except OSError:  # ssl.SSLError and TimeoutError are: no client of ours
+        except OSError:  # failed handshake; includes ssl.SSLError and TimeoutError
             accepted.close()
         finally:
             self._handshakes -= 1

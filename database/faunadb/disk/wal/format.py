@@ -1,15 +1,20 @@
-"""What the bytes of a log segment mean: header, frames, twins, and the operations in them.
+"""The binary format of WAL segments: the header, frames and log operations.
 
     segment = header (512 bytes) frame*            every frame starts at a multiple of 512
     frame   = length u32, kind u8, flags u8, reserved u16, crc32c u32, number u32, payload, zeros
     payload = term u64, vote u64, commit u64, operation*                  (a DATA frame)
-    payload = term u64, vote u64                                          (a TWIN frame)
+    payload = term u64, vote u64                                          (a MIRROR frame)
 
-Every checksum is seeded with the segment's random salt, so neither the remains of a recycled
-segment nor a frame that somebody hid in a document ever verifies (SAFETY 20).
+A mirror frame follows a data frame that changes the term or the vote. It stores both a second time,
+so that damage to the last data frame cannot make the member forget a vote.
 
-House rules: pure; every decoder is total: any bytes give a value or raise `Malformed`.
-Trap: `number` counts the frames of one segment from 0; it is not an index of the log.
+Every frame checksum is seeded with the segment's random salt. Stale frames in a recycled segment
+and forged frames inside a document therefore never verify (safety rule 20,
+docs/internals/safety.md).
+
+Invariants: this module does no I/O. For any input, a decoder returns a value or raises `Malformed`.
+
+Note: a frame's `number` counts frames within its segment from 0. It is not a log index.
 """
 
 import struct
@@ -35,8 +40,8 @@ SECTOR_BYTES = 512
 HEADER_BYTES = SECTOR_BYTES
 MAGIC = b"FaunaWAL"
 FORMAT_VERSION = 1
-FRAME_PAYLOAD_BYTES_MAX = 1 << 30  # far above one batch (wal.FRAME_BYTES_MAX) and one entry
-FRAMES_AHEAD_MAX = 1 << 20  # far above what fits a segment
+FRAME_PAYLOAD_BYTES_MAX = 1 << 30  # far above a batch (writer.FRAME_BYTES_MAX) or an entry
+FRAMES_AHEAD_MAX = 1 << 20  # far more frames than fit in a segment
 
 _HEADER = struct.Struct("<8sHHI16sQI4x16sQQ8sQI")
 _HEADER_CRC = struct.Struct("<I")
@@ -54,20 +59,24 @@ _INTEGER_MAX = (1 << 63) - 1
 
 
 class SegmentHeader(msgspec.Struct, frozen=True):
-    """What a segment says of itself and of the one before it.
+    """The header of a segment, which also links it to its predecessor.
 
-    `first_index` is the index that follows the log's last one when the segment began.
-    `previous_end` and `previous_crc` say where the valid part of segment `seq - 1` ends and the
-    checksum of its last frame; (512, 0) when nothing of it counts. They leave out what
-    `reopened` says was copied: the first frame then repeats the last one of the predecessor,
-    because what recovery reads is not yet durable (SAFETY 14).
+    `first_index` is the log's next index at the time the segment was started.
+
+    `previous_end` is the offset at which the valid part of segment `seq - 1` ends, and
+    `previous_crc` is the checksum of its last valid frame. They are (512, 0) if it has no valid
+    part.
+
+    `reopened` marks a segment created at startup. Its first frame repeats the predecessor's last
+    data frame, which may not have been durable (safety rule 14). `previous_end` and `previous_crc`
+    then exclude the repeated frame.
     """
 
     cluster_id: bytes  # 16
     member_id: MemberId
     incarnation: int
     incarnation_salt: bytes  # 16
-    seq: int  # of the segment; never restarts
+    seq: int  # segment sequence number, never reused
     first_index: int
     salt: bytes  # 8
     previous_end: int
@@ -81,7 +90,12 @@ class FrameKind(IntEnum):
 
 
 class FrameFlag(IntFlag):
-    """TWIN_FOLLOWS: a twin is written under the same fsync. JOINED: SAFETY 23, never unset."""
+    """The flags of a frame.
+
+    MIRROR_FOLLOWS: a mirror frame is written with the same fsync.
+
+    JOINED: the member has accepted entries or a snapshot. It is never cleared (safety rule 23).
+    """
 
     NONE = 0
     MIRROR_FOLLOWS = 1
@@ -89,7 +103,7 @@ class FrameFlag(IntFlag):
 
 
 class Frame(msgspec.Struct, frozen=True):
-    """A frame that verified; `end` is the multiple of 512 behind it."""
+    """A frame with a valid checksum. `end` is the offset after its padding."""
 
     kind: FrameKind
     flags: FrameFlag
@@ -101,19 +115,19 @@ class Frame(msgspec.Struct, frozen=True):
 
 
 class Append(msgspec.Struct, frozen=True):
-    """These entries follow the log's last one."""
+    """A log operation that appends entries after the last one."""
 
     entries: tuple[Entry, ...]
 
 
 class Truncate(msgspec.Struct, frozen=True):
-    """Entries from `start` on are void: they contradicted the leader's."""
+    """A log operation that removes entries from `start` on, which conflict with the leader's."""
 
     start: Index
 
 
 class Restart(msgspec.Struct, frozen=True):
-    """A snapshot that includes entry `id` was installed: the log is empty and begins after it."""
+    """A log operation that empties the log after a snapshot up to entry `id` was installed."""
 
     id: EntryId
 
@@ -155,9 +169,9 @@ def encode_header(header: SegmentHeader) -> bytes:
 
 
 def decode_header(block: bytes) -> SegmentHeader:
-    """Undo `encode_header`. Raises `Malformed` for anything else, unknown versions included."""
+    """Decode a segment header. Raises `Malformed` if it is invalid or of an unknown version."""
     if len(block) < HEADER_BYTES:
-        raise Malformed("segment header is cut off")
+        raise Malformed("segment header is truncated")
     (
         magic,
         version,
@@ -176,12 +190,12 @@ def decode_header(block: bytes) -> SegmentHeader:
     if magic != MAGIC:
         raise Malformed("not a log segment")
     if version != FORMAT_VERSION:
-        raise Malformed(f"log format {version} is not known to this version")
+        raise Malformed(f"unsupported log format version {version}")
     (crc,) = _HEADER_CRC.unpack_from(block, _HEADER.size)
     if crc != crc32c(block[: _HEADER.size]):
         raise Malformed("segment header does not match its checksum")
     if reserved or reopened > 1 or max(member_id, seq, first_index, previous_end) > _INTEGER_MAX:
-        raise Malformed("segment header has impossible values")
+        raise Malformed("segment header has out-of-range values")
     return SegmentHeader(
         cluster_id=cluster_id,
         member_id=MemberId(member_id),
@@ -200,17 +214,17 @@ def decode_header(block: bytes) -> SegmentHeader:
 
 
 def crc_seed(salt: bytes) -> int:
-    """Return what a segment's checksums start from."""
+    """Return the initial value of the frame checksums in a segment with this salt."""
     return crc32c(salt)
 
 
 def frame_bytes(payload_bytes: int) -> int:
-    """Return how much space a frame takes."""
+    """Return the size of a frame on disk, including its header and padding."""
     return padded(FRAME_HEADER_BYTES + payload_bytes)
 
 
 def claimed_bytes(head: bytes | memoryview) -> int:
-    """Return how much space the frame takes that begins with `head`, if it is one."""
+    """Return the frame size according to the unverified frame header `head`."""
     return frame_bytes(_FRAME_HEAD.unpack_from(head)[0])
 
 
@@ -233,11 +247,11 @@ def encode_frame(
 
 
 def decode_frame(segment: bytes | memoryview, offset: int, seed: int) -> Frame:
-    """Return the frame at `offset`. Raises `Malformed` when none verifies there."""
+    """Decode the frame at `offset`. Raises `Malformed` if there is no valid frame there."""
     size = len(segment)
     start = offset + FRAME_HEADER_BYTES
     if offset < 0 or offset % SECTOR_BYTES or start > size:
-        raise Malformed("no frame can start here")
+        raise Malformed("invalid frame offset")
     length, kind, flags, reserved = _FRAME_HEAD.unpack_from(segment, offset)
     if reserved or kind not in _KINDS or flags >= len(_FLAGS):
         raise Malformed("not a frame header")
@@ -255,9 +269,10 @@ def decode_frame(segment: bytes | memoryview, offset: int, seed: int) -> Frame:
 def find_frames(
     segment: bytes | memoryview, offset: int, seed: int, number_min: int
 ) -> Iterator[Frame]:
-    """Yield every frame at a multiple of 512 from `offset` on whose number is at least that.
+    """Yield every valid frame from `offset` on whose number is at least `number_min`.
 
-    Most places are dismissed by their kind and number, without a checksum.
+    Each multiple of 512 is tried. Most are rejected by kind and number, without computing a
+    checksum.
     """
     number_at = _FRAME_HEAD.size + _FRAME_CRC.size
     last = number_min + FRAMES_AHEAD_MAX
@@ -277,7 +292,7 @@ def find_frames(
 
 
 def encode_data(hard_state: HardState, operations: Iterable[Operation]) -> bytes:
-    """Return the payload of a DATA frame: the whole hard state, then what happened to the log."""
+    """Return the payload of a DATA frame: the hard state followed by the log operations."""
     parts = [_HARD_STATE.pack(hard_state.term, hard_state.vote, hard_state.commit)]
     for operation in operations:
         match operation:
@@ -298,9 +313,9 @@ def encode_data(hard_state: HardState, operations: Iterable[Operation]) -> bytes
 
 
 def decode_data(payload: bytes | memoryview) -> tuple[HardState, tuple[Operation, ...]]:
-    """Undo `encode_data`. Raises `Malformed` for anything else."""
+    """Decode the payload of a DATA frame. Raises `Malformed` if it is invalid."""
     if len(payload) < _HARD_STATE.size:
-        raise Malformed("hard state is cut off")
+        raise Malformed("hard state is truncated")
     term, vote, commit = _HARD_STATE.unpack_from(payload)
     _bounded(term, vote, commit)
     view = memoryview(payload)
@@ -308,7 +323,7 @@ def decode_data(payload: bytes | memoryview) -> tuple[HardState, tuple[Operation
     at = _HARD_STATE.size
     while at < len(view):
         if at + _OPERATION.size > len(view):
-            raise Malformed("operation is cut off")
+            raise Malformed("operation is truncated")
         kind, length = _OPERATION.unpack_from(view, at)
         at += _OPERATION.size
         if length > len(view) - at:
@@ -322,7 +337,7 @@ def _decode_operation(kind: int, body: memoryview) -> Operation:
     if kind == _OperationKind.APPEND:
         entries = split_entries(body)
         if not entries:
-            raise Malformed("an append appends nothing")
+            raise Malformed("append operation has no entries")
         _bounded(entries[-1].index, *[entry.term for entry in entries])  # indexes are consecutive
         return Append(entries)
     if kind == _OperationKind.TRUNCATE and len(body) == _TRUNCATE.size:
@@ -337,14 +352,14 @@ def _decode_operation(kind: int, body: memoryview) -> Operation:
 
 
 def encode_mirror(hard_state: HardState) -> bytes:
-    """Return the payload of a TWIN frame: term and vote once more, and nothing else."""
+    """Return the payload of a MIRROR frame, which holds only the term and the vote."""
     return _MIRROR.pack(hard_state.term, hard_state.vote)
 
 
 def decode_mirror(payload: bytes | memoryview) -> tuple[Term, MemberId]:
-    """Undo `encode_mirror`. Raises `Malformed` for anything else."""
+    """Decode the payload of a MIRROR frame. Raises `Malformed` if it is invalid."""
     if len(payload) != _MIRROR.size:
-        raise Malformed("a twin holds term and vote")
+        raise Malformed("mirror frame has the wrong length")
     term, vote = _MIRROR.unpack(payload)
     _bounded(term, vote)
     return Term(term), MemberId(vote)
@@ -352,4 +367,4 @@ def decode_mirror(payload: bytes | memoryview) -> tuple[Term, MemberId]:
 
 def _bounded(*values: int) -> None:
     if max(values) > _INTEGER_MAX:
-        raise Malformed("a number is beyond 2**63")
+        raise Malformed("integer exceeds 2**63 - 1")

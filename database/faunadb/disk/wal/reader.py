@@ -1,16 +1,17 @@
-"""Committed entries that have left memory, from the segments of a log that is being written.
+"""Reading of committed entries from the WAL while it is being written.
 
-    start      the last segment that began before the wanted entry
-    replay     its frames and those after it; an entry is handed out when a later or the same
-               frame says that it is committed, so nothing that was truncated ever is
-    end        the first frame that does not verify: the rest is in memory, or being written
+This serves entries that are no longer in memory to lagging followers and to the local state machine
+after a restart (both through `LogReader`), and to the log archiver (`server/log_stream.py`).
 
-Three read it: members that are behind, our own machine after a start (both by `LogReader`), and
-archives (server/log_stream.py).
+A read starts at the last segment that begins before the requested entry and replays frames from
+there. An entry is returned only after a frame marks it as committed, so an entry that was later
+truncated is never returned. The read ends at the first invalid frame. The remaining entries are
+still in memory or being written.
 
-House rules: reads only; a thread of the program calls it. Trap: segments are removed and recycled
-meanwhile. What is read from one that was is of another salt and does not verify, so the reading
-ends early; it is never wrong.
+Invariants: this module only reads. Its calls block, so they must not run on the event loop.
+
+Note: a segment may be removed or recycled during a read. A recycled segment has a new salt, so its
+frames do not verify. The read then ends early but never returns wrong data.
 """
 
 from collections import deque
@@ -42,27 +43,28 @@ from faunadb.raft.events import LogRead, ReadLog
 from faunadb.raft.log import READY_ENTRIES_MAX
 from faunadb.raft.messages import APPEND_BYTES_MAX
 
-BLOCK_BYTES = 1024 * 1024  # of a segment that are read at once; a longer frame is read whole
-CURSORS_MAX = 8  # readers that go on where they were; a ninth begins anew
+BLOCK_BYTES = 1024 * 1024  # read size; a longer frame is read in one piece
+CURSORS_MAX = 8  # read positions cached by `LogReader`, one per member
 
 
 def oldest_index(files: Files) -> Index | None:
-    """Return the first entry that the segments may hold, None when there are none."""
+    """Return the first index that the segments may contain, or None if there are none."""
     headers = _headers(files)
     return Index(headers[0].first_index) if headers else None
 
 
 class EntryBatch(NamedTuple):
-    """Consecutive committed entries, and the one before them if the log says which it is."""
+    """Consecutive committed entries. `prev` identifies the entry before them, if it is known."""
 
     prev: EntryId | None
     entries: tuple[Entry, ...]
 
 
 def read_committed(files: Files, start: Index, bytes_max: int) -> Iterator[EntryBatch]:
-    """Yield committed entries from `start` on: `bytes_max` at once, or a single larger one.
+    """Yield committed entries from `start` on, in batches of up to `bytes_max`.
 
-    Ends early, or at once, where the segments do not lead on. Raises OSError.
+    A larger entry forms a batch by itself. Iteration ends early, possibly without any batch, if the
+    segments have a gap. Raises OSError.
     """
     headers = _headers(files)
     earlier = [at for at, header in enumerate(headers) if header.first_index < start]
@@ -79,10 +81,10 @@ def read_committed(files: Files, start: Index, bytes_max: int) -> Iterator[Entry
 
 
 class LogReader:
-    """Reads for members that are behind, each from where it was.
+    """Reads entries for lagging members and keeps a read position for each.
 
-    What was read last is kept, so that asking for it again costs nothing: a leader first asks a
-    member whether the logs agree there.
+    The last result for each member is cached, because a leader requests the same entries again
+    after probing where the logs match.
     """
 
     def __init__(self, files: Files) -> None:
@@ -90,7 +92,7 @@ class LogReader:
         self._cursors: dict[MemberId, tuple[LogRead, Iterator[EntryBatch]]] = {}
 
     def read(self, request: ReadLog) -> LogRead:
-        """Return what follows `request.after`. Raises OSError."""
+        """Return the entries after `request.after`, or none if unavailable. Raises OSError."""
         read, batches = self._cursors.pop(request.to, (None, iter(())))
         if read is None or read.after != request.after:
             continues = read is not None and read.entries[-1].index == request.after
@@ -108,7 +110,7 @@ class LogReader:
 
 
 def _headers(files: Files) -> list[SegmentHeader]:
-    """Return the headers of the newest segments that follow one another without a hole."""
+    """Return the headers of the newest unbroken sequence of segments."""
     found: list[SegmentHeader] = []
     for seq in list_segments(files):
         try:
@@ -124,7 +126,7 @@ def _headers(files: Files) -> list[SegmentHeader]:
 
 
 def _read_header(files: Files, seq: int) -> bytes:
-    """Return the beginning of a segment; nothing when it is gone."""
+    """Return the raw header of a segment, or empty bytes if the segment has been removed."""
     try:
         file = files.open(segment_path(seq))
     except FileNotFoundError:
@@ -138,17 +140,17 @@ def _read_header(files: Files, seq: int) -> bytes:
 def _all_frames(files: Files, headers: Sequence[SegmentHeader]) -> Iterator[Frame]:
     chain: list[SegmentHeader | None] = [*headers, None]
     for header, successor in pairwise(chain):
-        assert header is not None, "only the last one is"
+        assert header is not None, "only the last element of the chain is None"
         if not (yield from _frames(files, header, successor)):
-            return  # what is missing may have taken back what was read
+            return  # the missing frames may have truncated the entries read so far
 
 
 def _frames(
     files: Files, header: SegmentHeader, successor: SegmentHeader | None
 ) -> Generator[Frame, None, bool]:
-    """Yield the DATA frames of a segment, without one that its successor repeats.
+    """Yield the DATA frames of a segment, except one that its successor repeats.
 
-    Returns whether they lead on to the successor: a segment may be cut while it is read.
+    Returns whether the end was reached, which fails if the segment is compacted during the read.
     """
     window, at, number = _Window(files, header), HEADER_BYTES, 0
     while successor is None or at < successor.previous_end:
@@ -162,10 +164,10 @@ def _frames(
 
 
 class _Window:
-    """The part of a segment that is in memory.
+    """A buffered window into one segment.
 
-    The file is open only while it is read: who is behind may not ask again for hours, and an open
-    file keeps its room on the disk after it was removed.
+    The file is open only during a read. A lagging member may not read again for hours, and an open
+    file occupies disk space even after it is removed.
     """
 
     def __init__(self, files: Files, header: SegmentHeader) -> None:
@@ -173,7 +175,7 @@ class _Window:
         self._start, self._block = 0, b""
 
     def frame(self, at: int) -> Frame | None:
-        """Return the frame at `at`, whose own offsets count from the window; None without one."""
+        """Return the valid frame at offset `at`, or None. Its offsets are window-relative."""
         found = self._decode(at)
         if found is not None:
             return found
@@ -181,7 +183,7 @@ class _Window:
         return self._decode(at)
 
     def _read(self, at: int) -> bytes:
-        """Return a block, or a whole frame that is longer; nothing when the segment is gone."""
+        """Read a block, or one entire frame if it is longer. Empty if the segment is gone."""
         try:
             file = self._files.open(self._path)
         except FileNotFoundError:
@@ -203,18 +205,18 @@ class _Window:
 
 
 class _Replay:
-    """Does again what happened to the log, from entry `expected` on."""
+    """Replays log operations and collects the committed entries from `start` on."""
 
     def __init__(self, start: Index, bytes_max: int) -> None:
-        self._expected: int = start  # the next entry that is handed out
+        self._expected: int = start  # index of the next entry to become ready
         self._bytes_max = bytes_max
-        self._prev: EntryId | None = NO_ENTRY if start == 1 else None  # before what is handed out
-        self._pending: list[Entry] = []  # from `expected` on, not known to be committed yet
+        self._prev: EntryId | None = NO_ENTRY if start == 1 else None  # precedes the next batch
+        self._pending: list[Entry] = []  # entries from `_expected` on, not yet committed
         self._ready: deque[Entry] = deque()
         self.ready_bytes = 0
 
     def data(self, frame: Frame) -> bool:
-        """Take in a frame; False when the log does not go on from what was read."""
+        """Apply a DATA frame. Return False if it does not continue the log read so far."""
         try:
             hard_state, operations = decode_data(frame.payload)
         except Malformed:
@@ -225,7 +227,7 @@ class _Replay:
         return True
 
     def take(self) -> EntryBatch:
-        """Return the next entries: at least one, and as many as one message may carry."""
+        """Return the next batch: at least one entry, and at most what fits in one message."""
         taken = [self._ready.popleft()]
         size = len(taken[0].raw)
         while self._ready and len(taken) < READY_ENTRIES_MAX:
@@ -261,7 +263,9 @@ class _Replay:
         return True
 
     def _record_prev(self, id_: EntryId) -> None:
-        """Remember what stands before the first entry that is handed out; the newest counts."""
+        """Record the entry that precedes the first batch. A later record replaces an earlier
+        one.
+        """
         if id_.index == self._expected - 1 and not self._ready:
             self._prev = id_
 

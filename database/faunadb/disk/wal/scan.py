@@ -1,16 +1,19 @@
-"""What the segments of the log say, and whether all of it is believed.
+"""The startup scan of the WAL, which replays all segments and detects corruption.
 
-The end of the newest segment may be torn: a crash interrupted a write that nobody was told of.
-Anything else that does not verify was once synced, and then the log is `Corrupt`: forgetting a
-synced entry or vote can cost the cluster committed data.
+The newest segment may end in a torn write that was never acknowledged. Any other invalid frame was
+once synced, and the scan raises `Corrupt`, because forgetting a synced entry or vote can lose
+committed data. An invalid frame is classified as follows:
 
-    bad frame, no valid frame behind it          the tail is torn: the log ends before it
-    bad frame, only its own twin behind it       the same, but the twin's term and vote count
-    bad frame, any other valid frame behind it   `Corrupt`: that one was written after its fsync
-    bad frame in a sealed segment                `Corrupt`
+    no valid frame after it               torn tail: the log ends before it
+    only its own mirror frame after it    torn tail, but the mirror's term and vote apply
+    any other valid frame after it        corrupt: the later frame proves that it was synced
+    in a sealed segment                   corrupt
 
-House rules: reads only. Trap: the last frame read may be in the page cache and not on the disk
-(SAFETY 14); `LogScan.start` repeats it in a new segment, whose header leaves it out.
+The scan only reads.
+
+Note: the last frame may be in the page cache but not on disk (safety rule 14,
+docs/internals/safety.md). `LogScan.start` therefore repeats it in a new segment, whose header
+excludes the old copy.
 """
 
 import itertools
@@ -50,11 +53,11 @@ from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import File, Files, Identity
 from faunadb.raft.entries import Entry, EntryId, EntryKind, HardState, Index
 
-READ_AHEAD_BYTES = 64 * 1024  # fresh memory for a whole segment costs more than reading it
+READ_AHEAD_BYTES = 64 * 1024  # allocating a segment-sized buffer costs more than reading
 
 
 class LogScan(msgspec.Struct, frozen=True):
-    """The log as it was read. `entries` end at `last_index`; the oldest may be hollow."""
+    """The result of a scan. `entries` end at `last_index`, and older ones may lack payloads."""
 
     hard_state: HardState
     joined: bool
@@ -66,7 +69,7 @@ class LogScan(msgspec.Struct, frozen=True):
 
 
 def scan_log(files: Files, identity: Identity, limits: WalLimits) -> LogScan:
-    """Read all segments. Raises `Corrupt` when something that was synced is missing or damaged."""
+    """Read all segments. Raises `Corrupt` if synced data is missing or damaged."""
     headers = [_read_header(files, seq, identity) for seq in list_segments(files)]
     for before, after in itertools.pairwise(headers):
         _check_chain(before, after)
@@ -93,7 +96,7 @@ def _read_header(files: Files, seq: int, identity: Identity) -> SegmentHeader:
     finally:
         file.close()
     if header.seq != seq:
-        raise Corrupt("header", f"{path} says that it is segment {header.seq}")
+        raise Corrupt("header", f"{path} has the header of segment {header.seq}")
     if (header.cluster_id, header.member_id) != (identity.cluster_id, identity.member_id):
         raise Corrupt("identity", f"{path} belongs to another member")
     ours = (identity.incarnation, identity.incarnation_salt)
@@ -107,7 +110,9 @@ def _check_chain(before: SegmentHeader, after: SegmentHeader) -> None:
     if after.seq != before.seq + 1:
         raise Corrupt("chain", f"segment {before.seq + 1} is missing before {after.seq}")
     if after.incarnation < before.incarnation:
-        raise Corrupt("chain", f"segment {after.seq} is of an earlier incarnation")
+        raise Corrupt(
+            "chain", f"segment {after.seq} has an earlier incarnation than its predecessor"
+        )
 
 
 def _has_preallocated(files: Files, limits: WalLimits) -> bool:
@@ -121,9 +126,10 @@ def _has_preallocated(files: Files, limits: WalLimits) -> bool:
 
 
 class _Replay:
-    """Does again to a log in memory what the frames say was done to the log.
+    """Rebuilds the log in memory by applying the operations in each frame.
 
-    Of committed entries only the newest `memory_bytes` keep their bytes, and configurations.
+    To limit memory use, committed entries older than the newest `memory_bytes` lose their payloads.
+    Configuration entries keep theirs.
     """
 
     def __init__(self, last_index: int, memory_bytes: int) -> None:
@@ -135,21 +141,21 @@ class _Replay:
         self.newest: tuple[int, int, int] | None = None
         self.incarnation = 0
         self._operations: tuple[Operation, ...] = ()  # of the last DATA frame
-        self._first_index = last_index + 1  # before that frame
+        self._first_index = last_index + 1  # the log's next index before that frame
         self._last_frame_start = (
             HEADER_BYTES,
             0,
-        )  # where that frame starts, and the checksum before it
+        )  # The offset of that frame and the checksum of the frame before it.
         self._index_max = 0
         self._memory_bytes = memory_bytes
-        self._payload_bytes = 0  # of `entries`
-        self._hollow_count = 0  # of `entries`, at the beginning
+        self._payload_bytes = 0  # size of the entries after those counted by `_hollow_count`
+        self._hollow_count = 0  # number of leading entries already considered for eviction
 
     def begin(self, header: SegmentHeader) -> None:
         if header.first_index != self.last_index + 1:
             raise Corrupt(
                 "gap",
-                f"segment {header.seq} goes on at {header.first_index},"
+                f"segment {header.seq} starts at {header.first_index},"
                 f" but the log before it ends at {self.last_index}",
             )
         self._operations, self._first_index = (), header.first_index
@@ -167,10 +173,10 @@ class _Replay:
         self._evict_payloads()
 
     def mirror(self, frame: Frame, *, data_frame_torn: bool) -> None:
-        """Take over term and vote; `data_frame_torn`: the frame that it repeats is torn."""
+        """Adopt the term and vote of a mirror frame."""
         term, vote = decode_mirror(frame.payload)
         if not data_frame_torn and (term, vote) != (self.hard_state.term, self.hard_state.vote):
-            raise Malformed("a twin contradicts its frame")
+            raise Malformed("the mirror frame does not match its data frame")
         self.hard_state = HardState(term, vote, self.hard_state.commit)
 
     def end(self, header: SegmentHeader, end: int, crc: int, size_bytes: int) -> None:
@@ -204,7 +210,7 @@ class _Replay:
         )
 
     def _evict_payloads(self) -> None:
-        """Let bytes go that are on disk for whoever needs them."""
+        """Drop the payloads of the oldest committed entries, which can be reread from disk."""
         while self._payload_bytes > self._memory_bytes and self._hollow_count < len(self.entries):
             entry = self.entries[self._hollow_count]
             if entry.index > self.hard_state.commit:
@@ -243,7 +249,7 @@ class _Replay:
 def _read_segment(
     files: Files, replay: _Replay, header: SegmentHeader, successor: SegmentHeader | None
 ) -> None:
-    """Replay a segment up to where its successor says that it ends, or to its torn tail."""
+    """Replay a segment up to the end recorded in `successor`, or up to its torn tail."""
     replay.begin(header)
     file = files.open(segment_path(header.seq))
     try:
@@ -258,7 +264,7 @@ def _read_segment(
 
 
 class _SegmentScanner:
-    """Goes through the frames of one segment."""
+    """Reads the frames of one segment in order and passes them to a `_Replay`."""
 
     def __init__(self, replay: _Replay, header: SegmentHeader, file: File) -> None:
         self.at, self.crc = HEADER_BYTES, 0
@@ -266,21 +272,23 @@ class _SegmentScanner:
         self._number = 0
         self._mirror_expected = False
         self._replay, self._header, self._file = replay, header, file
-        self._ahead = memoryview(b"")  # what was read from `at` on
+        self._ahead = memoryview(b"")  # read-ahead buffer that starts at offset `at`
         self._seed = crc_seed(header.salt)
 
     def scan_sealed(self, successor: SegmentHeader) -> None:
-        """Read a sealed segment; every frame of it was synced."""
+        """Read a sealed segment. All its frames were synced, so all must be valid."""
         while self.at < successor.previous_end:
             try:
                 self._replay_next_frame()
             except Malformed as error:
                 raise Corrupt("frame", f"{self._location()}: {error}") from error
         if (self.at, self.crc) != (successor.previous_end, successor.previous_crc):
-            raise Corrupt("chain", f"segment {self._header.seq} does not end as its successor says")
+            raise Corrupt(
+                "chain", f"segment {self._header.seq} does not end where the next header records"
+            )
 
     def scan_newest(self) -> None:
-        """Read the newest segment up to the last frame that verifies."""
+        """Read the newest segment up to its last valid frame."""
         while self.at < self.size_bytes:
             try:
                 self._replay_next_frame()
@@ -288,43 +296,45 @@ class _SegmentScanner:
                 self._check_torn_tail(error)
                 break
         if self._header.reopened and self._number == 0:
-            raise Corrupt("frame", f"{self._location()}: the first frame was synced and is gone")
+            raise Corrupt("frame", f"{self._location()}: the first frame was synced but is missing")
 
     def _replay_next_frame(self) -> None:
-        """Replay the frame here. Raises `Malformed` when none verifies, `Corrupt` when it lies."""
+        """Replay the frame at the current offset.
+
+        Raises `Malformed` if there is no valid frame, and `Corrupt` if it is valid but
+        inconsistent.
+        """
         self._read(FRAME_HEADER_BYTES)
         if len(self._ahead) >= FRAME_HEADER_BYTES:
             self._read(claimed_bytes(self._ahead))
         frame = decode_frame(self._ahead, 0, self._seed)
         if frame.number > self._number:
-            raise Malformed(f"frame {frame.number} stands in the place of {self._number}")
+            raise Malformed(f"found frame {frame.number}, expected frame {self._number}")
         if (
             frame.number != self._number
             or (frame.kind is FrameKind.MIRROR) != self._mirror_expected
         ):
-            raise Corrupt(
-                "frame", f"{self._location()} is whole, but not the one that belongs here"
-            )
+            raise Corrupt("frame", f"{self._location()} is intact but out of sequence")
         try:
             if frame.kind is FrameKind.DATA:
                 self._replay.data(frame, self.at, self.crc)
             else:
                 self._replay.mirror(frame, data_frame_torn=False)
         except Malformed as error:
-            raise Corrupt("frame", f"{self._location()} is whole, but {error}") from error
+            raise Corrupt("frame", f"{self._location()} is intact, but {error}") from error
         self._mirror_expected = FrameFlag.MIRROR_FOLLOWS in frame.flags
         self.at, self.crc, self._number = self.at + frame.end, frame.crc, self._number + 1
         self._ahead = self._ahead[frame.end :]
 
     def _read(self, wanted_bytes: int) -> None:
-        """Have so many bytes ahead, or all that the segment still has."""
+        """Buffer at least `wanted_bytes`, or the rest of the segment if that is less."""
         left_bytes = self.size_bytes - self.at
         if len(self._ahead) < min(wanted_bytes, left_bytes):
             length = min(wanted_bytes + READ_AHEAD_BYTES, left_bytes)
             self._ahead = memoryview(self._file.pread(length, self.at))
 
     def _check_torn_tail(self, error: Malformed) -> None:
-        """Decide whether the frame here was never synced. Raises `Corrupt` when it was."""
+        """Accept the invalid frame as a torn write, or raise `Corrupt` if it had been synced."""
         self._read(self.size_bytes)
         later = list(find_frames(self._ahead, 0, self._seed, self._number + 1))
         if not later:
@@ -336,7 +346,7 @@ class _SegmentScanner:
             return
         raise Corrupt(
             "frame",
-            f"{self._location()}: {error}, but frame {later[-1].number} behind it is whole",
+            f"{self._location()}: {error}, but frame {later[-1].number} after it is intact",
         ) from error
 
     def _location(self) -> str:
@@ -344,7 +354,7 @@ class _SegmentScanner:
 
 
 def entry_id_at(scan: LogScan, index: Index) -> EntryId | None:
-    """Return the id of the entry at `index`, None when the log does not hold it."""
+    """Return the ID of the entry at `index`, or None if the log does not contain it."""
     if not scan.entries or not scan.entries[0].index <= index <= scan.last_index:
         return None
     return scan.entries[index - scan.entries[0].index].id

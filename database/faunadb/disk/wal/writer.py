@@ -1,12 +1,16 @@
-"""The write-ahead log: segments, frames, twins, spares. One frame for each fsync.
+"""The WAL writer: appends frames, rolls segments, preallocates segments and compacts the log.
 
-`Wal` has no thread and no clock: `write` puts all queued writes into one frame, `sync` makes it
-durable. The writer thread calls one after the other; the simulator lets things happen between.
+`Wal` has no thread and no clock. `write` puts a batch of writes into one frame, and `sync` makes it
+durable. The writer thread calls them back to back, while the simulator injects events in between.
 
-House rules: frame N+1 is written only after the fsync of frame N returned, therefore a valid
-frame behind a damaged one proves damage (scan.py). The write position never moves back. A file
-gets its name `{seq}.wal` only when its header is synced.
-Trap: `compact` and `preallocate_segment` may run on another thread than `write` and `sync`; nothing else may.
+Invariants:
+- A write starts only after the previous write's fsync has returned. A valid data frame after an
+  invalid one therefore proves corruption (see `scan.py`).
+- The write position never moves backwards.
+- A file is named `{seq}.wal` only after its header is synced.
+
+Note: `compact` and `preallocate_segment` may run concurrently with `write` and `sync` on another
+thread. No other method that changes the log may.
 """
 
 import errno
@@ -43,11 +47,12 @@ PREALLOCATED = f"{DIRECTORY}/spare.wal"
 PREALLOCATED_TMP = f"{DIRECTORY}/spare.tmp"
 NEW_TMP = f"{DIRECTORY}/new.tmp"
 SEGMENT_BYTES = 64 * 1024 * 1024
-LOG_MEMORY_BYTES = 32 * 1024 * 1024  # of the newest entries; the others are read when needed
-START_BYTES = 1024 * 1024  # of a segment that is needed at once: it must not delay a start
-FRAME_BYTES_MAX = 8 * 1024 * 1024  # where a batch ends; a single larger write is a frame alone
-PREALLOCATE_STEP_BYTES = 4 * 1024 * 1024  # a spare is filled and synced in pieces
-CACHE_DROP_BYTES = 1024 * 1024  # what was synced is read again only for who is far behind
+LOG_MEMORY_BYTES = 32 * 1024 * 1024  # newest entries kept in memory; older ones are reread
+START_BYTES = 1024 * 1024  # size of a segment created on demand, small to avoid a delay
+FRAME_BYTES_MAX = 8 * 1024 * 1024  # batch size limit; a single write may exceed it
+PREALLOCATE_STEP_BYTES = 4 * 1024 * 1024  # preallocation is written and synced in steps
+# Synced data is evicted from the page cache in steps of this size. It is rarely read again.
+CACHE_DROP_BYTES = 1024 * 1024
 PAGE_BYTES = 4096
 SALT_BYTES = 8
 SEQ_FIRST = 1
@@ -55,7 +60,7 @@ _SEGMENT_NAME = re.compile(r"([0-9a-f]{16})\.wal")
 
 
 class WalLimits(msgspec.Struct, frozen=True):
-    """Sizes; tests make them small."""
+    """Size limits of the WAL. Tests use smaller values."""
 
     segment_bytes: int = SEGMENT_BYTES
     start_bytes: int = START_BYTES
@@ -63,7 +68,7 @@ class WalLimits(msgspec.Struct, frozen=True):
 
 
 class SealedSegment(msgspec.Struct, frozen=True):
-    """A segment that is not written any more; it holds nothing after `index_max`."""
+    """A segment that is no longer written. It has no entry after `index_max`."""
 
     seq: int
     index_max: int
@@ -71,7 +76,7 @@ class SealedSegment(msgspec.Struct, frozen=True):
 
 
 class WalPosition(msgspec.Struct, frozen=True):
-    """Where the log ends: behind the last frame, whose checksum is `crc`."""
+    """The end of the log: offset `end` in segment `seq`. `crc` is the last frame's checksum."""
 
     seq: int
     end: int
@@ -80,11 +85,11 @@ class WalPosition(msgspec.Struct, frozen=True):
 
 
 class WalStart(msgspec.Struct, frozen=True):
-    """What the first segment of this start repeats and continues; made by scan and recovery."""
+    """The state from which the writer resumes at startup, produced by the scan and recovery."""
 
     hard_state: HardState
     joined: bool
-    operations: tuple[Operation, ...]  # of the last valid frame, repeated
+    operations: tuple[Operation, ...]  # from the last valid frame; they are written again
     seq: int
     first_index: int  # before `operations`
     previous_end: int
@@ -96,7 +101,7 @@ class WalStart(msgspec.Struct, frozen=True):
 
 
 def segment_path(seq: int) -> str:
-    """Return where a segment lies."""
+    """Return the path of a segment, relative to the data directory."""
     return f"{DIRECTORY}/{seq:016x}.wal"
 
 
@@ -107,7 +112,7 @@ def list_segments(files: Files) -> list[int]:
 
 
 class Wal:
-    """The open log. Every OSError is fatal to the member: what was written is then unknown."""
+    """An open WAL. Any OSError is fatal to the member, because the disk contents are unknown."""
 
     def __init__(
         self,
@@ -125,9 +130,8 @@ class Wal:
             limits,
         )
         self._lock = threading.Lock()
-        self._preallocated_name_lock = (
-            threading.Lock()
-        )  # while SPARE becomes a segment, nothing else may be it
+        # Prevents another file from being renamed to PREALLOCATED while that becomes a segment.
+        self._preallocated_name_lock = threading.Lock()
         self._sealed = list(start.sealed)
         self._preallocated = start.preallocated
         self._hard_state, self._joined = start.hard_state, start.joined
@@ -135,14 +139,14 @@ class Wal:
         self._seq = start.seq
         self._index_max = 0
         self._unsynced = False
-        self._cache_dropped_to = 0  # up to where the page cache was told to drop the segment
+        self._cache_dropped_to = 0  # offset up to which the segment's pages were evicted
         self._file = self._open_with_first_frame(start)
         self._synced_seq = self._seq
 
     def _open_with_first_frame(self, start: WalStart) -> File:
-        """Make header and first frame durable together, then give the segment its name.
+        """Sync the header and the first frame together, then rename the segment into place.
 
-        The frame stands for one that may not be on the disk, so it must never be missing.
+        The frame replaces one that may not be on disk, so the segment must never exist without it.
         """
         payload = encode_data(start.hard_state, start.operations)
         size = max(self._limits.start_bytes, HEADER_BYTES + _encoded_length(payload, mirror=True))
@@ -166,16 +170,19 @@ class Wal:
 
     @property
     def hard_state(self) -> HardState:
-        """The newest one written."""
+        """The most recently written hard state."""
         return self._hard_state
 
     @property
     def joined(self) -> bool:
-        """Say whether an append or snapshot was ever accepted here (SAFETY 23)."""
+        """Whether entries or a snapshot were ever accepted.
+
+        See safety rule 23 in docs/internals/safety.md.
+        """
         return self._joined
 
     def write(self, writes: Sequence[Write | LogRestart]) -> None:
-        """Write one frame that holds all of `writes`, in order; not durable before `sync`."""
+        """Write all of `writes` in order as one frame. It is not durable until `sync` returns."""
         assert not self._unsynced, "one frame for each fsync"
         old_term_and_vote = (self._hard_state.term, self._hard_state.vote)
         first_index = self._last_index + 1
@@ -193,10 +200,11 @@ class Wal:
         self._offset += length
 
     def _padding(self, length: int) -> bytes:
-        """Return zeros to the end of a page that the next frame is the first to enter.
+        """Return zeros up to the end of the page, if the next frame is the first to touch it.
 
-        The kernel reads a page before a part of it is written, and no page of a recycled segment
-        is cached: the commit would wait for the disk twice. Later frames go over the zeros.
+        The kernel reads a page from disk before a partial write, and the pages of a recycled
+        segment are not cached. Without padding, the commit would wait for the disk twice. Later
+        frames overwrite the zeros.
         """
         end = self._offset + length
         if end % PAGE_BYTES > length:
@@ -204,7 +212,7 @@ class Wal:
         return bytes(min(-end % PAGE_BYTES, self._size - end))
 
     def sync(self) -> None:
-        """Make the frame durable. Raises OSError: the caller must crash, never try again."""
+        """Make the last frame durable. On OSError the caller must exit and never retry."""
         self._file.fdatasync()
         self._unsynced = False
         self._synced_seq = self._seq
@@ -212,20 +220,20 @@ class Wal:
         if cached_bytes >= CACHE_DROP_BYTES:
             self._file.drop_cache(
                 cached_bytes, self._cache_dropped_to
-            )  # but for a page that is half written
+            )  # a partial page stays cached
             self._cache_dropped_to = self._offset
 
     def position(self) -> WalPosition:
-        """Return where the log ends. Asserts that all of it is synced."""
+        """Return the end of the log, which must be fully synced."""
         assert not self._unsynced
         return WalPosition(self._seq, self._offset, self._crc, self._last_index)
 
     def close(self) -> None:
-        """Give the file back. What is not synced stays so."""
+        """Close the current segment without syncing it."""
         self._file.close()
 
     def _apply_writes(self, writes: Sequence[Write | LogRestart]) -> tuple[Operation, ...]:
-        """Turn writes into operations and move the log's end and hard state accordingly."""
+        """Convert writes to log operations, and update the last index and the hard state."""
         operations: list[Operation] = []
         for write in writes:
             if isinstance(write, LogRestart):
@@ -245,7 +253,7 @@ class Wal:
         return tuple(operations)
 
     def _encode(self, payload: bytes, *, mirror: bool) -> bytes:
-        """Return the next frame of this segment, with its twin when there must be one."""
+        """Encode the next DATA frame, followed by a MIRROR frame if `mirror` is set."""
         flags = FrameFlag.JOINED if self._joined else FrameFlag.NONE
         if not mirror:
             block, self._crc = encode_frame(
@@ -265,7 +273,9 @@ class Wal:
     # ------------------------------------------------------------ segments
 
     def _roll(self, first_index: int, length: int) -> None:
-        """Go on in the next segment: the spare one, or a small new one when there is none."""
+        """Switch to the preallocated segment, or to a small new one if it is missing or too
+        small.
+        """
         sealed = SealedSegment(self._seq, self._index_max, self._size)
         with self._preallocated_name_lock:
             file = self._open_next(first_index, length)
@@ -277,7 +287,7 @@ class Wal:
             self._index_max = 0
 
     def _open_next(self, first_index: int, length: int) -> File:
-        """Give the next segment its header and its name, which is not durable yet."""
+        """Write the next segment's header and rename it. The caller syncs the directory."""
         end, crc = self._offset, self._crc
         with self._lock:
             use_preallocated = (
@@ -299,7 +309,7 @@ class Wal:
     def _start_segment(
         self, first_index: int, *, previous: tuple[int, int], size: int, reopened: bool
     ) -> SegmentHeader:
-        """Draw a salt and return the header of segment `_seq`; its frames are numbered from 0."""
+        """Reset the write position and the salt for segment `_seq`, and return its header."""
         salt = self._random_bytes(SALT_BYTES)
         self._seed = crc_seed(salt)
         self._number, self._crc = 0, 0
@@ -323,17 +333,17 @@ class Wal:
         file.allocate(size)
         return file
 
-    # ------------------------------------------------------------ housekeeping, any thread
+    # ------------------------------------------------------------ maintenance (any thread)
 
     def needs_preallocation(self) -> bool:
-        """Say whether `preallocate_segment` has something to do."""
+        """Return whether there is no preallocated segment."""
         return not self._preallocated
 
     def preallocate_segment(self) -> None:
-        """Fill a file with zeros, so that the next segment costs no allocation. Takes a while.
+        """Zero-fill a file so that the next segment needs no block allocation. This is slow.
 
-        Where the disk has no room for it there is none: segments are small then, and leave the last
-        reserve to deletes.
+        Does nothing if disk space is low. The log then uses small segments, which leaves the last
+        reserve for deletes.
         """
         needed_bytes = self._limits.segment_bytes + LAST_RESERVE_BYTES
         if self._preallocated or self._files.free_bytes() < needed_bytes:
@@ -362,10 +372,10 @@ class Wal:
             file.close()
 
     def compact(self, through: Index) -> None:
-        """Give up the oldest segments that hold nothing after `through`.
+        """Remove or recycle the oldest segments that have no entry after `through`.
 
-        One at a time, each durable before the next, so that the chain never has a hole. The
-        segment with the newest synced frame stays, because it holds the hard state.
+        Each removal is durable before the next, so that a crash never leaves a gap in the sequence.
+        The segment with the newest synced frame is kept, because it holds the hard state.
         """
         while True:
             with self._lock:
@@ -387,12 +397,12 @@ class Wal:
                     self._preallocated = True
 
     def bytes_after(self, index: Index) -> int:
-        """Return how much space finished segments take that hold something after `index`."""
+        """Return the total size of the sealed segments that have entries after `index`."""
         with self._lock:
             return sum(each.size_bytes for each in self._sealed if each.index_max > index)
 
     def total_bytes(self) -> int:
-        """Return how much space the segments take, the spare one included."""
+        """Return the total size of all segments, including the preallocated one."""
         with self._lock:
             preallocated = self._limits.segment_bytes if self._preallocated else 0
             return sum(sealed.size_bytes for sealed in self._sealed) + self._size + preallocated
@@ -403,7 +413,7 @@ def _encoded_length(payload: bytes, *, mirror: bool) -> int:
 
 
 def _highest_indexes(operations: Sequence[Operation]) -> tuple[int, ...]:
-    """Return the highest index that each operation speaks of, and 0."""
+    """Return 0 followed by the highest index of each append and restart operation."""
     found = [0]
     for operation in operations:
         match operation:

@@ -1,13 +1,13 @@
-"""The writer thread of the log: `node.ports.Log` over `Wal`.
+"""The WAL writer thread, which implements `faunadb.ports.Log` on top of `Wal`.
 
-One thread writes and syncs, so that the event loop never waits for a disk; what is queued while
-an fsync runs becomes the next frame, so a busy disk makes larger batches and one client pays no
-delay. Each batch costs one `call_soon_threadsafe`.
+One thread writes and syncs, so the event loop never waits for the disk. Writes that are queued
+during an fsync form the next frame (group commit). A busy disk thus gets larger batches, and a
+single client sees no added latency. Each batch costs one `call_soon_threadsafe`. A second thread
+does the slow maintenance: compaction and segment preallocation.
 
-A second thread does what may take long: filling the spare segment, cutting.
-
-Trap: an OSError is reported and nothing is tried again: after a failed fsync the kernel says
-that the pages are clean (SAFETY 14). The process must end at once.
+Note: an OSError is never retried, and the process must exit immediately. After a failed fsync the
+kernel marks the pages as clean, so a retry would falsely succeed (safety rule 14,
+docs/internals/safety.md).
 """
 
 import threading
@@ -22,15 +22,15 @@ from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import Token, Write
 
-QUEUE_WRITES_MAX = 1_000_000  # the core bounds uncommitted bytes long before
+QUEUE_WRITES_MAX = 1_000_000  # Raft's limit on uncommitted bytes is reached much earlier
 STOP_TIMEOUT_S = 60.0
 
 
 class WalThread:
-    """Writes in order and reports in order.
+    """Persists writes in order and reports their completion in order.
 
-    `call_soon_threadsafe` is the loop's, `persisted` is called there with the tokens of a batch.
-    `on_fatal` is called on the thread that met the error and must end the process.
+    `persisted` is called on the event loop, through `call_soon_threadsafe`, with the tokens of each
+    batch. `on_fatal` is called on the thread that failed and must end the process.
     """
 
     def __init__(
@@ -43,11 +43,12 @@ class WalThread:
         self._wal = wal
         self._call_soon_threadsafe = call_soon_threadsafe
         self._persisted, self._on_fatal = persisted, on_fatal
-        # None is the last. It is a queue in C, because waiting at a Condition takes three locks.
+        # None stops the thread. SimpleQueue is implemented in C and avoids the three locks that
+        # waiting on a Condition takes.
         self._queue: SimpleQueue[Write | LogRestart | None] = SimpleQueue()
         self._stopping = False
         self._sync_started_s = 0.0
-        self.syncs = Histogram()  # each with the write before it
+        self.syncs = Histogram()  # duration of each write plus its fsync
         self._compact_through = Index(0)
         self._maintenance_due = threading.Event()
         self._writer = threading.Thread(target=self._write_all, name="wal-writer", daemon=True)
@@ -72,7 +73,7 @@ class WalThread:
         return time.monotonic() - started_s if started_s else 0.0
 
     def close(self) -> None:
-        """Write what is queued and end both threads; the `Wal` stays open, to say where it ends."""
+        """Write the queued writes and stop both threads. The `Wal` stays open for `position`."""
         self._stopping = True
         self._queue.put(None)
         self._writer.join(STOP_TIMEOUT_S)
@@ -91,17 +92,17 @@ class WalThread:
                 self._call_soon_threadsafe(partial(self._persisted, tokens))
                 if self._wal.needs_preallocation():
                     self._maintenance_due.set()
-        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+        except BaseException as error:  # noqa: BLE001 - every failure must reach on_fatal
             self._on_fatal(error)
 
     def _take_batch(self) -> list[Write | LogRestart]:
-        """Wait for writes; return what fits one frame, nothing when all is done and closed."""
+        """Wait for writes and return one frame's worth. Return an empty list once closed."""
         batch: list[Write | LogRestart] = []
         size = 0
         while not batch or (size < FRAME_BYTES_MAX and not self._queue.empty()):
             write = self._queue.get()
             if write is None:
-                self._queue.put(None)  # for the next call, if this one has found something
+                self._queue.put(None)  # keep the stop signal for the next call
                 break
             batch.append(write)
             if isinstance(write, Write):
@@ -117,5 +118,5 @@ class WalThread:
                     return
                 self._wal.compact(self._compact_through)
                 self._wal.preallocate_segment()
-        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+        except BaseException as error:  # noqa: BLE001 - every failure must reach on_fatal
             self._on_fatal(error)
