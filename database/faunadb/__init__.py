@@ -1,1 +1,1 @@
-"""A strictly serializable document database of three or five members."""
+"""A replicated, strictly serializable document database that is compatible with Fauna's drivers."""

@@ -1,4 +1,4 @@
-"""`python -m faunadb`."""
+"""Entry point for `python -m faunadb`."""
 
 from faunadb.cli.main import main
 

@@ -1,22 +1,22 @@
-"""Everything that can go wrong and that a caller can do something about.
+"""The exceptions that callers can act on.
 
-Three families, told apart by who must act:
+There are three families, which differ in the action that is required:
 
-    InvalidRequest    the client must change the request; a retry cannot help
-    Unavailable       nobody is at fault; the same request may succeed later
-    DataLoss          an operator must look; the process stops rather than guess
+    InvalidRequest    the client must change the request; retrying cannot help
+    Unavailable       a temporary condition; the same request may succeed later
+    DataLoss          an administrator must intervene; the process exits
 
-A broken invariant is none of these: it is an AssertionError, and it is fatal, except where one
-query is evaluated: there it ends the query (`node.broken`).
-The HTTP mapping is done in `api/`, nowhere else; errors of queries, with their
-codes, are values of `fql` and derive from `QueryError` below.
+A violated invariant raises AssertionError instead. That is fatal to the process, except during
+query evaluation, where it fails only the query (`node/query/internal_error.py`).
+
+Errors in FQL queries are `QueryError`s. Only `api/` turns exceptions into HTTP responses.
 """
 
 from typing import Any, ClassVar
 
 
 class FaunaError(Exception):
-    """Base class. A family without a `code` is never raised itself."""
+    """Base class. Only subclasses that define a `code` can be raised."""
 
     code: ClassVar[str]
     http_status: ClassVar[int]
@@ -27,7 +27,7 @@ class FaunaError(Exception):
 
 
 class InvalidRequest(FaunaError):
-    """The request can never succeed as written (headers, body, JSON, tags)."""
+    """The request cannot succeed as written, for example because of a bad header or body."""
 
     code = "invalid_request"
     http_status = 400
@@ -41,28 +41,30 @@ class RequestTooLarge(InvalidRequest):
 
 
 class Unauthorized(InvalidRequest):
-    """No secret, or one that opens nothing."""
+    """The secret is missing or invalid."""
 
     code = "unauthorized"
     http_status = 401
 
 
 class Forbidden(InvalidRequest):
-    """The secret is known and may not do this."""
+    """The secret is valid but lacks the privilege for this request."""
 
     code = "forbidden"
     http_status = 403
 
 
 class QueryError(Exception):
-    """A query failed with `code` at `span` of its text; nothing of it was applied.
+    """A query failed, and none of its writes were applied.
 
-    `span` counts characters of the text that `source` names (the query's, with its templates
-    joined), and is (0, 0) when the place is unknown; `frames` are the calls around it, innermost
-    first, and `null` is where the null was made that it met (`fql.traces`).
-    `constraint_failures` holds ([path, ...], message) pairs; `abort` the value given to
-    `abort()`, a value of `faunadb.model.values`, when `code` is "abort".
-    Codes and messages: the table of errors in the documentation of Fauna v10.
+    Codes and messages follow the error table in the Fauna v10 documentation.
+
+    - `span` is a range of characters in the text that `source` names (by default the query, with
+      its template fragments joined). It is (0, 0) if the location is unknown.
+    - `frames` are the enclosing calls, innermost first.
+    - `null` is the origin of the null value that caused the error, if there is one.
+    - `constraint_failures` holds (paths, message) pairs.
+    - `abort` is the value that was passed to `abort()`, if `code` is "abort".
     """
 
     http_status: ClassVar[int] = 400
@@ -87,12 +89,14 @@ class QueryError(Exception):
         self.hints = hints
         self.constraint_failures = constraint_failures
         self.abort = abort
-        self.log: tuple[Any, ...] = ()  # what was logged before it failed: `fql.runtime.LogLine`
-        self.read_ops = 0  # what it had cost until then
+        self.log: tuple[Any, ...] = ()  # the `LogLine`s written before the failure
+        self.read_ops = 0  # read operations used before the failure
 
 
 class Unavailable(FaunaError):
-    """Not now. `retry_after_s` is a hint, `None` when we cannot tell."""
+    """A temporary failure. `retry_after_s` is a suggested delay, or None if there is no
+    estimate.
+    """
 
     def __init__(self, message: str, *, retry_after_s: float | None = None) -> None:
         super().__init__(message)
@@ -100,35 +104,35 @@ class Unavailable(FaunaError):
 
 
 class TooManyPending(Unavailable):
-    """A queue is full or there is no leader. Nothing was proposed: send it again as it is."""
+    """A queue is full or there is no leader. Nothing was proposed, so a retry is safe."""
 
     code = "limit_exceeded"
     http_status = 429
 
 
 class DeadlineExceeded(Unavailable):
-    """The client's deadline passed before anything was proposed: never applied."""
+    """The client's deadline passed before the write was proposed. It will never be applied."""
 
     code = "time_out"
     http_status = 440
 
 
 class OutcomeUnknown(Unavailable):
-    """The write was proposed and may yet commit: repeat it only under its own request id."""
+    """The write was proposed and may still commit. Retry it only with the same request ID."""
 
     code = "time_out"
     http_status = 503
 
 
 class KeysUnreachable(Unavailable):
-    """A JWT cannot be judged: the keys of its issuer are not to be had. Nothing was proposed."""
+    """A JWT cannot be verified because its issuer's keys are unreachable. Nothing was proposed."""
 
     code = "time_out"
     http_status = 503
 
 
 class Contended(Unavailable):
-    """Five attempts met conflicting writes; nothing was applied."""
+    """All five attempts conflicted with other writes. Nothing was applied."""
 
     code = "contended_transaction"
     http_status = 409
@@ -142,7 +146,10 @@ class DataLoss(FaunaError):
 
 
 class Corrupt(DataLoss):
-    """A data directory cannot be believed; `reason` is one word for machines. Exit code 78."""
+    """Stored data is corrupt or belongs to another member. The process exits with code 78.
+
+    `reason` is a short machine-readable code, and `detail` is a message for the administrator.
+    """
 
     def __init__(self, reason: str, detail: str) -> None:
         super().__init__(f"{reason}: {detail}")
@@ -151,4 +158,4 @@ class Corrupt(DataLoss):
 
 
 class Malformed(Exception):
-    """Bytes from a disk, peer or client are not what the format says (decoders raise only this)."""
+    """Bytes from a disk, peer or client violate their format. Decoders raise only this error."""

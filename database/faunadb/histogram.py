@@ -1,6 +1,7 @@
-"""How long did something take that happens again and again? A histogram, and the longest of late.
+"""A latency histogram with fixed buckets that also tracks the recent maximum.
 
-Trap: no lock. One thread adds; who reads on another one may miss what is added in that moment.
+Note: there is no locking. Only one thread may call `add`, and a reader on another thread can miss a
+concurrent observation.
 """
 
 from bisect import bisect_left
@@ -9,7 +10,7 @@ BUCKET_BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0,
 
 
 class Histogram:
-    """`counts` has one number for each of `BUCKET_BOUNDS_S`, and one for what is longer."""
+    """Observed durations. `counts` has one entry per bucket bound, plus one for larger values."""
 
     def __init__(self) -> None:
         self.counts = [0] * (len(BUCKET_BOUNDS_S) + 1)
@@ -17,11 +18,12 @@ class Histogram:
         self._max_s = 0.0
 
     def add(self, seconds: float) -> None:
+        """Record one duration."""
         self.counts[bisect_left(BUCKET_BOUNDS_S, seconds)] += 1
         self.sum_s += seconds
         self._max_s = max(self._max_s, seconds)
 
     def take_max_s(self) -> float:
-        """Return the longest since the last call."""
+        """Return the maximum duration since the previous call, and reset it."""
         max_s, self._max_s = self._max_s, 0.0
         return max_s

@@ -1,14 +1,13 @@
-"""What the node asks of the world. Product and simulator implement the same protocols.
+"""Interfaces between a member and its environment, implemented by the server and the simulator.
 
-    Files       the file system under one data directory: WAL, snapshots, recovery
-    Log         the write-ahead log as the node sees it: submit, be told, cut
-    StoredLog   what of it has left memory
-    Snapshots   taking, sending and installing copies of the state
-    Peers       the other members
-    Clock       monotonic and wall time
-    Chance      the seeded generator
+    Files       the file system below one data directory
+    Log         appending to and compacting the write-ahead log (WAL)
+    StoredLog   reading committed entries that are no longer in memory
+    Peers       sending messages to other members
+    Clock       monotonic and wall-clock time
+    Random      random numbers, which the simulator derives from its seed
 
-Nobody below raises anything but OSError for I/O; an OSError from a sync is fatal (crash).
+Implementations report I/O failures only as OSError. A failed fsync is fatal to the process.
 """
 
 from collections.abc import Callable
@@ -35,29 +34,29 @@ class File(Protocol):
     def pread(self, length: int, offset: int) -> bytes: ...
 
     def pwrite(self, data: bytes | memoryview, offset: int) -> None:
-        """Write all of `data` (short writes are completed) or raise OSError."""
+        """Write all of `data`, continuing after short writes, or raise OSError."""
         ...
 
     def fdatasync(self) -> None: ...
 
     def begin_write_out(self, length: int, offset: int) -> None:
-        """Let the device begin with a range, and do not wait for it."""
+        """Start writeback of a range without waiting for it."""
         ...
 
     def write_out(self, length: int, offset: int) -> None:
-        """Wait until a range was handed to the device; paces a later sync and promises nothing."""
+        """Wait for writeback of a range. This shortens a later fsync but gives no durability."""
         ...
 
     def drop_cache(self, length: int, offset: int) -> None:
-        """Say that nobody will read a range soon.
+        """Advise the kernel to drop a range from the page cache.
 
-        A container's memory counts the pages of files. Where they fill it, whoever writes next
-        waits until some were written back: the event loop, too.
+        Cached pages count toward a container's memory limit. At the limit, every writer, including
+        the event loop, blocks until some pages have been written back.
         """
         ...
 
     def allocate(self, length: int) -> None:
-        """Fill with zeros up to `length`, really written, so that later syncs are cheap."""
+        """Write zeros up to `length`, so that later fsyncs need not allocate blocks."""
         ...
 
     def truncate(self, length: int) -> None: ...
@@ -68,10 +67,10 @@ class File(Protocol):
 
 
 class Files(Protocol):
-    """One data directory; `path` is relative to it, parts joined by "/"."""
+    """One data directory. Paths are relative to it and use "/" as the separator."""
 
     def open(self, path: str, *, create: bool = False) -> File:
-        """Open for reading and writing. FileNotFoundError without `create`."""
+        """Open for reading and writing. A missing file raises FileNotFoundError unless `create`."""
         ...
 
     def rename(self, old: str, new: str) -> None: ...
@@ -83,7 +82,7 @@ class Files(Protocol):
     def make_directory(self, path: str) -> None: ...
 
     def list(self, path: str) -> list[str]:
-        """Return the names in a directory, sorted; [] when there is none."""
+        """Return the sorted names in a directory, or [] if it does not exist."""
         ...
 
     def fsync_directory(self, path: str) -> None: ...
@@ -92,10 +91,10 @@ class Files(Protocol):
 
 
 class LogRestart(msgspec.Struct, frozen=True):
-    """Record that a snapshot up to `id` was installed: the log is void and begins after it.
+    """A WAL record that discards the log and restarts it after the installed snapshot `id`.
 
-    Submitted when the snapshot's directory is durable; the state is swapped after
-    `persisted(token)`, and only then is the core told `SnapshotPersisted`.
+    It is submitted once the snapshot directory is durable. The state is swapped after `token` is
+    reported as persisted. Only then does the Raft core receive `SnapshotPersisted`.
     """
 
     token: Token
@@ -103,21 +102,21 @@ class LogRestart(msgspec.Struct, frozen=True):
 
 
 class Log(Protocol):
-    """The write-ahead log. Writes are done in order by one writer; see `disk/wal/writer.py`."""
+    """The write-ahead log. A single writer performs writes in order; see `disk/wal/writer.py`."""
 
     def submit(self, write: Write | LogRestart) -> None:
-        """Queue a write; `persisted(token)` is reported later, on the event loop, in order.
+        """Queue a write. Its token is reported as persisted later, on the event loop, in order.
 
-        Several queued writes may become one frame and one fsync.
+        Several queued writes may share one frame and one fsync.
         """
         ...
 
     def compact(self, through: Index) -> None:
-        """Recycle segments that hold nothing after `through`."""
+        """Recycle the segments that contain no entry after `through`."""
         ...
 
     def oldest_sync_age_s(self) -> float:
-        """Return for how long the fsync that is running runs, 0.0 when none."""
+        """Return how long the current fsync has been running, or 0.0 if there is none."""
         ...
 
     def close(self) -> None: ...
@@ -127,39 +126,43 @@ class StoredLog(Protocol):
     """Committed entries on disk; see `disk/wal/reader.py`."""
 
     def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
-        """Read what follows an entry; `done` is called once, within a turn of the member."""
+        """Read entries asynchronously. `done` is called once, in the member's context."""
         ...
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """What a data directory is, for its life (SAFETY 22, 25)."""
+    """The identity of a data directory (safety rules 22 and 25 in `docs/internals/safety.md`)."""
 
-    cluster_id: bytes  # 16
+    cluster_id: bytes  # 16 bytes
     member_id: MemberId
-    nonce: bytes  # 16
+    nonce: bytes  # 16 random bytes that distinguish directories with the same member ID
     incarnation: int
-    incarnation_salt: bytes  # 16; with the number it is the incarnation
+    incarnation_salt: bytes  # 16 random bytes that distinguish incarnations with the same number
 
 
 class Recovered(msgspec.Struct, frozen=True):
-    """What start-up found, already made durable again (SAFETY 14)."""
+    """The result of startup recovery, which has already been fsynced again (safety rule 14)."""
 
     hard_state: HardState
-    snapshot: SnapshotMeta | None  # the state starts here
-    entries: tuple[Entry, ...]  # after the log's first kept index; the oldest may be hollow
-    joined: bool  # the directory has accepted and synced an append or snapshot (SAFETY 23)
-    state_applied: EntryId  # what the engine held when it was opened
+    snapshot: SnapshotMeta | None  # the snapshot on which the state is based
+    entries: tuple[Entry, ...]  # the retained log; the oldest entries may lack their payloads
+    joined: bool  # an append or a snapshot has been accepted and fsynced (safety rule 23)
+    state_applied: EntryId  # the last entry that the storage engine had applied when it was opened
 
 
 class Clock(Protocol):
+    """A source of time."""
+
     def monotonic_s(self) -> float: ...
 
     def wall_us(self) -> int:
-        """Return microseconds since 1970; may jump."""
+        """Return microseconds since the Unix epoch. The value can jump in either direction."""
         ...
 
 
 class Random(Protocol):
+    """A source of randomness."""
+
     def random(self) -> float:
         """Return a float in [0, 1)."""
         ...
@@ -168,20 +171,18 @@ class Random(Protocol):
 
 
 class Peers(Protocol):
-    """Connections to the other members; loss and disorder between connections are normal."""
+    """Connections to the other members. Messages can be lost, or reordered across connections."""
 
     def set_peers(self, configuration: Configuration) -> None:
-        """Connect to these, forget the others."""
+        """Connect to the members of `configuration` and disconnect from the others."""
         ...
 
     def send(self, to: MemberId, message: Message) -> None:
-        """Queue a consensus message; dropped when the peer's queue is full or it is away."""
+        """Queue a Raft message. It is dropped if the peer is disconnected or its queue is full."""
         ...
 
     def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:
-        """Queue a message of the node itself (`node/routing/messages.py`); False when `to` is
-        not connected.
-        """
+        """Queue a non-Raft message (`node/routing/messages.py`). Return False if it was dropped."""
         ...
 
 

@@ -1,9 +1,10 @@
-"""The `faunadb` command: the composition root, and the only reader of environment and arguments.
+"""The `faunadb` command-line tool, which parses arguments and starts the other packages.
 
-    serve, dev        run a member                       server/server.py, server/dev.py
-    init, open, …     tell a running member what to do   cli/admin.py
-    inspect, dev-ca   look at a directory, make a CA     cli/tools.py
+    serve, dev                 run a member                main.py, serve_options.py
+    init, status, member, ...  call the admin API          main.py, admin.py
+    backup, restore, ...       manage backups              backup_commands.py, backup.py
+    archive                    archive the log             backup_commands.py, archive.py
+    inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
-Exit codes: 0, 64 usage, 74 I/O, 78 identity or corruption; the last two with one line of JSON
-on standard error and in the termination message.
+The exit codes are defined in `server/exit_codes.py`.
 """

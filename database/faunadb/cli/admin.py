@@ -1,8 +1,8 @@
-"""Tell a running member what to do, or ask what it knows: the admin API from the shell.
+"""The admin API client behind `faunadb status`, `faunadb member` and the related commands.
 
-Every verb is one call of `docs/admin-api.md` over mutual TLS. The answer is printed as JSON, so
-that a script and a person read the same. What only the leader can do may be said to any member
-that knows it: the verb goes on to the leader's host, at the port that was given.
+The commands call the endpoints of `docs/reference/admin-api.md` over mutual TLS and print the JSON
+response. A request that needs the leader can be sent to any member. The client follows a
+`not_leader` response to the leader's host, using the same port.
 """
 
 import asyncio
@@ -18,11 +18,11 @@ from faunadb.net.tls import client_context
 from faunadb.server.exit_codes import IO_ERROR, fail
 
 TIMEOUT_S = 15.0
-REDIRECTS_MAX = 3  # from member to leader; more means that they do not agree
+REDIRECTS_MAX = 3  # more redirects mean that the members disagree about the leader
 
 
 def endpoint_options(command: Any) -> Any:
-    """Add the options that every verb has."""
+    """Add the connection options that all admin commands share."""
     command = click.option(
         "--endpoint",
         default="https://127.0.0.1:8444",
@@ -53,7 +53,7 @@ def call(
     path: str,
     body: dict[str, Any] | None = None,
 ) -> Any:
-    """Make one call and return its JSON; ends the program with a sentence when it fails."""
+    """Send a GET, or a POST if `body` is given, and return the JSON response. Exit on failure."""
     status, response = _call_with_redirects(endpoint, tls_dir, server_name, path, body)
     if status != 200:
         error_body = response.get("error", {}) if isinstance(response, dict) else {}
@@ -66,7 +66,7 @@ def call(
 
 
 def leader_status(endpoint: str, tls_dir: Path, server_name: str | None) -> dict[str, Any]:
-    """Return what the leader shows of the cluster; ends the program when none is known."""
+    """Return the leader's `GET /cluster` response. Exit if no leader can be found."""
     for _ in range(REDIRECTS_MAX):
         report: dict[str, Any] = call(endpoint, tls_dir, server_name, "/cluster")
         leader = report["leader"]
@@ -101,13 +101,13 @@ def _call_with_redirects(
 
 
 def _member_endpoint(endpoint: str, name: str) -> str:
-    """Return where the member called `name` listens, if at the same port as `endpoint`."""
+    """Return the admin URL of member `name`, assuming that it uses the port of `endpoint`."""
     host = name.rpartition(":")[0] or name
     return f"https://{host}:{urlsplit(endpoint).port or 443}"
 
 
 def print_json(response: Any) -> None:
-    """Print an answer for people and scripts."""
+    """Print a response to standard output as indented JSON."""
     json.dump(response, sys.stdout, indent=2)
     sys.stdout.write("\n")
 
@@ -115,8 +115,8 @@ def print_json(response: Any) -> None:
 async def _request(
     url: str, tls_dir: Path, server_name: str | None, body: dict[str, Any] | None
 ) -> tuple[int, Any]:
-    """Make one request. Raises `OSError` when there is no answer."""
-    import aiohttp  # noqa: PLC0415 - takes as long as all else that every command and worker loads
+    """Send one request and return (status, JSON body). Raises OSError if there is no response."""
+    import aiohttp  # noqa: PLC0415 - importing it would double the startup time of every command
 
     timeout = aiohttp.ClientTimeout(total=TIMEOUT_S)
     connector = aiohttp.TCPConnector(ssl=client_context(tls_dir))

@@ -1,9 +1,11 @@
-"""`faunadb archive`: the log of a cluster, continuously, into an object store, and how far it is.
+"""The `faunadb archive` process, which continuously copies a cluster's log to an object store.
 
-    GET /readyz   200 while the archive is at most 60 s behind
+It also applies archive retention and serves two endpoints:
+
+    GET /readyz   200 while the archive lags by at most 60 s
     GET /status   archived_index, archived_ts, commit, lag_s, gaps, problem
 
-Plain HTTP: nothing secret is said, and a kubelet has no certificate.
+They use plain HTTP because they expose no secrets and the kubelet has no client certificate.
 """
 
 import asyncio
@@ -25,11 +27,11 @@ from faunadb.server.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.log import Logger
 from faunadb.server.settings import Address
 
-FINAL_FLUSH_TIMEOUT_S = 5.0  # a kubelet waits longer
+FINAL_FLUSH_TIMEOUT_S = 5.0  # shorter than the pod's termination grace period
 
 
 def run_archive(options: dict[str, Any]) -> None:
-    """Archive until SIGTERM; ends the program with a reason when it cannot begin."""
+    """Archive the log until SIGTERM or SIGINT. Exit with an error code if archiving cannot run."""
     members = [address for address in options["members"].split(",") if address.strip()]
     try:
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
@@ -45,7 +47,8 @@ def run_archive(options: dict[str, Any]) -> None:
     try:
         asyncio.run(_archive(options, members, listen, objects))
     except* OSError as group:
-        failure = primary_exception(group)  # to fail here would bury the exit in a group
+        # exiting here would wrap SystemExit in an exception group
+        failure = primary_exception(group)
     if failure is not None:
         fail(IO_ERROR, "store" if isinstance(failure, StoreFailed) else "io", str(failure))
 
@@ -84,13 +87,13 @@ async def _archive(
                 error=str(error) or "the object store did not respond in time",
             )
         sys.stderr.flush()
-        os._exit(0)  # Python would wait for a thread that a store keeps waiting
+        os._exit(0)  # a normal exit would wait for threads that are blocked on the object store
 
 
 async def _apply_retention(
     archive: Archiver, objects: ObjectStore, cluster_id: str, logger: Logger
 ) -> None:
-    """Trim once the archive has listed the store: a listing meanwhile would show false gaps."""
+    """Start retention after the archiver's first listing, which would see deletions as gaps."""
     await archive.has_listed.wait()
     await trim_periodically(objects, cluster_id, logger.event)
 

@@ -1,12 +1,14 @@
-"""Run a verb of backups: options in, one line of JSON out, an exit code that says whose fault.
+"""The implementation of `faunadb backup`, `verify`, `restore` and `delete-backup`.
 
-    0    done; the last line of standard output is the result
-    1    refused, or nothing can be done about it here: the reason says what
-    64   the command line
-    74   a member, the store or the disk did not answer: the same again may succeed
-    78   bytes are not what they should be; a person must look
+Each command logs its progress to standard error and exits with one of these codes:
 
-The result, or the reason, is in the termination message of the container too.
+    0    success; the last line of standard output is the result as JSON
+    1    the request was rejected; the reason code identifies the cause
+    64   invalid command line
+    74   a member, the object store or the disk failed; a retry may succeed
+    78   corrupt data; an administrator must investigate
+
+The result or the error is also written to the container's termination message.
 """
 
 import asyncio
@@ -39,11 +41,11 @@ from faunadb.server.log import Logger
 from faunadb.server.system import SystemRandom
 
 SYNC_PAUSE_S = 0.001
-CLEANUP_TIMEOUT_S = 5  # a kubelet waits longer
+CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
 
 def run_backup(options: dict[str, Any]) -> None:
-    """`faunadb backup`: exits the program."""
+    """Run `faunadb backup` and exit."""
 
     def work(means: BackupContext) -> dict[str, Any]:
         source = MemberSnapshotSource(
@@ -65,7 +67,7 @@ def run_backup(options: dict[str, Any]) -> None:
 
 
 def run_verify(options: dict[str, Any]) -> None:
-    """`faunadb verify`: exits the program."""
+    """Run `faunadb verify` and exit."""
 
     def work(means: BackupContext) -> dict[str, Any]:
         manifest = _require_manifest(means.objects, options["cluster_id"], options["backup_id"])
@@ -77,7 +79,7 @@ def run_verify(options: dict[str, Any]) -> None:
 
 
 def run_delete_backup(options: dict[str, Any]) -> None:
-    """`faunadb delete-backup`: exits the program."""
+    """Run `faunadb delete-backup` and exit."""
 
     def work(means: BackupContext) -> dict[str, Any]:
         cluster_id, backup_id = options["cluster_id"], options["backup_id"]
@@ -88,7 +90,7 @@ def run_delete_backup(options: dict[str, Any]) -> None:
 
 
 def run_restore(options: dict[str, Any]) -> None:
-    """`faunadb restore`: exits the program."""
+    """Run `faunadb restore` and exit."""
     options["target"] = _parse_target(options)
 
     def work(means: BackupContext) -> dict[str, Any]:
@@ -147,7 +149,9 @@ def _restore(means: BackupContext, options: dict[str, Any]) -> RestoreResult:
 
 
 def _dry_run(means: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
-    """Say what a restore would give, without a look at the directory. Raises `Corrupt`."""
+    """Return the point that a restore would reach, ignoring the data directory. Raises
+    `Corrupt`.
+    """
     manifest = _require_manifest(means.objects, options["from_cluster_id"], options["backup_id"])
     if part := verify.missing_part(means.objects, manifest):
         raise Corrupt(
@@ -201,8 +205,8 @@ def _require_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> 
 def _run(
     command: str, options: dict[str, Any], work: Callable[[BackupContext], dict[str, Any]]
 ) -> None:
-    """Do the work with progress on standard error, and end the program."""
-    signal.signal(signal.SIGTERM, _on_sigterm)  # the first process of a container has no default
+    """Run `work` with progress logging, map its errors to exit codes, and exit."""
+    signal.signal(signal.SIGTERM, _on_sigterm)  # PID 1 in a container has no default handler
     objects = _open_store(options)
     logger = Logger(options["log_format"], command)
     failure: tuple[int, str, str] | None = None
@@ -233,14 +237,14 @@ def _run(
 
 
 def _on_sigterm(_number: int, _frame: object) -> None:
-    """End wherever we are; a library that swallows that is ended with us soon after."""
+    """Raise SystemExit, and force an exit after a timeout in case a library swallows it."""
     signal.signal(signal.SIGALRM, lambda *_: os._exit(IO_ERROR))
     signal.alarm(CLEANUP_TIMEOUT_S)
     fail(IO_ERROR, "stopped", "received SIGTERM before the command finished; run it again")
 
 
 def _open_store(options: dict[str, Any]) -> ObjectStore:
-    """Check ids and open the store; ends the program when one of them is nonsense."""
+    """Validate the IDs and open the object store. Exit if an option is invalid."""
     try:
         for name in ("cluster_id", "from_cluster_id"):
             if name in options:

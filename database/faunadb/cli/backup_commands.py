@@ -1,4 +1,4 @@
-"""The verbs of backups, their options and their help. What they do is in `backup_runs.py`."""
+"""Options and help texts of the backup commands, which `backup.py` and `archive.py` implement."""
 
 from pathlib import Path
 from typing import Any
@@ -94,7 +94,7 @@ def _scratch_dir_option(command: Any) -> Any:
     help="Preferred role of the member that provides the snapshot.",
 )
 def backup(**options: Any) -> None:
-    """Put the state of a running cluster into an object store."""
+    """Back up a running cluster to an object store."""
     from faunadb.cli.backup import run_backup  # noqa: PLC0415 - keeps --help fast
 
     run_backup(options)
@@ -111,7 +111,7 @@ def backup(**options: Any) -> None:
     help="Also run a test restore into the scratch directory and compare the state hash.",
 )
 def verify(**options: Any) -> None:
-    """Read a backup back and compare it with its manifest."""
+    """Verify a backup against its manifest."""
     from faunadb.cli.backup import run_verify  # noqa: PLC0415 - keeps --help fast
 
     run_verify(options)
@@ -175,18 +175,25 @@ def verify(**options: Any) -> None:
     help="Print the point that would be restored, without writing anything.",
 )
 def restore(**options: Any) -> None:
-    """Make a backup the first member of a cluster."""
+    """Restore a backup into a new data directory.
+
+    The directory becomes the only voter of the restored cluster. Start it with `faunadb serve`, add
+    the other members, and then run `faunadb enable-writes`.
+    """
     from faunadb.cli.backup import run_restore  # noqa: PLC0415 - keeps --help fast
 
     run_restore(options)
 
 
-@click.command()
+@click.command("delete-backup")
 @_cluster_id_option
 @_backup_id_option
 @_store_options
 def delete_backup(**options: Any) -> None:
-    """Remove a backup from its store, complete or not; may be repeated."""
+    """Delete a backup from the object store.
+
+    Incomplete backups can be deleted too. The command is safe to repeat.
+    """
     from faunadb.cli.backup import run_delete_backup  # noqa: PLC0415 - keeps --help fast
 
     run_delete_backup(options)
@@ -230,7 +237,11 @@ def delete_backup(**options: Any) -> None:
     help="Listen address for /readyz and /status.",
 )
 def archive(**options: Any) -> None:
-    """Put the log of a running cluster into an object store, until told to stop."""
+    """Continuously archive a cluster's log to an object store.
+
+    The archive enables point-in-time recovery. The command runs until it receives SIGTERM or
+    SIGINT.
+    """
     from faunadb.cli.archive import run_archive  # noqa: PLC0415 - keeps --help fast
 
     run_archive(options)

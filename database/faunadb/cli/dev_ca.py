@@ -1,12 +1,11 @@
-"""Certificates for members that no operator looks after: `faunadb dev-ca`.
+"""Certificate generation for clusters that run without the operator (`faunadb dev-ca`).
 
-    {folder}/ca.crt ca.key             the authority
-    {folder}/{member}/ca.crt tls.crt tls.key    one folder per member, for `--tls-dir`
-    {folder}/operator/…                the leaf of whoever administers
-    {folder}/backup/…                  a leaf that may read for backups, and nothing else
+    {directory}/ca.crt, ca.key   the CA
+    {directory}/{member}/        ca.crt, tls.crt and tls.key, for a member's `--tls-dir`
+    {directory}/operator/        the same files for an administrator
+    {directory}/backup/          the same files for a client that may only read for backups
 
-Trap: the key of the authority lies beside the leaves. This is for one machine, not for a cluster
-that matters.
+Note: the CA key is stored next to the certificates. Use this only for development on one machine.
 """
 
 import datetime as dt
@@ -27,24 +26,25 @@ OPERATOR, BACKUP = "operator", "backup"
 
 
 def write_dev_ca(
-    folder: Path,
+    directory: Path,
     cluster_id: str,
     members: Mapping[str, Sequence[str]],
     *,
     now: dt.datetime,
     days: int = 365,
 ) -> None:
-    """Write an authority, a leaf per member (name → its hosts) and the operator's.
+    """Write a CA and certificates for each member, for the operator and for backups.
 
-    `cluster_id` is 32 hex digits; hosts are DNS names or IP addresses. Raises FileExistsError
-    when the folder has an authority already: leaves of two would not trust each other.
+    `cluster_id` is 32 hex digits. `members` maps each name to its DNS names or IP addresses. Raises
+    FileExistsError if the directory already has a CA, because certificates from two CAs would not
+    trust each other.
     """
     assert not {OPERATOR, BACKUP} & members.keys()
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     key, certificate = _make_ca(cluster_id, now, days)
-    with (folder / "ca.crt").open("xb") as file:
+    with (directory / "ca.crt").open("xb") as file:
         file.write(certificate.public_bytes(serialization.Encoding.PEM))
-    _write_key(folder / "ca.key", key)
+    _write_key(directory / "ca.key", key)
     for name, hosts in [*members.items(), (OPERATOR, []), (BACKUP, [])]:
         leaf_key = ec.generate_private_key(ec.SECP256R1())
         leaf = _make_certificate(
@@ -58,7 +58,7 @@ def write_dev_ca(
             now=now,
             days=days,
         )
-        member_dir = folder / name
+        member_dir = directory / name
         member_dir.mkdir(exist_ok=True)
         (member_dir / "ca.crt").write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
         (member_dir / "tls.crt").write_bytes(leaf.public_bytes(serialization.Encoding.PEM))
@@ -122,7 +122,7 @@ def _make_certificate(
 def _builder(
     subject: x509.Name, issuer: x509.Name, key: _Key, now: dt.datetime, days: int
 ) -> x509.CertificateBuilder:
-    """An hour of grace before `now`, for clocks that differ."""
+    """Start a certificate that is valid from one hour before `now`, to allow for clock skew."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -151,5 +151,6 @@ def _write_key(path: Path, key: _Key) -> None:
         serialization.PrivateFormat.PKCS8,
         serialization.NoEncryption(),
     )
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:  # noqa: PTH123 - the mode counts
+    # sets the file mode
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:  # noqa: PTH123
         file.write(pem)

@@ -1,10 +1,10 @@
-"""What a stopped member's directory holds, for a person or operator who must decide something.
+"""Read-only inspection of a stopped member's data directory (`faunadb inspect`).
 
-After the loss of a majority the survivor with the highest last (term, index) is the one to
-recover; volumes that were put aside are asked by this, read-only.
+After a quorum loss, use it to find the survivor with the highest last (term, index), which is the
+one to recover from. It also works on quarantined volumes.
 
-Trap: nothing is changed, not even a lock is left in a directory that has none. A log that is not
-believed is a finding here, not a failure.
+Note: the directory is never modified, and no lock file is created. A corrupt log is reported in the
+result instead of raising an error.
 """
 
 from pathlib import Path
@@ -21,9 +21,10 @@ from faunadb.raft.entries import Configuration, EntryKind, decode_configuration
 
 
 def inspect_directory(data_dir: Path) -> dict[str, Any]:
-    """Read identity, log, snapshots and sizes; holds the directory's lock for that moment.
+    """Describe the directory's identity, log and snapshots, holding its lock while reading.
 
-    Raises `Corrupt` when IDENTITY is damaged, `DirectoryInUse`, OSError.
+    Raises `Corrupt` if the IDENTITY file is damaged, `DirectoryInUse` if a member is running, and
+    OSError for I/O errors.
     """
     files = DirectoryFiles(data_dir, read_only=True)
     try:
@@ -62,7 +63,7 @@ def _describe(files: Files, identity: Identity) -> dict[str, Any]:
 
 
 def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> dict[str, Any]:
-    """Say how far the log goes, or why it is not believed."""
+    """Describe the log's range and the latest configuration, or report the log as corrupt."""
     try:
         scan = scan_log(files, identity, WalLimits())
     except Corrupt as error:
@@ -83,7 +84,7 @@ def _describe_log(files: Files, identity: Identity, newest: Snapshot | None) -> 
 
 
 def _last_entry_id(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
-    """Return the entry to which log and snapshots reach, as elections compare it (Raft 5.4.1)."""
+    """Return the last entry of the log or snapshot, as elections compare it (Raft paper 5.4.1)."""
     ends = [(entry.term, entry.index) for entry in scan.entries[-1:]]
     if newest is not None:
         ends.append((newest.id.term, newest.id.index))
@@ -92,7 +93,7 @@ def _last_entry_id(scan: LogScan, newest: Snapshot | None) -> dict[str, int]:
 
 
 def _latest_configuration(scan: LogScan, newest: Snapshot | None) -> Configuration | None:
-    """Return the last configuration that is known here, committed or not."""
+    """Return the latest configuration in the directory, whether or not it is committed."""
     for entry in reversed(scan.entries):
         if entry.kind is EntryKind.CONFIGURATION:
             return decode_configuration(entry.payload)

@@ -1,4 +1,4 @@
-"""The commands, their options and their help. What they do is in the modules beside."""
+"""The `faunadb` entry point, with the options and help texts of all but the backup commands."""
 
 import asyncio
 import datetime as dt
@@ -46,7 +46,7 @@ ADDRESS = _AddressType()
 
 
 def main() -> None:
-    """Run the command line; usage errors end with 64."""
+    """Run the command line. Usage errors exit with code 64."""
     try:
         code = commands.main(standalone_mode=False)
     except click.UsageError as error:
@@ -63,7 +63,7 @@ def main() -> None:
 @click.group(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
 @click.version_option(package_name="faunadb-kubernetes")
 def commands() -> None:
-    """A strictly serializable document database that official Fauna drivers can use."""
+    """Run and administer a replicated document database that works with Fauna's drivers."""
 
 
 @commands.command()
@@ -88,7 +88,7 @@ def commands() -> None:
     help="Root secret with which clients authenticate.",
 )
 def dev(data_dir: Path, listen: Address, secret: str) -> None:
-    """Run one member on this machine, for development."""
+    """Run a single-member database for local development."""
     from faunadb.server.dev import dev_settings, run_dev  # noqa: PLC0415 - keeps --help fast
 
     run_program(lambda: uvloop.run(run_dev(dev_settings(data_dir, listen, secret))))
@@ -194,7 +194,11 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
     help="Format of the log on standard error.",
 )
 def serve(**options: Any) -> None:
-    """Run a member of a cluster; an empty directory waits to be told or to be added."""
+    """Run one member of a cluster.
+
+    A member with an empty data directory waits until you run `faunadb init` against it or add it to
+    a cluster with `faunadb member add`.
+    """
     from faunadb.cli.serve_options import parse_serve_options  # noqa: PLC0415 - keeps --help fast
     from faunadb.server.server import serve_member  # noqa: PLC0415 - keeps --help fast
 
@@ -209,7 +213,10 @@ def serve(**options: Any) -> None:
     "--incarnation", required=True, type=int, help="Incarnation with which the member was started."
 )
 def init(cluster_id: str, incarnation: int, **connection: Any) -> None:
-    """Form the cluster at this empty member; say it to one member only."""
+    """Bootstrap a new cluster on an empty member.
+
+    Run this against exactly one member, and add the others with `faunadb member add`.
+    """
     print_json(call(**connection, path="/cluster/init", body=_body(cluster_id, incarnation)))
 
 
@@ -226,14 +233,21 @@ def _body(cluster_id: str, incarnation: int) -> dict[str, Any]:
     help="Fail unless the cluster has at least this many voters.",
 )
 def enable_writes(voters: int, **connection: Any) -> None:
-    """Let clients write, once all voters are there."""
+    """Enable client writes.
+
+    Writes are disabled after a bootstrap, restore or recovery. Run this once all voters have been
+    added.
+    """
     print_json(call(**connection, path="/cluster/open", body={"voters": voters}))
 
 
 @commands.command()
 @endpoint_options
 def status(**connection: Any) -> None:
-    """Show what a member knows of itself and, at the leader, of the cluster."""
+    """Show a member's status.
+
+    The leader also reports the committed configuration and the progress of each member.
+    """
     print_json(call(**connection, path="/cluster"))
 
 
@@ -246,13 +260,13 @@ def status(**connection: Any) -> None:
     help="ID of the new leader. Defaults to the most up-to-date voter.",
 )
 def transfer_leader(to: int | None, **connection: Any) -> None:
-    """Hand leadership over."""
+    """Transfer leadership to another voter."""
     print_json(call(**connection, path="/cluster/transfer", body={"to": to}))
 
 
 @commands.group()
 def member() -> None:
-    """Change who is a member."""
+    """Add, promote, remove and replace members."""
 
 
 @member.command("add")
@@ -260,7 +274,10 @@ def member() -> None:
 @click.argument("member_id", type=int)
 @click.argument("name")
 def member_add(member_id: int, name: str, **connection: Any) -> None:
-    """Add a member as a learner."""
+    """Add a member as a learner.
+
+    MEMBER_ID and NAME are the --member-id and --name with which the member was started.
+    """
     _change_membership(connection, {"op": "add_learner", "member": {"id": member_id, "name": name}})
 
 
@@ -268,7 +285,7 @@ def member_add(member_id: int, name: str, **connection: Any) -> None:
 @endpoint_options
 @click.argument("member_id", type=int)
 def member_promote(member_id: int, **connection: Any) -> None:
-    """Make a learner that has caught up a voter."""
+    """Promote a learner that has caught up to a voter."""
     _change_membership(
         connection,
         {
@@ -282,7 +299,7 @@ def member_promote(member_id: int, **connection: Any) -> None:
 @endpoint_options
 @click.argument("member_id", type=int)
 def member_remove(member_id: int, **connection: Any) -> None:
-    """Remove a member; its id is never used again."""
+    """Remove a member. Its ID can never be used again."""
     _change_membership(connection, {"op": "remove", "member": {"id": member_id}})
 
 
@@ -291,14 +308,17 @@ def member_remove(member_id: int, **connection: Any) -> None:
 @click.argument("learner_id", type=int)
 @click.argument("outgoing_id", type=int)
 def member_swap(learner_id: int, outgoing_id: int, **connection: Any) -> None:
-    """Put a learner in a voter's place, in one change."""
+    """Replace a voter with a learner atomically.
+
+    Promotes LEARNER_ID and removes OUTGOING_ID in one configuration change.
+    """
     nonce = _member_nonce(connection, learner_id)
     incoming = {"id": learner_id, "nonce": nonce}
     _change_membership(connection, {"op": "swap", "member": incoming, "outgoing": outgoing_id})
 
 
 def _change_membership(connection: dict[str, Any], body: dict[str, Any]) -> None:
-    """Ask for a change, on the condition that the configuration is the one that is seen now."""
+    """Request a change that applies only if the configuration is still the current one."""
     configuration = leader_status(**connection)["configuration"]
     body["if"] = {key: configuration["id"][key] for key in ("incarnation", "term", "index")}
     print_json(call(**connection, path="/cluster/membership", body=body))
@@ -317,7 +337,7 @@ def _member_nonce(connection: dict[str, Any], member_id: int) -> str:
 
 
 @commands.command()
-@click.argument("folder", type=click.Path(file_okay=False, path_type=Path))
+@click.argument("directory", type=click.Path(file_okay=False, path_type=Path))
 @click.option("--cluster-id", required=True, help="Cluster ID, as 32 hex digits.")
 @click.option(
     "--member",
@@ -328,8 +348,12 @@ def _member_nonce(connection: dict[str, Any], member_id: int) -> str:
     help="Name of a member's certificate directory, and the DNS names or IP addresses in "
     "its certificate. Repeat for each member.",
 )
-def dev_ca(folder: Path, cluster_id: str, members: tuple[str, ...]) -> None:
-    """Make a certificate authority and leaves for members as processes."""
+def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
+    """Generate a CA and certificates for a local cluster.
+
+    Writes one subdirectory of DIRECTORY for each member, plus `operator` and `backup`. The CA key
+    is stored unencrypted, so use this for development only.
+    """
     from faunadb.cli.dev_ca import write_dev_ca  # noqa: PLC0415 - keeps --help fast
 
     hosts_by_member = {}
@@ -340,17 +364,23 @@ def dev_ca(folder: Path, cluster_id: str, members: tuple[str, ...]) -> None:
         hosts_by_member[name] = hosts.split(",")
     try:
         write_dev_ca(
-            folder, cluster_id, hosts_by_member, now=dt.datetime.fromtimestamp(time.time(), dt.UTC)
+            directory,
+            cluster_id,
+            hosts_by_member,
+            now=dt.datetime.fromtimestamp(time.time(), dt.UTC),
         )
     except FileExistsError:
-        fail(1, "exists", f"{folder} already contains a CA; choose another directory")
-    click.echo(f"wrote {folder}: {', '.join([*hosts_by_member, 'operator', 'backup'])}")
+        fail(1, "exists", f"{directory} already contains a CA; choose another directory")
+    click.echo(f"wrote {directory}: {', '.join([*hosts_by_member, 'operator', 'backup'])}")
 
 
 @commands.command()
 @click.argument("data_dir", type=click.Path(exists=True, file_okay=False, path_type=Path))
 def inspect(data_dir: Path) -> None:
-    """Say what a stopped member's directory holds, without changing it."""
+    """Describe the data directory of a stopped member.
+
+    Prints the identity, log range, configuration and snapshots as JSON. DATA_DIR is not modified.
+    """
     from faunadb.cli.inspect_data import inspect_directory  # noqa: PLC0415 - keeps --help fast
 
     run_program(lambda: print_json(inspect_directory(data_dir)))
@@ -363,7 +393,7 @@ def inspect(data_dir: Path) -> None:
 @click.argument("log_format")
 @click.argument("name")
 def worker(data_dir: Path, *, incarnation: str, parent: int, log_format: str, name: str) -> None:
-    """Evaluate long queries for the member that started this process."""
+    """Run a query worker. A member starts this command; do not run it by hand."""
     from faunadb.server.worker_main import run_worker  # noqa: PLC0415 - keeps --help fast
 
     logger = Logger(log_format, name)
@@ -375,12 +405,12 @@ for _command in BACKUP_COMMANDS:
 
 
 def run_program(program: Callable[[], None]) -> None:
-    """Run a member; what it cannot survive becomes an exit code and one line of JSON."""
+    """Run `program`, and turn a fatal error into an exit code and one line of JSON."""
     error: BaseException | None = None
     try:
         program()
     except* (Corrupt, Unavailable, OSError) as group:
-        error = primary_exception(group)  # to fail here would bury the exit in a group
+        error = primary_exception(group)  # exiting here would wrap SystemExit in an exception group
     except* asyncio.CancelledError:
         pass
     if isinstance(error, Corrupt):

@@ -1,17 +1,17 @@
-"""x"""
+"""Validation of the `faunadb serve` options and their conversion to `MemberSettings`."""
 
 import os
 import uuid
 from typing import Any
 
-from faunadb.api.auth.header import ROOT_SECRET_RULES, is_valid_root_secret
+from faunadb.api.auth.header import ROOT_KEY_FORMAT, is_valid_root_secret
 from faunadb.raft.entries import MemberId
 from faunadb.server.exit_codes import USAGE, fail
 from faunadb.server.settings import MemberSettings, RecoverSingle
 
 
 def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
-    """Read the options of `faunadb serve`; ends the program when one of them is nonsense."""
+    """Build the member's settings. Exit with the usage error code if an option is invalid."""
     recovery = _parse_recovery(options)
     try:
         cluster_id = uuid.UUID(options["cluster_id"]).bytes
@@ -19,7 +19,7 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
         fail(USAGE, "usage", f"--cluster-id {options['cluster_id']!r} is not 32 hex digits")
     secret = options["root_secret_file"].read_text().strip()
     if not is_valid_root_secret(secret):
-        fail(USAGE, "usage", f"{options['root_secret_file']}: {ROOT_SECRET_RULES}")
+        fail(USAGE, "usage", f"{options['root_secret_file']}: {ROOT_KEY_FORMAT}")
     return MemberSettings(
         data_dir=options["data_dir"],
         cluster_id=cluster_id,
@@ -39,23 +39,27 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
 
 
 def _parse_recovery(options: dict[str, Any]) -> RecoverSingle | None:
-    source, target = options["from_incarnation"], options["to_incarnation"]
-    floor_us = options["min_timestamp"]
+    from_incarnation, to_incarnation = options["from_incarnation"], options["to_incarnation"]
+    min_timestamp_us = options["min_timestamp"]
     if not options["recover_single"]:
-        if source is not None or target is not None or floor_us is not None:
+        if (
+            from_incarnation is not None
+            or to_incarnation is not None
+            or min_timestamp_us is not None
+        ):
             fail(
                 USAGE,
                 "usage",
                 "--from-incarnation, --to-incarnation and --min-timestamp require --recover-single",
             )
         return None
-    if source is None or target is None or source >= target:
+    if from_incarnation is None or to_incarnation is None or from_incarnation >= to_incarnation:
         fail(
             USAGE,
             "usage",
             "--recover-single requires --from-incarnation and --to-incarnation, and "
             "--to-incarnation must be the greater",
         )
-    if target != options["incarnation"]:
+    if to_incarnation != options["incarnation"]:
         fail(USAGE, "usage", "--to-incarnation must equal --incarnation")
-    return RecoverSingle(source, floor_us or 0)
+    return RecoverSingle(from_incarnation, min_timestamp_us or 0)

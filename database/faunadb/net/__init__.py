@@ -1,1 +1,1 @@
-"""Connections between members: framing, mutual TLS and snapshot transfer."""
+"""Connections between members: framing, the handshake, mutual TLS and snapshot transfer."""

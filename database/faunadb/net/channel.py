@@ -1,9 +1,9 @@
-"""Frames over one connection: cut what comes in, join what goes out.
+"""An asyncio protocol that sends and receives frames on one peer connection.
 
-Everything sent in one turn of the event loop leaves in one write. A queue that grows beyond its
-bytes takes no more: losing a message is normal to consensus, growing without end is not.
+Frames that are queued in the same event loop iteration go out in a single write. The send queue is
+bounded and drops new frames when it is full, because Raft tolerates message loss.
 
-Trap: a connection that was lost answers no more; `closed` is final.
+Note: a channel is never reopened. Once `closed` is set, it stays set.
 """
 
 import asyncio
@@ -12,19 +12,20 @@ from typing import Any, Protocol, cast
 from faunadb.errors import Malformed
 from faunadb.net.frames import FRAME_BYTES_MAX, Frame, FrameReader, FrameType, encode_frame
 
-# How long a frame that is not urgent waits for one that is. Longer than a write takes, so that the
-# commit of one client's write travels with his next; whoever is to read is told by an urgent one.
+# How long a non-urgent frame waits for an urgent one. This is longer than a typical write, so the
+# commit notification for a client's write can share a packet with its next write. A member that
+# must serve a read is notified by an urgent frame.
 COALESCE_DELAY_S = 0.005
-QUEUE_BYTES_MAX = 32 * 1024 * 1024  # two of the largest messages wait
+QUEUE_BYTES_MAX = 32 * 1024 * 1024  # enough for two messages of the maximum size
 
 
 class ChannelHandler(Protocol):
-    """Whoever uses a channel."""
+    """Receives the events of a channel."""
 
     def on_open(self, channel: "Channel") -> None: ...
 
     def on_frame(self, channel: "Channel", frame: Frame) -> None:
-        """Raises `Malformed` for what cannot be; the connection ends then."""
+        """Handle one frame. Raise `Malformed` to abort the connection."""
         ...
 
     def on_close(self, channel: "Channel") -> None: ...
@@ -47,20 +48,20 @@ class Channel(asyncio.Protocol):
 
     @property
     def certificate(self) -> dict[str, Any] | None:
-        """Return the verified leaf of the other side."""
+        """The peer's verified certificate, or None before the connection is made."""
         if self._transport is None:
             return None
         certificate: dict[str, Any] | None = self._transport.get_extra_info("peercert")
         return certificate
 
     def allow_large_frames(self) -> None:
-        """The other side is known: frames of full size are welcome from here on."""
+        """Accept frames up to the full size limit. Call this once the peer is authenticated."""
         self._reader.body_bytes_max = FRAME_BYTES_MAX
 
     def send(self, kind: FrameType, body: bytes, *, urgent: bool = True) -> bool:
-        """Queue a frame; False when it was dropped. Frames leave in the order of the calls.
+        """Queue a frame, and return False if it was dropped. Frames are sent in call order.
 
-        One that is not urgent leaves with the next one that is, or after `COALESCE_DELAY_S`.
+        A non-urgent frame is sent with the next urgent one, or after `COALESCE_DELAY_S`.
         """
         if self.closed or self._out_bytes + len(body) > QUEUE_BYTES_MAX:
             return False
@@ -77,12 +78,13 @@ class Channel(asyncio.Protocol):
         return True
 
     def close(self) -> None:
-        """Send what is queued, then close."""
+        """Flush the queued frames and close the connection."""
         self._flush()
         if self._transport is not None:
             self._transport.close()
 
     def abort(self) -> None:
+        """Close the connection immediately, discarding queued frames."""
         if self._transport is not None:
             self._transport.abort()
 
@@ -99,7 +101,7 @@ class Channel(asyncio.Protocol):
     # ------------------------------------------------------------ asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports have the shape of asyncio.Transport and not its class
+        # uvloop's transports implement asyncio.Transport without inheriting from it.
         self._transport = cast("asyncio.Transport", transport)
         self._handler.on_open(self)
 

@@ -1,12 +1,13 @@
-"""The bytes between members: frames, the hello that begins a connection, and who is refused.
+"""The wire format between members: frames, the handshake and its validation. There is no I/O here.
 
-    frame   body bytes u32 | crc32c of the rest u32 | kind u8 | body        (little endian)
+    frame   body length u32 | crc32c of type and body u32 | type u8 | body   (little endian)
 
-Pure. A connection begins with the caller's HELLO; the other side answers WELCOME (its own hello)
-or REFUSAL with a reason. Everything later stands on what the hello said, and repeats none of it.
+The connecting member sends HELLO. The peer replies with WELCOME, which carries its own hello, or
+with REJECTION. Later frames do not repeat the identity from the handshake.
 
-Trap: a hello proves nothing by itself. The certificate proves cluster and name (`tls`), the
-configuration says which directory (nonce) an id belongs to (SAFETY 22).
+Note: a hello alone is not authenticated. The certificate proves the cluster and the member's name
+(`tls.py`). The Raft configuration binds each member ID to the nonce of one data directory (safety
+rule 22 in `docs/internals/safety.md`).
 """
 
 import struct
@@ -23,25 +24,25 @@ from faunadb.raft.messages import MESSAGE_BYTES_MAX
 
 WIRE_VERSION = 1
 _HEADER = struct.Struct("<IIB")
-HELLO_BYTES_MAX = 4096  # what a stranger may send
-FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # a forwarded query travels in one, too
+HELLO_BYTES_MAX = 4096  # the frame size limit until the handshake completes
+FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 64 * 1024  # also large enough for a forwarded query
 
 
 class FrameType(IntEnum):
-    """What a frame's body is."""
+    """The type of a frame's body."""
 
     HELLO = 1
     WELCOME = 2
     REJECTION = 3
     PING = 4
     PONG = 5
-    MESSAGE = 6  # consensus: `raft.messages`
-    NODE = 7  # one byte of kind, then the node's own message
+    MESSAGE = 6  # a Raft message (`raft.messages`)
+    NODE = 7  # a one-byte message kind, then a non-Raft message
     SNAPSHOT_BEGIN = 8  # msgpack of (digest, manifest)
     SNAPSHOT_CHUNK = 9  # u64 offset, then data
     SNAPSHOT_END = 10
-    SNAPSHOT_ACK = 11  # u64 offset: the receiver's answer to begin and chunk
-    SNAPSHOT_DONE = 12  # one byte: 1 when it is durable and whole
+    SNAPSHOT_ACK = 11  # u64 offset of the next chunk; the reply to BEGIN and CHUNK
+    SNAPSHOT_DONE = 12  # one byte: 1 if the snapshot is complete and durable
 
 
 _FRAME_TYPES = {int(kind): kind for kind in FrameType}
@@ -53,20 +54,20 @@ class Frame(msgspec.Struct, frozen=True, gc=False):
 
 
 def encode_frame(kind: FrameType, body: bytes) -> bytes:
-    """Return the bytes of a frame. Refuses (assertion) what the other side would not take."""
+    """Encode one frame. `body` must not exceed `FRAME_BYTES_MAX`."""
     assert len(body) <= FRAME_BYTES_MAX
     return _HEADER.pack(len(body), crc32c(body, kind), kind) + body
 
 
 class FrameReader:
-    """Cuts a stream of bytes into frames; raises `Malformed`, after which it is of no use."""
+    """Splits a byte stream into frames. It cannot be used again after it raises `Malformed`."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
-        self.body_bytes_max = HELLO_BYTES_MAX  # raised once the other side is known
+        self.body_bytes_max = HELLO_BYTES_MAX  # raised after the handshake
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Return the frames that `data` completes."""
+        """Buffer `data` and return the frames that are now complete."""
         self._buffer += data
         frames: list[Frame] = []
         offset, size = 0, len(self._buffer)
@@ -90,16 +91,17 @@ class FrameReader:
 
 
 class ConnectionPurpose(StrEnum):
-    """What a connection is for."""
+    """The kind of traffic that a connection carries."""
 
     MESSAGES = "messages"
     SNAPSHOT = "snapshot"
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
-    """Who speaks and whom it means to reach (`to`; 0 in a welcome).
+    """The handshake message: the sender's identity and the member that it wants to reach.
 
-    `incarnation_salt` is empty for a member that waits to be added and cannot know it.
+    `to` is 0 in a WELCOME frame. `incarnation_salt` is empty if the sender has not joined a cluster
+    yet.
     """
 
     wire_version: int
@@ -122,6 +124,7 @@ def make_hello(
     to: int = 0,
     purpose: ConnectionPurpose = ConnectionPurpose.MESSAGES,
 ) -> Hello:
+    """Build this member's hello."""
     return Hello(
         wire_version=WIRE_VERSION,
         cluster_id=identity.cluster_id,
@@ -138,7 +141,10 @@ def make_hello(
 
 
 class RejectReason(StrEnum):
-    """Why a connection is refused; only the first five are for good."""
+    """The reason for rejecting a connection. The first five are permanent.
+
+    The values are part of the wire format.
+    """
 
     WRONG_VERSION = "wrong wire version"
     WRONG_CLUSTER = "wrong cluster id"
@@ -152,6 +158,8 @@ class RejectReason(StrEnum):
 
 
 class Rejection(msgspec.Struct, frozen=True, array_like=True):
+    """The body of a REJECTION frame. `detail` is a message for the administrator."""
+
     reason: RejectReason
     detail: str
 
@@ -164,12 +172,12 @@ def validate_hello(
     removed: bool,
     feature_level: int = 1,
 ) -> Rejection | None:
-    """Return why `hello` is refused, None when it is welcome.
+    """Return the reason to reject `hello`, or None to accept it.
 
-    `configuration` is the one in force, None while we wait; `removed` comes from an *applied* one
-    (SAFETY 24). Who is not in the one in force is welcome: it may lead us by a later one, and ours
-    may never commit.
-    `feature_level` is the cluster's: who understands less could not read the log.
+    `configuration` is the active one, or None before this member has one. A sender that is not in
+    it is accepted: it may be the leader of a later configuration, and the active one may never
+    commit. `removed` must come from an *applied* configuration (safety rule 24). `feature_level` is
+    the cluster's level. A member that supports only a lower level could not read the log.
     """
     if (rejection := _validate_version(hello, feature_level)) is not None:
         return rejection
@@ -203,7 +211,7 @@ def _validate_version(hello: Hello, feature_level: int) -> Rejection | None:
 
 
 def _same_incarnation(number: int, salt: bytes, own: Identity) -> bool:
-    """A member that waits knows the number only."""
+    """Compare incarnations, by number alone if either side does not know the salt yet."""
     unknown = not salt or not own.incarnation_salt
     return number == own.incarnation and (unknown or salt == own.incarnation_salt)
 
@@ -228,11 +236,12 @@ _OFFSET = struct.Struct("<Q")
 
 
 def encode_body(body: Hello | Rejection | tuple[bytes, bytes]) -> bytes:
+    """Encode the body of a HELLO, WELCOME, REJECTION or SNAPSHOT_BEGIN frame."""
     return _encoder.encode(body)
 
 
 def decode_hello(body: bytes) -> Hello:
-    """Undo `encode_body`; raises `Malformed`."""
+    """Decode the body of a HELLO or WELCOME frame. Raises `Malformed`."""
     try:
         hello = _hello_decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -244,7 +253,7 @@ def decode_hello(body: bytes) -> Hello:
 
 
 def decode_rejection(body: bytes) -> Rejection:
-    """Undo `encode_body`; raises `Malformed`."""
+    """Decode the body of a REJECTION frame. Raises `Malformed`."""
     try:
         return _rejection_decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
@@ -252,7 +261,7 @@ def decode_rejection(body: bytes) -> Rejection:
 
 
 def decode_begin(body: bytes) -> tuple[bytes, bytes]:
-    """Return (digest, manifest) of a snapshot that is offered; raises `Malformed`."""
+    """Decode the body of a SNAPSHOT_BEGIN frame as (digest, manifest). Raises `Malformed`."""
     try:
         return _begin_decoder.decode(body)
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -260,11 +269,12 @@ def decode_begin(body: bytes) -> tuple[bytes, bytes]:
 
 
 def encode_chunk(offset: int, data: bytes = b"") -> bytes:
+    """Encode the body of a SNAPSHOT_CHUNK frame or, without `data`, of a SNAPSHOT_ACK frame."""
     return _OFFSET.pack(offset) + data
 
 
 def decode_chunk(body: bytes) -> tuple[int, bytes]:
-    """Undo `encode_chunk`; raises `Malformed`."""
+    """Decode the result of `encode_chunk` as (offset, data). Raises `Malformed`."""
     if len(body) < _OFFSET.size:
         raise Malformed("snapshot frame is too short to contain an offset")
     return _OFFSET.unpack_from(body)[0], body[_OFFSET.size :]

@@ -1,11 +1,12 @@
-"""Where an empty member waits for the leader that adds it.
+"""The peer listener of a member with an empty data directory that is waiting to be added.
 
-A member that was never told anything knows its cluster id and incarnation number from its
-command line, and not the incarnation's random half. The first verified caller of the same
-cluster that means this very member brings it; the caller then calls again.
+Such a member knows its cluster ID and incarnation number from the command line, but not the
+incarnation salt. It takes the salt from the first authenticated hello that comes from the same
+cluster and is addressed to its member ID. It then closes the connection, and the peer reconnects
+once the member has started.
 
-Trap: whoever is adopted must become durable (IDENTITY) before it says its nonce to anybody;
-therefore nothing is answered here.
+Note: a member must make its IDENTITY file durable before it reveals its nonce, so this listener
+never replies.
 """
 
 import asyncio
@@ -20,7 +21,7 @@ HANDSHAKE_TIMEOUT_S = 5.0
 
 
 class JoinListener:
-    """Listens on the peer port until somebody brings the incarnation's salt."""
+    """Listens on the peer port until a member of the cluster supplies the incarnation salt."""
 
     def __init__(
         self, cluster_id: bytes, incarnation: int, member: MemberId, credentials: Credentials
@@ -28,12 +29,12 @@ class JoinListener:
         self._cluster_id, self._incarnation, self._member = cluster_id, incarnation, member
         self._credentials = credentials
         self._loop = asyncio.get_running_loop()
-        self.salt = b""  # of the incarnation that this member belongs to, once it is known
+        self.salt = b""  # empty until a valid hello arrives
         self._channels: set[Channel] = set()
         self._server: asyncio.Server | None = None
 
     async def start(self, host: str, port: int) -> int:
-        """Listen and return the port. Raises OSError."""
+        """Start listening and return the bound port. Raises OSError."""
         self._server = await self._loop.create_server(
             lambda: Channel(self),
             host,
@@ -46,13 +47,13 @@ class JoinListener:
         return bound
 
     def close(self) -> None:
-        """Leave the port to the member that this one has become."""
+        """Close the listener and its connections, freeing the port for `PeerNetwork`."""
         if self._server is not None:
             self._server.close()
         for channel in list(self._channels):
             channel.abort()
 
-    # ------------------------------------------------------------ channel.Owner
+    # ------------------------------------------------------------ ChannelHandler
 
     def on_open(self, channel: Channel) -> None:
         self._channels.add(channel)

@@ -1,13 +1,17 @@
-"""Connections to the other members: mutual TLS, one for each direction, names resolved anew.
+"""The peer network: mutual TLS connections to the other members. It implements `ports.Peers`.
 
-`PeerNetwork` implements `node.ports.Peers`. A caller only sends and an arrival only receives, so
-that two members have two connections and no question of who is right. Snapshots travel on
-connections of their own (`transfer`).
+Each pair of members has two connections. A member sends messages on its outbound link and receives
+them on its inbound link, so simultaneous dials need no tie-break. Each snapshot transfer uses a
+connection of its own (`snapshot_transfer.py`).
 
-    lost   the connection to a member was reset *and* a new one refused: its process is gone
+A peer is reported as *lost* when its connection is reset and the next dial is refused. This shows
+that its process has exited, without waiting for a timeout.
 
-House rules: callbacks carry messages; tasks (dialling, transfers) live in the group of `run`.
-Trap: a name is resolved at every attempt. A pod comes back under its name with a new address.
+Invariants: messages are delivered by callbacks. Every task (dialing, transfers) belongs to the task
+group of `PeerNetwork.run`.
+
+Note: names are resolved on every dial, because a restarted pod keeps its name but changes its
+address.
 """
 
 import asyncio
@@ -49,50 +53,50 @@ _CLOSE_TIMEOUT_S = 1.0
 
 @dataclass(frozen=True)
 class PeerSettings:
-    """Times of the peer links, in seconds, and their bounds."""
+    """Timeouts, in seconds, and limits of the peer connections."""
 
     retry_s: float = 0.25
-    fast_retry_s: float = 0.02  # after a reset: a process that dies resets before it refuses
+    fast_retry_s: float = 0.02  # after a reset, because an exiting process closes its listener last
     fast_retries_max: int = 10
     connect_timeout_s: float = 1.0
     hello_timeout_s: float = 5.0
     keepalive_s: float = 0.5
-    idle_timeout_s: float = 3.0  # without a sign of life the connection is given up
+    idle_timeout_s: float = 3.0  # close a connection after receiving nothing for this long
     inbound_max: int = 64
     snapshot_bytes_per_s: float = 512 * 1024 * 1024
 
 
 class PeerHandler(Protocol):
-    """What the network tells the node; all on the event loop."""
+    """Receives the events of the peer network. All methods are called on the event loop."""
 
     def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None: ...
 
     def on_node_message(self, sender: MemberId, kind: int, body: memoryview) -> None: ...
 
     def on_lost(self, member: MemberId) -> None:
-        """The connection was reset and a new one refused."""
+        """Handle the exit of a peer: its connection was reset and a new one was refused."""
         ...
 
     def on_disconnected(self, member: MemberId) -> None:
-        """One of the two connections ended: what was on its way may be lost."""
+        """Handle the end of either connection to a peer. Messages in flight may be lost."""
         ...
 
     def on_rejected(self, member: MemberId, rejection: Rejection) -> None:
-        """`member` will not talk to us; `RejectReason.REMOVED` means that we may stop."""
+        """Handle a handshake that `member` rejected. `REMOVED` means that this member can stop."""
         ...
 
     def is_removed(self, member: MemberId) -> bool:
-        """Return whether an *applied* configuration that knew `member` holds it no more."""
+        """Return whether an *applied* configuration has removed `member`."""
         ...
 
     @property
     def feature_level(self) -> int:
-        """Return what all members understand: nobody who understands less gets the log."""
+        """The cluster's feature level. Peers that support only a lower one are rejected."""
         ...
 
 
 class PeerNetwork:
-    """All links of one member. `start`, `run` as a task, then `close`."""
+    """All peer connections of one member. Call `start`, run `run` as a task, then call `close`."""
 
     def __init__(
         self,
@@ -109,18 +113,19 @@ class PeerNetwork:
         self.credentials, self.handler, self.sink = credentials, handler, sink
         self.settings = settings or PeerSettings()
         self.configuration: Configuration | None = None
-        self.rejections: dict[MemberId, Rejection] = {}  # by whom we were not welcomed, and why
+        # the peers that currently reject this member
+        self.rejections: dict[MemberId, Rejection] = {}
         self._loop = asyncio.get_running_loop()
         self._group: asyncio.TaskGroup | None = None
         self._server: asyncio.Server | None = None
         self._outbound: dict[MemberId, _OutboundLink] = {}
-        self._transfers: set[_OutboundLink] = set()  # the connections of snapshots that we send
+        self._transfers: set[_OutboundLink] = set()  # outgoing snapshot transfers
         self._hellos: dict[MemberId, Hello] = {}
         self._inbound: set[_InboundLink] = set()
         self._stopped = asyncio.Event()
 
     async def start(self, host: str, port: int) -> int:
-        """Listen for peers and return the port. Raises OSError."""
+        """Start listening for peers and return the bound port. Raises OSError."""
         self._server = await self._loop.create_server(
             lambda: Channel(_InboundLink(self)),
             host,
@@ -133,7 +138,7 @@ class PeerNetwork:
         return bound
 
     async def run(self) -> None:
-        """Keep the links until `close`."""
+        """Maintain the connections until `close` is called."""
         async with asyncio.TaskGroup() as group:
             self._group = group
             for link in self._outbound.values():
@@ -147,27 +152,29 @@ class PeerNetwork:
             finally:
                 self._close_all()
         deadline_s = self._loop.time() + _CLOSE_TIMEOUT_S
-        while self._inbound and self._loop.time() < deadline_s:  # noqa: ASYNC110 - only once
+        # runs only at shutdown
+        while self._inbound and self._loop.time() < deadline_s:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
-        await asyncio.sleep(0.01)  # aborted transports close their sockets in the next turn
+        await asyncio.sleep(0.01)  # aborted transports close their sockets in the next iteration
 
     def close(self) -> None:
-        """End every link; `run` returns."""
+        """Make `run` close all connections and return."""
         self._stopped.set()
 
     def last_hello(self, member: MemberId) -> Hello | None:
-        """Return what `member` said of itself last."""
+        """Return the most recent accepted hello from `member`, if there is one."""
         return self._hellos.get(member)
 
     def is_connected(self, member: MemberId) -> bool:
+        """Return whether the outbound link to `member` has completed its handshake."""
         link = self._outbound.get(member)
         return link is not None and link.established
 
     async def send_snapshot(self, to: MemberId, source: snapshot_transfer.ChunkSource) -> bool:
-        """Send a snapshot over a connection of its own; whether it is there, whole and durable.
+        """Send a snapshot on a dedicated connection and return whether the peer stored it.
 
-        It ends early when the member leaves the configuration, or gives no sign of life: the next
-        one waits for its turn.
+        The transfer is aborted if the peer leaves the configuration or stops responding, because
+        other transfers are queued behind it.
         """
         peer = self.configuration.peer(to) if self.configuration is not None else None
         if peer is None:
@@ -187,12 +194,13 @@ class PeerNetwork:
             self._transfers.discard(link)
             link.drop()
 
-    # ------------------------------------------------------------ node.ports.Peers
+    # ------------------------------------------------------------ ports.Peers
 
     def set_peers(self, configuration: Configuration) -> None:
-        """Be connected to the members of `configuration`, and to whoever else has called us.
+        """Connect to the members of `configuration`, and keep links to peers that dialed in.
 
-        It may be old, or never commit: who is not in it may lead us, and waits for our answers.
+        The configuration may be stale or may never commit. A peer outside it may therefore be the
+        leader, which needs this member's responses.
         """
         self.configuration = configuration
         desired = {p.id: p for p in configuration.all_peers() if p.id != self.identity.member_id}
@@ -220,7 +228,8 @@ class PeerNetwork:
     def send(self, to: MemberId, message: Message) -> None:
         link = self._outbound.get(to)
         if link is not None and link.established and link.channel is not None:
-            # A client that waits for this answer writes again soon: the note goes with the append.
+            # A heartbeat of round 0 only announces the commit index. A busy client usually writes
+            # again soon, so let the heartbeat share a packet with that append.
             is_commit_notice = isinstance(message, Heartbeat) and message.round == 0
             link.channel.send(
                 FrameType.MESSAGE, encode_message(message), urgent=not is_commit_notice
@@ -232,16 +241,16 @@ class PeerNetwork:
             return False
         return link.channel.send(FrameType.NODE, bytes((kind,)) + body)
 
-    # ------------------------------------------------------------ for callers and arrivals
+    # ------------------------------------------------------------ called by the links
 
     def record_hello(self, hello: Hello) -> None:
         self._hellos[hello.member_id] = hello
 
     def connect_if_unknown(self, hello: Hello) -> None:
-        """Connect to a caller that our configuration does not know (yet).
+        """Dial a peer that connected to this member but is not in its configuration.
 
-        A member that was just added, or was away for long, could not answer its leader else. We
-        stay connected for as long as it is to us.
+        Otherwise a member that was just added, or was offline for a long time, could not respond to
+        its leader. The link lasts as long as the peer's inbound connection.
         """
         configuration = self.configuration
         known = configuration is not None and configuration.peer(hello.member_id) is not None
@@ -252,7 +261,7 @@ class PeerNetwork:
                 link.task = self._group.create_task(link.maintain())
 
     def validate_hello(self, hello: Hello, certificate: dict[str, Any] | None) -> Rejection | None:
-        """Return why a caller or a called member is not who it should be."""
+        """Check a hello and its certificate. Return the reason to reject them, or None."""
         if hello.cluster_id.hex() not in certificate_cluster_ids(certificate):
             return Rejection(
                 RejectReason.WRONG_CLUSTER, "the certificate belongs to another cluster"
@@ -271,6 +280,7 @@ class PeerNetwork:
         )
 
     def register_inbound(self, inbound: "_InboundLink") -> bool:
+        """Track a new inbound link. Return False at the connection limit or during shutdown."""
         if len(self._inbound) >= self.settings.inbound_max or self._stopped.is_set():
             return False
         self._inbound.add(inbound)
@@ -280,7 +290,7 @@ class PeerNetwork:
         self._inbound.discard(inbound)
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
-        """Run a transfer as a task of ours; False when we are not running."""
+        """Run `work` in the network's task group. Return False if the network is not running."""
         if self._group is None or self._stopped.is_set():
             work.close()
             return False
@@ -288,20 +298,21 @@ class PeerNetwork:
         return True
 
     def _check_links(self) -> None:
-        """Twice a second: say that we live, give up whom we do not hear."""
+        """Send keepalives, and close the links of unresponsive or removed peers."""
         now_s = self._loop.time()
         for link in (*self._outbound.values(), *self._transfers):
             link.check_liveness(now_s)
         for inbound in list(self._inbound):
             inbound.check_liveness(now_s)
             if inbound.member is not None and self.handler.is_removed(inbound.member):
-                inbound.drop()  # it calls again, and is told
+                inbound.drop()  # the peer reconnects and is rejected with REMOVED
         self._drop_unconfigured_peers()
 
     def _drop_unconfigured_peers(self) -> None:
-        """Stop calling back who calls no more, once we have tried.
+        """Drop the links to peers outside the configuration that are no longer connected.
 
-        Who hangs up on our nonce says why only to our own call (SAFETY 22).
+        Each link must have dialed once. A peer that rejects this member's nonce reports the reason
+        only on a connection that this member opens (safety rule 22 in `docs/internals/safety.md`).
         """
         if self.configuration is None:
             return
@@ -323,22 +334,22 @@ class PeerNetwork:
 
 
 class _OutboundLink:
-    """Our side of a connection that we began."""
+    """A connection that this member dials, for sending messages or one snapshot."""
 
     def __init__(self, network: PeerNetwork, peer: Peer, purpose: ConnectionPurpose) -> None:
         self._network, self.peer, self._purpose = network, peer, purpose
         self._loop = asyncio.get_running_loop()
         self.channel: Channel | None = None
-        self.frames = snapshot_transfer.FrameQueue()  # of a snapshot's connection
+        self.frames = snapshot_transfer.FrameQueue()  # used only for snapshot transfers
         self.task: asyncio.Task[None] | None = None
         self.established = False
-        self.has_dialed = False  # the first dial is over, however it went
+        self.has_dialed = False  # True after the first attempt, whether or not it succeeded
         self._handshake: asyncio.Future[bool] | None = None
         self._disconnected = asyncio.Event()
         self._dropped = False
 
     async def maintain(self) -> None:
-        """Be connected, for ever: dial, wait for the end, dial again."""
+        """Dial the peer, and redial whenever the connection ends, until the link is dropped."""
         settings, was_reset, tries = self._network.settings, False, 0
         while not self._dropped:
             try:
@@ -354,15 +365,16 @@ class _OutboundLink:
             if connected:
                 await self._disconnected.wait()
                 was_reset, tries = True, 0
-                continue  # at once: a refusal now tells that the process is gone
+                continue  # redial immediately: a refusal now shows that the process has exited
             tries += 1
             is_fast_retry = was_reset and tries <= settings.fast_retries_max
             await asyncio.sleep(settings.fast_retry_s if is_fast_retry else settings.retry_s)
 
     async def dial(self) -> bool:
-        """Connect and be welcomed; False when refused by a member.
+        """Connect and perform the handshake. Return False if either side rejects it.
 
-        Raises ConnectionRefusedError when nobody listens at any address, OSError, TimeoutError.
+        Raises ConnectionRefusedError if every address refuses the connection, and OSError or
+        TimeoutError for other failures.
         """
         self._disconnected.clear()
         settings = self._network.settings
@@ -370,7 +382,7 @@ class _OutboundLink:
         async with asyncio.timeout(settings.connect_timeout_s):
             try:
                 addresses = await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            except (ValueError, OverflowError) as error:  # no host has such a name, no port
+            except (ValueError, OverflowError) as error:  # invalid host name or port
                 raise OSError(f"invalid peer address {self.peer.name}: {error}") from None
         last_error: OSError = ConnectionRefusedError(f"{host} has no address")
         for address in dict.fromkeys(info[4][0] for info in addresses):
@@ -393,7 +405,7 @@ class _OutboundLink:
         )
 
     def drop(self) -> None:
-        """End it and do not begin again."""
+        """Close the link permanently."""
         self._dropped = True
         self._abort()
         if self.task is not None:
@@ -410,7 +422,7 @@ class _OutboundLink:
             else:
                 self.channel.send(FrameType.PING, b"")
 
-    # ------------------------------------------------------------ channel.Owner
+    # ------------------------------------------------------------ ChannelHandler
 
     def on_open(self, channel: Channel) -> None:
         network = self._network
@@ -436,7 +448,7 @@ class _OutboundLink:
             raise Malformed(f"unexpected {frame.kind.name} frame on an outbound connection")
 
     def _on_welcome(self, channel: Channel, hello: Hello) -> None:
-        """The other side says who it is: it must be whom we called."""
+        """Complete the handshake if the peer is valid and is the member that was dialed."""
         rejection = self._network.validate_hello(hello, channel.certificate)
         if rejection is not None or hello.member_id != self.peer.id:
             self._finish_handshake(accepted=False)
@@ -464,12 +476,12 @@ class _OutboundLink:
             self._handshake.set_exception(
                 ConnectionResetError("connection closed during the handshake")
             )
-            self._handshake.exception()  # who called may have given up: then nobody asks for it
+            self._handshake.exception()  # mark it as retrieved: `dial` may have timed out
         self._disconnected.set()
 
 
 class _InboundLink:
-    """Our side of a connection that another member began."""
+    """A connection that a peer dialed, for receiving messages or one snapshot."""
 
     def __init__(self, network: PeerNetwork) -> None:
         self._network = network
@@ -480,7 +492,7 @@ class _InboundLink:
 
     @property
     def member(self) -> MemberId | None:
-        """Return who sends messages here; None for a stranger and for a snapshot."""
+        """The sending member, or None before the handshake and for a snapshot transfer."""
         hello = self._hello
         if hello is None or hello.purpose is not ConnectionPurpose.MESSAGES:
             return None
@@ -539,7 +551,7 @@ class _InboundLink:
             if not network.spawn(work):
                 channel.abort()
 
-    def on_close(self, channel: Channel) -> None:  # noqa: ARG002 - it has only the one
+    def on_close(self, channel: Channel) -> None:  # noqa: ARG002 - a link has only one channel
         self._network.unregister_inbound(self)
         if self._hello is not None and self._hello.purpose is ConnectionPurpose.MESSAGES:
             self._network.handler.on_disconnected(self._hello.member_id)

@@ -1,13 +1,14 @@
-"""A snapshot on its way between members: its own connection, a few chunks under way.
+"""The protocol that transfers a snapshot between members over a dedicated connection.
 
-    caller    BEGIN(digest, manifest)        CHUNK(offset, data) …        END
-    receiver          WANT(offset)      WANT(next offset)            DONE(1 | 0)
+    sender    BEGIN(digest, manifest)        CHUNK(offset, data) ...      END
+    receiver          ACK(offset)            ACK(next offset)             DONE(1 | 0)
 
-Every chunk is answered, and at most `CHUNKS_IN_FLIGHT_MAX` wait for that: the receiver's disk sets
-the pace, the sender's limit caps it, and reading, the wire and writing work at the same time.
-Chunks carry the frame's CRC32C and are checked against the manifest again by the sink.
+Every chunk is acknowledged, and at most `CHUNKS_IN_FLIGHT_MAX` are unacknowledged. Reading, sending
+and writing therefore overlap, and the rate is bounded by the receiver's disk and the sender's
+bandwidth limit. Each chunk is protected by the frame's CRC32C, and the sink verifies it against the
+manifest.
 
-Trap: the sink decides from which offset it wants; a sender starts nowhere else.
+Note: the receiver chooses the starting offset, which lets an interrupted transfer resume.
 """
 
 import asyncio
@@ -26,13 +27,13 @@ from faunadb.net.frames import (
 )
 from faunadb.raft.entries import MemberId
 
-STEP_TIMEOUT_S = 60.0  # a receiver that reads everything again before DONE takes long
-FRAMES_QUEUED_MAX = 4  # part of the wire's version: a receiver hangs up on more
-CHUNKS_IN_FLIGHT_MAX = FRAMES_QUEUED_MAX - 1  # the end of the connection needs a place, too
+STEP_TIMEOUT_S = 60.0  # DONE may take ten times as long, because the receiver verifies first
+FRAMES_QUEUED_MAX = 4  # part of the wire protocol: a receiver disconnects if it is exceeded
+CHUNKS_IN_FLIGHT_MAX = FRAMES_QUEUED_MAX - 1  # one queue slot is reserved for end of stream
 
 
 class ChunkSource(Protocol):
-    """A snapshot to send; `chunk` may block in a thread of its own."""
+    """A snapshot to send. `chunk` must do its blocking reads off the event loop."""
 
     digest: bytes
     manifest_block: bytes
@@ -42,29 +43,29 @@ class ChunkSource(Protocol):
 
 
 class ChunkSink(Protocol):
-    """Takes snapshots. Raises `Malformed` (nothing else) for what cannot be."""
+    """Stores received snapshots. Its methods raise only `Malformed` for invalid input."""
 
     async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
-        """Return the offset from which data are wanted."""
+        """Start or resume a transfer, and return the offset of the first chunk needed."""
         ...
 
     async def add(self, offset: int, data: bytes) -> int:
-        """Return the offset of the next chunk."""
+        """Store a chunk and return the offset of the next one."""
         ...
 
     async def finish(self) -> bool:
-        """Verify and make it durable; False when the transfer must start again."""
+        """Verify the snapshot and make it durable. Return False if it must be sent again."""
         ...
 
 
 class FrameQueue:
-    """The frames of one channel, awaited one by one; more than a few at once are refused."""
+    """A small bounded queue of the frames received on one channel."""
 
     def __init__(self) -> None:
         self._queue: asyncio.Queue[Frame | None] = asyncio.Queue(FRAMES_QUEUED_MAX)
 
     def put(self, frame: Frame | None) -> None:
-        """Queue a frame, or the end (None). Raises `Malformed` when nobody asked for so many."""
+        """Queue a frame, or None for end of stream. Raises `Malformed` if a frame does not fit."""
         try:
             self._queue.put_nowait(frame)
         except asyncio.QueueFull:
@@ -72,7 +73,7 @@ class FrameQueue:
                 raise Malformed("the peer exceeded the flow control window") from None
 
     async def next(self, timeout_s: float) -> Frame:
-        """Return the next frame. Raises ConnectionError at the end, TimeoutError."""
+        """Return the next frame. Raises ConnectionError at end of stream, or TimeoutError."""
         async with asyncio.timeout(timeout_s):
             frame = await self._queue.get()
         if frame is None:
@@ -83,7 +84,7 @@ class FrameQueue:
 async def send(
     channel: Channel, frames: FrameQueue, source: ChunkSource, bytes_per_s: float
 ) -> bool:
-    """Send all of `source`; whether the receiver has it whole. Raises OSError, TimeoutError."""
+    """Send `source` and return whether the receiver stored it. Raises OSError or TimeoutError."""
     loop = asyncio.get_running_loop()
     channel.send(FrameType.SNAPSHOT_BEGIN, encode_body((source.digest, source.manifest_block)))
     offset = await _next_ack(frames)
@@ -91,7 +92,7 @@ async def send(
     next_send_s = loop.time()
     while offset < source.data_bytes or in_flight:
         if offset < source.data_bytes and len(in_flight) < CHUNKS_IN_FLIGHT_MAX:
-            await asyncio.sleep(max(0.0, next_send_s - loop.time()))  # one chunk a turn, at most
+            await asyncio.sleep(max(0.0, next_send_s - loop.time()))  # also yields between chunks
             data = await source.chunk(offset)
             channel.send(FrameType.SNAPSHOT_CHUNK, encode_chunk(offset, data))
             in_flight.append(offset)
@@ -108,7 +109,7 @@ async def send(
 
 
 async def receive(channel: Channel, frames: FrameQueue, sender: MemberId, sink: ChunkSink) -> None:
-    """Take one snapshot into `sink`, then close. Whatever goes wrong ends the connection."""
+    """Receive one snapshot into `sink` and close the channel. Any error aborts the connection."""
     try:
         complete = await _receive(channel, frames, sender, sink)
     except (Malformed, OSError, TimeoutError):

@@ -1,11 +1,12 @@
-"""Who is at the other end: mutual TLS between members and at the admin port; ours for clients.
+"""TLS contexts and certificate checks for the peer, admin and client ports.
 
-A folder holds `ca.crt` (one certificate or a bundle, so that authorities can overlap), `tls.crt`
-and `tls.key`. Every leaf carries the cluster as URI SAN `fauna://cluster/<id>`: two clusters
-under one authority still do not talk. Names are verified as usual, against the DNS SANs.
+The peer and admin ports use mutual TLS. A TLS directory holds `ca.crt`, `tls.crt` and `tls.key`.
+`ca.crt` may be a bundle, so that CAs can overlap during rotation. Every certificate names its
+cluster in a URI SAN, `fauna://cluster/<id>`, so two clusters that share a CA still reject each
+other. Host names are verified against the SANs as usual.
 
-Trap: a context reads its files once; `reload` reads them again for connections that begin later,
-without cutting those that stand.
+Note: a context reads its files once. `Credentials.reload` reads them again for new connections and
+leaves existing connections open.
 """
 
 import ssl
@@ -17,9 +18,9 @@ ROLE_URI = "fauna://role/"
 
 
 def client_context(tls_dir: Path) -> ssl.SSLContext:
-    """Return a context that verifies the server's chain and name and shows our leaf.
+    """Return a context that verifies the server and presents the certificate in `tls_dir`.
 
-    Raises OSError (ssl.SSLError is one) when a file is missing or no certificate.
+    Raises OSError (including ssl.SSLError) if a file is missing or invalid.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -28,19 +29,19 @@ def client_context(tls_dir: Path) -> ssl.SSLContext:
 
 
 def server_context(tls_dir: Path, *, anonymous: bool = False) -> ssl.SSLContext:
-    """Return a context that demands a client leaf of our authority; `anonymous` only asks."""
+    """Return a context that requires a client certificate, or makes it optional if `anonymous`."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_OPTIONAL if anonymous else ssl.CERT_REQUIRED
-    context.num_tickets = 0  # nobody resumes a session past a change of certificates
+    context.num_tickets = 0  # a resumed session could outlive a certificate rotation
     _load(context, tls_dir)
     return context
 
 
 def api_server_context(tls_dir: Path) -> ssl.SSLContext:
-    """Return a context that shows clients our leaf and asks nothing of theirs: they have secrets.
+    """Return the context for the client API, where clients use secrets instead of certificates.
 
-    The folder needs `tls.crt` and `tls.key` only.
+    The directory needs only `tls.crt` and `tls.key`.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -50,9 +51,9 @@ def api_server_context(tls_dir: Path) -> ssl.SSLContext:
 
 
 class Credentials:
-    """The contexts of one member: from its own folder, and from that for clients, if they get one.
+    """All TLS contexts of one member. `api_server` is None if there is no `client_tls_dir`.
 
-    Raises OSError (ssl.SSLError is one) when a file is missing or no certificate.
+    Raises OSError (including ssl.SSLError) if a file is missing or invalid.
     """
 
     def __init__(self, tls_dir: Path, client_tls_dir: Path | None = None) -> None:
@@ -63,12 +64,12 @@ class Credentials:
         self.api_server = api_server_context(client_tls_dir) if client_tls_dir is not None else None
 
     def reload(self) -> None:
-        """Read the folders again: new leaf and new authorities count for new connections.
+        """Reload the certificates and CAs for new connections.
 
-        Raises OSError for files that do not fit together, as while they are being replaced; the
-        old ones stay in use then.
+        Raises OSError if the files do not match, which can happen while they are being replaced.
+        The previous certificates then remain in use.
         """
-        server_context(self._tls_dir)  # a context that fails half-way would serve nobody
+        server_context(self._tls_dir)  # validate first: a partial load would break a live context
         for context in (self.client, self.peer_server, self.admin_server):
             _load(context, self._tls_dir)
         if self.api_server is not None and self._client_tls_dir is not None:
@@ -77,17 +78,17 @@ class Credentials:
 
 
 def certificate_cluster_ids(certificate: dict[str, Any] | None) -> frozenset[str]:
-    """Return the cluster ids (hex) that a verified leaf may speak for; none without one."""
+    """Return the cluster IDs (hex) in a verified certificate, or an empty set for None."""
     return _uri_suffixes(certificate, CLUSTER_URI)
 
 
 def certificate_roles(certificate: dict[str, Any] | None) -> frozenset[str]:
-    """Return the roles that a verified leaf is limited to; none means that it is not limited."""
+    """Return the roles to which a verified certificate is restricted. Empty means unrestricted."""
     return _uri_suffixes(certificate, ROLE_URI)
 
 
 def certificate_matches_name(certificate: dict[str, Any] | None, name: str) -> bool:
-    """Return whether the host part of a member's `name` is in its leaf (no wildcards)."""
+    """Return whether the host part of `name` is one of the SANs. Wildcards do not match."""
     host = split_name(name)[0]
     names = {
         *_alternative_names(certificate, "DNS"),
@@ -97,7 +98,7 @@ def certificate_matches_name(certificate: dict[str, Any] | None, name: str) -> b
 
 
 def split_name(name: str) -> tuple[str, int]:
-    """Take a member's name apart: host and peer port, 7500 where it says none.
+    """Split a member name into host and peer port. The default port is 7500.
 
     >>> split_name("orders-1.orders-members"), split_name("localhost:7502")
     (('orders-1.orders-members', 7500), ('localhost', 7502))

@@ -1,4 +1,8 @@
-"""x"""
+"""The server's implementation of the admin API (`api.ports`).
+
+`MemberAdmin` provides the status, membership and leadership operations. This module adds those that
+need the data directory or the HTTP server: snapshot download, log streaming and metrics.
+"""
 
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.api.transport.server_state import ServerState
@@ -10,6 +14,8 @@ from faunadb.server.metrics import render_metrics
 
 
 class AdminService(MemberAdmin):
+    """Handles the admin requests of one `faunadb serve` process."""
+
     def __init__(
         self, startup: StartupIdentity, context: MemberContext, http_state: ServerState
     ) -> None:
@@ -17,7 +23,11 @@ class AdminService(MemberAdmin):
         self._context, self._http_state = context, http_state
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        """Open the newest verified snapshot, or exactly `digest`, at `offset` bytes."""
+        """Stream the newest snapshot, or the one with `digest`, from byte `offset`.
+
+        `fresh` first takes a snapshot that includes every write committed before the call. Raises
+        `AdminError` if no matching snapshot is available.
+        """
         running = self._context.running
         if fresh and running is not None:
             await self.catch_up()
@@ -27,30 +37,34 @@ class AdminService(MemberAdmin):
                     "cannot take a snapshot: disk space is low or the write rate is too high; retry"
                     " later",
                 )
-        kept = running.directory.snapshots.all() if running is not None else ()
-        if not kept:
+        retained = running.directory.snapshots.all() if running is not None else ()
+        if not retained:
             raise AdminError("unavailable", "this member has no snapshot yet")
-        wanted = [each for each in kept if digest in {None, each.meta.digest.hex()}]
-        if not wanted:
+        matching = [
+            candidate for candidate in retained if digest in {None, candidate.meta.digest.hex()}
+        ]
+        if not matching:
             raise AdminError(
                 "snapshot_gone",
                 "the requested snapshot is no longer retained; restart the download",
             )
-        found = wanted[-1]
-        source = self._context.open_snapshot(found)
+        snapshot = matching[-1]
+        source = self._context.open_snapshot(snapshot)
         return SnapshotStream(
             digest=source.digest.hex(),
-            term=found.id.term,
-            index=found.id.index,
-            incarnation=found.manifest.incarnation,
-            incarnation_salt=found.manifest.incarnation_salt.hex(),
+            term=snapshot.id.term,
+            index=snapshot.id.index,
+            incarnation=snapshot.manifest.incarnation,
+            incarnation_salt=snapshot.manifest.incarnation_salt.hex(),
             size_bytes=source.data_bytes,
             chunks=source.chunks(offset),
             close=source.close,
         )
 
     async def log(self, start: int) -> LogStream:
+        """Stream the committed log from index `start`. Raises `AdminError`."""
         return await open_log_stream(self.node, self._context.opener.files, start)
 
     def metrics(self) -> bytes:
+        """Return the member's metrics in the Prometheus text format."""
         return render_metrics(self._context.running, self._http_state, self._context.disk())

@@ -1,17 +1,18 @@
-"""Open a member's data directory, found a cluster in an empty one, or recover a lone one.
+"""Opening a member's data directory, including cluster bootstrap and single-member recovery.
 
-Founding is three durable steps, each of which may be the last before a crash:
+Bootstrap has three durable steps, and the process may crash after any of them:
 
-    FOUNDING      somebody told this member to form the cluster
-    IDENTITY      it is this member, of this incarnation (the commit point)
-    first frame   the configuration with one voter; then FOUNDING goes
+1. Create the marker file FOUNDING, which records the request to bootstrap.
+2. Write IDENTITY. This is the commit point.
+3. Write the first WAL frame, a configuration with one voter, and remove the marker.
 
-An IDENTITY with an empty log and FOUNDING is finished at the next start; without FOUNDING it is
-a member that was added and has not heard from its leader yet.
+If the next start finds IDENTITY, an empty log and the marker, it completes the bootstrap. Without
+the marker, the same files belong to a member that was added and has not received any entries yet.
 
-Recovering (`--recover-single`) is two: IDENTITY names the new incarnation, the log begins it
-(disk/incarnation.py). The second is finished by any start. Client writes are closed by it until
-the cluster has grown again: one disk holds everything (SAFETY 26).
+Recovery (`--recover-single`) has two steps: record the new incarnation in IDENTITY, then begin it
+in the log (`disk/incarnation.py`). Any later start completes the second step. Recovery disables
+client writes until the cluster has been scaled up again, because all data is on one disk (safety
+rule 26 in `docs/internals/safety.md`).
 """
 
 import time
@@ -52,7 +53,7 @@ SYNC_PAUSE_S = 0.01
 
 
 class DirectoryOpener:
-    """The data directory of `settings`, locked for this process."""
+    """Locks the data directory for this process, and opens or initializes it."""
 
     def __init__(self, settings: MemberSettings) -> None:
         self._settings = settings
@@ -65,7 +66,7 @@ class DirectoryOpener:
         return self._settings.data_dir
 
     def open(self) -> tuple[DataDirectory, Restored] | None:
-        """Open what is there; None for an empty directory. Raises `Corrupt`, OSError."""
+        """Open and recover the directory. Return None if it is empty. Raises `Corrupt`, OSError."""
         settings = self._settings
         expected = ExpectedIdentity(settings.cluster_id, settings.member_id, settings.incarnation)
         if settings.recovery is not None:
@@ -116,7 +117,7 @@ class DirectoryOpener:
         return force_new_cluster(peer, hard_state, last, highest, encoded)
 
     def bootstrap(self) -> tuple[DataDirectory, Restored]:
-        """Make the empty directory a cluster of one voter."""
+        """Initialize the empty directory as a new cluster with this member as its only voter."""
         marker = self.files.open(BOOTSTRAP_MARKER, create=True)
         marker.fdatasync()
         marker.close()
@@ -127,10 +128,10 @@ class DirectoryOpener:
         return opened
 
     def join(self, incarnation_salt: bytes) -> None:
-        """Make the empty directory a member that a leader has added.
+        """Initialize the empty directory as a member that a leader has added.
 
-        A founding that ended before IDENTITY is over: the next start would finish it otherwise,
-        and there were two clusters.
+        This removes the marker of a bootstrap that crashed before writing IDENTITY. Otherwise the
+        next start would complete that bootstrap and create a second cluster.
         """
         if BOOTSTRAP_MARKER in self.files.list(""):
             self.files.remove(BOOTSTRAP_MARKER)
@@ -138,7 +139,6 @@ class DirectoryOpener:
         self._create_identity(incarnation_salt)
 
     def _create_identity(self, incarnation_salt: bytes) -> None:
-        """Make the empty directory a member of the incarnation with this salt."""
         create_identity(
             self.files,
             cluster_id=self._settings.cluster_id,
@@ -160,7 +160,7 @@ class DirectoryOpener:
 
 
 def describe(reader: Reader) -> Description:
-    """Say of a state what snapshots and recovery need to know."""
+    """Read a state's applied entry and configuration, which snapshots and recovery need."""
     record = describe_state(reader)
     term, index = record.applied
     configuration_term, configuration_index = record.configuration_id

@@ -1,4 +1,8 @@
-"""x"""
+"""The components of a `faunadb serve` process that only exist once the member has started.
+
+The admin API listens before the data directory is open. `MemberServer` fills in this context as
+startup proceeds, and `AdminService` and `PeerInbox` read it.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -16,6 +20,8 @@ from faunadb.server.snapshot_transport import OutgoingSnapshot
 
 
 class MemberContext:
+    """The data directory, peer network and running member. Implements `ServerContext`."""
+
     def __init__(self, opener: DirectoryOpener) -> None:
         self.opener = opener
         # Reads and writes snapshot files for transfers, off the event loop.
@@ -39,13 +45,14 @@ class MemberContext:
         return self.running.snapshots.newest() if self.running is not None else None
 
     def refused_by(self) -> tuple[PeerRejectionReport, ...]:
-        refused = self.network.rejections if self.network is not None else {}
+        rejections = self.network.rejections if self.network is not None else {}
         return tuple(
             PeerRejectionReport(member, rejection.reason.value, rejection.detail)
-            for member, rejection in sorted(refused.items())
+            for member, rejection in sorted(rejections.items())
         )
 
-    async def bootstrap(self, asked: InitRequest) -> Identity:  # noqa: ARG002 - the caller compared it
+    async def bootstrap(self, request: InitRequest) -> Identity:  # noqa: ARG002 - already validated
+        """Bootstrap a cluster in the empty directory. `MemberServer` then starts the member."""
         if self.bootstrapped is not None:
             raise AdminError(
                 "unavailable", "the member is still starting after initialization; retry"
@@ -57,11 +64,13 @@ class MemberContext:
         return self.running is not None and self.running.snapshots.sending == member
 
     def open_snapshot(self, snapshot: Snapshot) -> OutgoingSnapshot:
+        """Open a retained snapshot for reading. The caller must close it."""
         assert self.running is not None
-        kept = self.running.directory.snapshots
-        return OutgoingSnapshot(self.opener.files, snapshot, self.transfer_executor, kept)
+        snapshots = self.running.directory.snapshots
+        return OutgoingSnapshot(self.opener.files, snapshot, self.transfer_executor, snapshots)
 
     async def send_snapshot(self, to: MemberId, snapshot: Snapshot) -> bool:
+        """Send a snapshot to a peer and return whether the peer stored it."""
         assert self.network is not None
         source = self.open_snapshot(snapshot)
         try:

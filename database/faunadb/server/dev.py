@@ -1,7 +1,7 @@
-"""`faunadb dev`: one member that is alone, for people who write programs against it.
+"""The `faunadb dev` server: a single member for developing applications.
 
-It is the real thing (log, fsync, recovery) without peers, certificates and Kubernetes. Data
-stay in a folder; the next start goes on with them.
+It uses the production WAL, fsync and recovery code, but needs no peers, certificates or Kubernetes.
+The data directory persists across restarts.
 """
 
 import asyncio
@@ -22,28 +22,29 @@ from faunadb.server.exit_codes import USAGE, fail
 from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import Address, MemberSettings
 
-CLUSTER_ID = hashlib.sha256(b"faunadb dev").digest()[:16]  # of all: a folder may be moved
+# fixed, so that the directory can be moved
+CLUSTER_ID = hashlib.sha256(b"faunadb dev").digest()[:16]
 DEFAULT_SECRET = "secret"  # noqa: S105 - public; the same as in Fauna's development container
 DRAIN_S = 3.0
 POLL_S = 0.002
 
 
 class NoPeers:
-    """Implements `ports.Peers` for a member that is alone."""
+    """The `ports.Peers` implementation for a cluster with one member."""
 
     def set_peers(self, configuration: Configuration) -> None:
-        """Connect to nobody."""
         assert len(configuration.all_peers()) <= 1, "`faunadb dev` has exactly one member"
 
     def send(self, to: MemberId, message: Message) -> None:
         raise AssertionError(f"`faunadb dev` has no peers, but sent to member {to}: {message}")
 
-    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:  # noqa: ARG002 - the port's
+    # required by `Peers`
+    def send_node(self, to: MemberId, kind: int, body: bytes) -> bool:  # noqa: ARG002
         return False
 
 
 def dev_settings(data_dir: Path, listen: Address, secret: str) -> MemberSettings:
-    """Return the settings of a lone member; ends the program when nobody could log in."""
+    """Return the settings for `faunadb dev`. Exit if clients could not use `secret`."""
     if not is_valid_root_secret(secret):
         fail(USAGE, "usage", f"--secret: {ROOT_KEY_FORMAT}")
     return MemberSettings(
@@ -58,7 +59,7 @@ def dev_settings(data_dir: Path, listen: Address, secret: str) -> MemberSettings
 
 
 def exposure_warning(settings: MemberSettings) -> str:
-    """Return a warning when others can reach the data with the secret that everybody knows."""
+    """Return a warning if the default secret is used on a non-loopback address, otherwise ""."""
     host = settings.client_listen.host
     if settings.root_secret != DEFAULT_SECRET or host == "localhost" or host.startswith("127."):
         return ""
@@ -79,34 +80,34 @@ async def run_dev(settings: MemberSettings) -> None:
         settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None
     )
     database = MemberDatabase("http", settings.client_listen.port)
-    front = HttpServer(database, Authenticator(settings.root_secret))
+    http_server = HttpServer(database, Authenticator(settings.root_secret))
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, stopped.set)
     async with asyncio.TaskGroup() as group:
         member_task = group.create_task(running.run())
-        http_task = group.create_task(front.run())
+        http_task = group.create_task(http_server.run())
         await _elect_and_enable_writes(running)
         database.running = running
-        port = await front.start(settings.client_listen.host, settings.client_listen.port)
+        port = await http_server.start(settings.client_listen.host, settings.client_listen.port)
         click.echo(
             f"faunadb dev is ready after {time.monotonic() - started_s:.2f} s: "
             f"http://{settings.client_listen.host}:{port}  data in {settings.data_dir}"
         )
         await stopped.wait()
-        await front.drain(DRAIN_S)
+        await http_server.drain(DRAIN_S)
         member_task.cancel()
         http_task.cancel()
-    await front.close()
+    await http_server.close()
     running.close()
 
 
 async def _elect_and_enable_writes(running: RunningMember) -> None:
-    """Elect the only member, and let clients write."""
+    """Elect the only member and enable client writes."""
     node = running.node
     node.act(node.member.campaign_now)
-    while node.member.leadership is None:  # noqa: ASYNC110 - once in a process
+    while node.member.leadership is None:  # noqa: ASYNC110 - runs only at startup
         await asyncio.sleep(POLL_S)
     if not running.state.is_open:
         node.act(node.member.enable_writes)

@@ -1,4 +1,8 @@
-"""How the program ends: exit codes that mean something, and one line of JSON for machines."""
+"""Process exit codes and the final line of JSON that explains them.
+
+The codes follow sysexits.h. The JSON line is also written to the container's termination message,
+where the operator reads it.
+"""
 
 import json
 import os
@@ -11,17 +15,17 @@ from faunadb.errors import Corrupt
 USAGE = 64
 IO_ERROR = 74
 IDENTITY_OR_CORRUPTION = 78
-TERMINATION_MESSAGE = Path("/dev/termination-log")  # a kubelet makes it; elsewhere absent
+TERMINATION_MESSAGE = Path("/dev/termination-log")  # exists only in a Kubernetes container
 
 
 def fail(code: int, reason: str, detail: str) -> NoReturn:
-    """End the program: `reason` is one word for machines, `detail` a sentence for people."""
+    """Report an error and raise SystemExit. `reason` is a short code and `detail` a message."""
     _report(reason, detail)
     sys.exit(code)
 
 
 def finish(result: dict[str, Any]) -> None:
-    """Print a result as one line of JSON, for who runs the program and for who watches its pod."""
+    """Write a command's result as JSON to standard output and to the termination message."""
     line = json.dumps(result)
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
@@ -30,14 +34,14 @@ def finish(result: dict[str, Any]) -> None:
 
 
 def halt(code: int, reason: str, detail: str) -> NoReturn:
-    """End the program at once, from wherever it is: what a callback raises, the loop swallows."""
+    """Like `fail`, but exit immediately. Use it in callbacks, whose exceptions the loop catches."""
     _report(reason, detail)
     sys.stderr.flush()
     os._exit(code)
 
 
 def primary_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """Return the first exception that is no group; corruption goes before all else."""
+    """Return the first `Corrupt` in a nested exception group, or else its first exception."""
     leaves = [
         primary_exception(exception) if isinstance(exception, BaseExceptionGroup) else exception
         for exception in group.exceptions

@@ -1,6 +1,7 @@
-"""What a member writes to its log: one line for each change that a person on call asks about.
+"""Structured logging for members, query workers and the backup commands.
 
-JSON lines with `--log-format json` (the image's default), readable text else; standard error.
+Each event is one line on standard error, with a level, a name and fields. The format is JSON with
+`--log-format json` (the default in the container image), and plain text otherwise.
 """
 
 import asyncio
@@ -14,20 +15,20 @@ from typing import TYPE_CHECKING, Literal
 
 from faunadb.histogram import Histogram
 
-if TYPE_CHECKING:  # a worker, which has a log too, starts without members
+if TYPE_CHECKING:  # workers import this module and must not load the member code
     from faunadb.disk.wal.writer_thread import WalThread
     from faunadb.node.member import Member
 
 POLL_INTERVAL_S = 0.2
 STACK_FRAMES_MAX = 12
-STALL_THRESHOLD_S = 0.1  # a heartbeat; five times as long costs a leader its role
+STALL_THRESHOLD_S = 0.1  # one heartbeat interval; a leader can lose leadership after five
 STALL_LOG_INTERVAL_S = 5.0
 
 Level = Literal["info", "warning", "error"]
 
 
 class Logger:
-    """Writes lines; never blocks on anything but standard error."""
+    """Writes log events synchronously. `name` is the `logger` field of the JSON format."""
 
     def __init__(self, log_format: str, name: str) -> None:
         self._json, self._name = log_format == "json", name
@@ -45,14 +46,14 @@ class Logger:
 
 
 class InternalErrorLog:
-    """Tells of mistakes of our own that queries met: for each place the 1st, 10th, 100th …"""
+    """Logs internal errors in queries: the 1st, 10th, 100th, ... for each source location."""
 
     def __init__(self, logger: Logger) -> None:
         self._logger = logger
-        self._counts: Counter[tuple[str, int]] = Counter()  # as many as the code has lines at most
+        self._counts: Counter[tuple[str, int]] = Counter()  # bounded by the number of source lines
 
     def __call__(self, error: Exception) -> None:
-        """Write one line with the way to the place."""
+        """Count `error` and, if it is due, log it with its innermost stack frames."""
         frames = traceback.extract_tb(error.__traceback__)
         location = frames[-1].filename, frames[-1].lineno or 0
         self._counts[location] += 1
@@ -67,7 +68,7 @@ class InternalErrorLog:
 
 
 async def log_raft_changes(member: "Member", logger: Logger) -> None:
-    """Say whenever role, leader or membership change, and who turns out corrupt."""
+    """Log changes of role, term, leader and membership, and state hash mismatches."""
     previous: tuple[object, ...] = ()
     diverged: set[int] = set()
     while True:
@@ -97,7 +98,7 @@ async def log_raft_changes(member: "Member", logger: Logger) -> None:
 
 
 async def log_stalls(wal: "WalThread", delays: Histogram, logger: Logger) -> None:
-    """Say when the disk or the process stood still: the usual reasons for an election."""
+    """Log slow WAL fsyncs and event loop delays, which are the usual causes of elections."""
     while True:
         await asyncio.sleep(POLL_INTERVAL_S)
         sync_s = max(wal.syncs.take_max_s(), wal.oldest_sync_age_s())

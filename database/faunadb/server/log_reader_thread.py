@@ -1,7 +1,7 @@
-"""The log on disk for who is behind: one thread reads, the event loop is told.
+"""A thread that reads entries from the WAL for followers that lag behind the in-memory log.
 
-Trap: it has a thread of its own, because snapshots keep theirs busy for as long as a copy takes,
-and a member that waits for entries would fall further behind.
+Note: it does not share the snapshot thread. That thread is busy for the duration of a copy, during
+which a waiting follower would fall further behind.
 """
 
 from collections.abc import Callable
@@ -14,10 +14,10 @@ from faunadb.raft.events import LogRead, ReadLog
 
 
 class LogReaderThread:
-    """Implements `node.ports.StoredLog`.
+    """The server's implementation of `ports.StoredLog`.
 
-    `call_soon_threadsafe` is the loop's, `act` lets something happen to the member there.
-    `on_fatal` is called on the thread that met the error and must end the process.
+    `call_soon_threadsafe` is the event loop's method, and `act` runs a callback in the member's
+    context. `on_fatal` is called on the reader thread and must end the process.
     """
 
     def __init__(
@@ -35,12 +35,12 @@ class LogReaderThread:
         self._thread.submit(self._read, request, done)
 
     def close(self) -> None:
-        """End the thread; what was asked and not begun is not answered."""
+        """Stop the thread. Reads that have not started are cancelled without a callback."""
         self._thread.shutdown(cancel_futures=True)
 
     def _read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
         try:
             read = self._reader.read(request)
             self._call_soon_threadsafe(partial(self._act, partial(done, read)))
-        except BaseException as error:  # noqa: BLE001 - nothing may end this thread silently
+        except BaseException as error:  # noqa: BLE001 - every failure must reach `on_fatal`
             self._on_fatal(error)

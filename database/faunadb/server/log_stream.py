@@ -1,12 +1,10 @@
-"""The committed log of a running member in pieces: what `GET /log` sends.
+"""Streaming of the committed log for the admin endpoint `GET /log`.
 
-    disk      entries that have left memory, from the segments, on a thread
-    memory    the rest, in pieces so small that others have their turn between two of them
+Entries that are no longer in memory are read from the WAL on a thread. The rest are encoded on the
+event loop in small batches. An archiver that is far behind therefore does not delay heartbeats.
 
-An archive that is far behind delays no heartbeat.
-
-Trap: the log may be cut while it is sent. The stream then ends early, and the caller, who asks
-again from where it is, is told `log_gone`.
+Note: the log can be compacted during a stream. The stream then ends early, and the client gets
+`log_gone` when it requests the remaining entries.
 """
 
 import asyncio
@@ -21,12 +19,15 @@ from faunadb.raft.core import Core
 from faunadb.raft.entries import Index
 from faunadb.raft.records import encode_records
 
-BATCH_ENTRIES_MAX = 500  # about 1 ms of the event loop
+BATCH_ENTRIES_MAX = 500  # takes about 1 ms to encode
 BATCH_BYTES_MAX = 256 * 1024
 
 
 async def open_log_stream(node: MemberDriver | None, files: Files, start: int) -> LogStream:
-    """Open the log at entry `start`. Raises `AdminError`: the member waits, or the entry is gone."""
+    """Stream the committed entries from index `start`.
+
+    Raises `AdminError` if the member has not joined a cluster or the entry has been compacted.
+    """
     if node is None:
         raise AdminError(
             "waiting", "the data directory is empty; initialize this member or add it as a learner"
@@ -50,7 +51,7 @@ async def open_log_stream(node: MemberDriver | None, files: Files, start: int) -
 
 
 async def _compacted_error(core: Core, files: Files, start: int) -> AdminError:
-    """Say where the log begins: on disk, or in memory where the segments do not lead on."""
+    """Build the `log_gone` error, with the first index available on disk or in memory."""
     first = core.base.index + 1
     oldest = await asyncio.to_thread(oldest_index, files)
     if oldest is not None and oldest > start:

@@ -1,16 +1,16 @@
-"""How is a container's memory shared out, so that who wants too much of it ends alone?
+"""Memory limits derived from the container's cgroup, and glibc allocator tuning.
 
-Kubernetes kills a whole container when its memory is used up, the member with the worker: a query
-that is sent again would take one member after the other with it. So a worker stops at a quarter of
-what the container may have; there are two of them, and the rest is the member's.
+Kubernetes kills the whole container when it runs out of memory, so a retried query that exhausts a
+worker could kill one member after another. Each of the two workers is therefore limited to a
+quarter of the container's memory.
 
-An encrypted connection keeps buffers as large as what it has carried: half a megabyte after a
-request of 100 KiB (measured). All of them together may take a quarter.
+A TLS connection keeps buffers that grow with its traffic (measured: 512 KiB after a 100 KiB
+request). The number of connections is limited so that together they use at most a quarter.
 
-What large messages took stays with glibc after they are gone: 32 MiB of 210 after a member had
-joined. It is given back every ten seconds, which takes up to 6 ms of a thread. Not at once: left to
-itself glibc does that with each MiB of a snapshot, and half of what sending costs the event loop is
-page faults (measured).
+glibc retains memory after large messages are freed (measured: 32 of 210 MiB after a member joined).
+The heap is trimmed every ten seconds, which takes up to 6 ms on a thread. It is not trimmed on
+every free: by default glibc does that for each MiB of a snapshot, and the resulting page faults
+were half of the event loop's cost of sending it.
 """
 
 import asyncio
@@ -18,30 +18,30 @@ import ctypes
 from pathlib import Path
 
 MIB = 1024 * 1024
-WORKER_BYTES_MIN = 96 * MIB  # an idle one has 40
+WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 40 MiB
 WORKER_BYTES_MAX = 768 * MIB
 TLS_CONNECTION_BYTES = 512 * 1024
 CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
 TRIM_INTERVAL_S = 10.0
-MMAP_THRESHOLD_BYTES = 4 * MIB  # a larger buffer is mapped by itself
-TRIM_THRESHOLD_BYTES = 8 * MIB  # free at the end of a heap: the copies of a few chunks
+MMAP_THRESHOLD_BYTES = 4 * MIB  # larger allocations get their own mapping
+TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot chunks
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
-_CGROUP_LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")  # of cgroup v2 and v1
+_CGROUP_LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")  # cgroup v2, cgroup v1
 
 
 def worker_bytes_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
-    """Return what a worker's data may take; `cgroups` is where the container's limits stand."""
+    """Return the memory limit of one query worker. `cgroups` is the cgroup mount point."""
     return max(WORKER_BYTES_MIN, min(WORKER_BYTES_MAX, _container_bytes(cgroups) // 4))
 
 
 def encrypted_connections_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
-    """Return how many clients may be connected by TLS."""
+    """Return the maximum number of client connections when the client API uses TLS."""
     count = _container_bytes(cgroups) // 4 // TLS_CONNECTION_BYTES
     return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, count))
 
 
 def configure_malloc() -> None:
-    """Let the next message have the memory of the last; nothing where the C library cannot."""
+    """Make glibc reuse large buffers. This does nothing if the C library lacks `mallopt`."""
     libc = ctypes.CDLL(None)
     if hasattr(libc, "mallopt"):
         libc.mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES)
@@ -49,7 +49,7 @@ def configure_malloc() -> None:
 
 
 async def trim_heap_periodically() -> None:
-    """Return free memory to the system again and again; nothing where the C library cannot."""
+    """Release free heap memory until cancelled. Return if the C library lacks `malloc_trim`."""
     libc = ctypes.CDLL(None)
     while hasattr(libc, "malloc_trim"):
         await asyncio.sleep(TRIM_INTERVAL_S)
@@ -57,7 +57,7 @@ async def trim_heap_periodically() -> None:
 
 
 def _container_bytes(cgroups: Path) -> int:
-    """Return the container's limit, a huge number when it has none."""
+    """Return the container's memory limit, or a very large number if it has none."""
     for name in _CGROUP_LIMIT_FILES:
         try:
             text = (cgroups / name).read_text().strip()

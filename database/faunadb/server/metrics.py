@@ -1,7 +1,9 @@
-"""What does a scrape of a member show? Read when it is asked for; nothing is counted twice.
+"""The Prometheus metrics of a member, which are read from its components at scrape time.
 
-Names and units are in docs/metrics.md; a test compares that page with a scrape of a real member.
-The trap: a member that waits to be added has no state, so it shows its connections and disk only.
+`docs/reference/metrics.md` lists the names and units, and a test compares that page with a real
+scrape.
+
+Note: a member that has not joined a cluster reports only connection, request and disk metrics.
 """
 
 from collections.abc import Iterator
@@ -24,30 +26,34 @@ from faunadb.server.runtime import RunningMember
 
 
 class _Collector:
-    def __init__(self, running: RunningMember | None, hub: ServerState, disk: DiskReport) -> None:
-        self._running, self._hub, self._disk = running, hub, disk
+    def __init__(
+        self, running: RunningMember | None, http_state: ServerState, disk: DiskReport
+    ) -> None:
+        self._running, self._http_state, self._disk = running, http_state, disk
 
     def collect(self) -> Iterator[Metric]:
-        hub, disk = self._hub, self._disk
-        yield _gauge("connections", "Open client connections.", hub.connections)
-        yield _gauge("streams", "Open event streams.", hub.streams.count)
+        http_state, disk = self._http_state, self._disk
+        yield _gauge("connections", "Open client connections.", http_state.connections)
+        yield _gauge("streams", "Open event streams.", http_state.streams.count)
         yield _gauge(
-            "requests_in_flight", "Requests accepted and not yet answered.", hub.requests_in_flight
+            "requests_in_flight",
+            "Requests accepted and not yet answered.",
+            http_state.requests_in_flight,
         )
         yield CounterMetricFamily(
             "faunadb_requests",
             "Client requests received, including rejected ones.",
-            value=float(hub.requests_total),
+            value=float(http_state.requests_total),
         )
         yield CounterMetricFamily(
             "faunadb_internal_errors",
             "Requests that failed with HTTP status 500.",
-            value=float(hub.internal_errors_total),
+            value=float(http_state.internal_errors_total),
         )
         yield _histogram(
             "request_duration",
             "Time from receiving a complete request to starting its response.",
-            hub.durations,
+            http_state.durations,
         )
         yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
         yield _gauge(
@@ -110,10 +116,12 @@ def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:
     )
 
 
-def render_metrics(running: RunningMember | None, hub: ServerState, disk: DiskReport) -> bytes:
-    """Return the text for a scrape."""
+def render_metrics(
+    running: RunningMember | None, http_state: ServerState, disk: DiskReport
+) -> bytes:
+    """Return all metrics in the Prometheus text format."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(_Collector(running, hub, disk))
+    registry.register(_Collector(running, http_state, disk))
     ProcessCollector(registry=registry)
     return generate_latest(registry)
 

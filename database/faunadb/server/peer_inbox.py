@@ -1,4 +1,9 @@
-"""x"""
+"""Delivery of peer network events to the running member.
+
+Most events are forwarded unchanged. Two handshake rejections need action: `REMOVED` stops the
+member, and `WRONG_NONCE` ends the process, because the cluster knows this member ID with a
+different data directory.
+"""
 
 from collections.abc import Callable
 
@@ -13,6 +18,8 @@ from faunadb.server.log import Logger
 
 
 class PeerInbox:
+    """Implements `net.peers.PeerHandler`. It calls `on_removed` if this member was removed."""
+
     def __init__(
         self, context: MemberContext, logger: Logger, on_removed: Callable[[], None]
     ) -> None:
@@ -63,6 +70,7 @@ class PeerInbox:
         return self._context.running.state.feature_level if self._context.running is not None else 1
 
     def on_snapshot(self, sender: MemberId, snapshot: Snapshot) -> None:
+        """Pass a received, durable snapshot to Raft as an `InstallSnapshot` message."""
         node, network = self._node, self._context.network
         assert node is not None
         assert network is not None

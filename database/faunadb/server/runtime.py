@@ -1,10 +1,11 @@
-"""A member as a program: its directory, its log, its loop and its doors, put together.
+"""The assembly of a running member, shared by `faunadb serve` and `faunadb dev`.
 
-    start     open the directory (or wait for one) → log, state, member → ticks, doors
-    stop      transfer leadership, drain clients, end the log, sync, say that it was clean
-    fatal     an error after which nothing may be said any more ends the process at once
+`RunningMember` connects the Raft core and the applied state to the WAL, the snapshot manager and
+the query workers. It also handles clean shutdown and fatal errors. `MemberDatabase` exposes the
+member to the client API.
 
-Trap: whatever touches the member goes through `MemberDriver.act`, one turn at a time.
+Note: every call that changes the member must go through the driver's `act` method, which runs one
+event at a time.
 """
 
 import asyncio
@@ -46,16 +47,18 @@ from faunadb.store.changes import KeyRange
 from faunadb.store.keyspace.ports import KeyValue
 
 TRANSFER_TIMEOUT_S = 1.0
-# New containers before the collector looks: far more than all requests under way hold. They leave
-# next to no cycles, and what it finds costs a fifth of a write when it looks every 700.
+# Garbage collector thresholds, far above the number of objects that in-flight requests hold.
+# Requests create almost no cycles, and Python's default of 700 costs a fifth of a write's CPU time.
 GC_THRESHOLDS = (50_000, 20, 50)
 POLL_S = 0.005
-DISK_FULL_BYTES = 1024 * 1024  # free at most; LMDB calls a write that only half fits an I/O error
+# With less free space than this, an I/O error is attributed to a full disk. LMDB reports a partial
+# write as a generic I/O error.
+DISK_FULL_BYTES = 1024 * 1024
 VOLUME_FULL_HINT = "The data volume is full. Expand it, or remove unrelated files from it."
 
 
 class RunningMember:
-    """A member with everything around it but its doors. Made on the running loop."""
+    """A member with its storage, threads and workers, but no listeners. Create it on the loop."""
 
     def __init__(
         self,
@@ -122,8 +125,8 @@ class RunningMember:
         self.node = MemberDriver(member, clock, self.fatal)
 
     async def run(self) -> None:
-        """Tick, work and keep snapshots until cancelled."""
-        gc.freeze()  # code and schema stay: no need to look at them again and again
+        """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""
+        gc.freeze()  # exclude long-lived objects, such as code and schema, from collection
         gc.set_threshold(*GC_THRESHOLDS)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.node.run_ticker())
@@ -131,7 +134,9 @@ class RunningMember:
             group.create_task(self.snapshots.run())
 
     async def transfer_leadership(self) -> None:
-        """Give leadership to another voter, if there is one, before stopping."""
+        """If this member leads other voters, transfer leadership and wait briefly for the
+        result.
+        """
         member = self.node.member
         if member.leadership is None or len(member.core.configuration[1].voters) < 2:
             return
@@ -141,7 +146,7 @@ class RunningMember:
             await asyncio.sleep(POLL_S)
 
     def close(self) -> None:
-        """End the log and the directory, and say that it was clean. Raises OSError."""
+        """Close the WAL and the data directory, and record a clean shutdown. Raises OSError."""
         self.node.stop()
         self._stored_log.close()
         self.wal.close()
@@ -149,9 +154,9 @@ class RunningMember:
         self.directory.close_cleanly()
 
     def fatal(self, error: BaseException) -> None:
-        """Crash: nothing that this process would say after it can be believed.
+        """Report `error` and exit immediately, because the process can no longer be trusted.
 
-        A state that is corrupt is built anew at the next start.
+        If the state is corrupt, it is marked to be rebuilt at the next start.
         """
         sys.stderr.write("".join(traceback.format_exception(error)))
         code, reason, detail = IO_ERROR, type(error).__name__.lower(), str(error)
@@ -170,7 +175,7 @@ class RunningMember:
         try:
             return self._files.free_bytes()
         except OSError:
-            return math.inf  # a disk that does not even tell its size is broken, not full
+            return math.inf  # the disk has failed, so do not report it as full
 
     def _act(self, event: Callable[[], None]) -> None:
         self.node.act(event)
@@ -198,7 +203,7 @@ class RunningMember:
 
 
 class MemberDatabase:
-    """Implements `api.ports.Database` for a member that may still be waiting."""
+    """The implementation of `api.ports.Database`. `running` is None until the member starts."""
 
     def __init__(self, scheme: str, client_port: int) -> None:
         self._scheme, self._client_port = scheme, client_port
@@ -238,7 +243,7 @@ class MemberDatabase:
             self.running.state.subscriptions.remove(stretch, follower)
 
     def members(self) -> ClientCluster | None:
-        """Return whom clients may ask; all members use the same client port."""
+        """Return the members for client discovery, assuming that all use the same client port."""
         running = self.running
         configuration = running.state.configuration if running is not None else None
         if running is None or configuration is None:
@@ -269,9 +274,10 @@ class MemberDatabase:
 
 
 def cursor_key(settings: MemberSettings) -> bytes:
-    """Return what seals cursors: the same on all members, unknown to clients.
+    """Derive the key that protects cursors. It is the same on all members and unknown to clients.
 
-    Whoever has a cursor can try secrets on it, so that a try costs 50 ms and 16 MiB.
+    A cursor allows offline guessing of the root secret, so scrypt makes each guess cost about 50 ms
+    and 16 MiB.
     """
     salt = b"fauna cursor" + settings.cluster_id
     secret = settings.root_secret.encode()
@@ -279,10 +285,12 @@ def cursor_key(settings: MemberSettings) -> bytes:
 
 
 def incarnation_bytes(identity: Identity) -> bytes:
+    """Encode the incarnation number and salt."""
     return identity.incarnation.to_bytes(8, "big") + identity.incarnation_salt
 
 
 def worker_command(settings: MemberSettings, incarnation: bytes) -> Sequence[str]:
+    """Return the command line that starts a query worker for this process."""
     return (
         sys.executable,
         "-P",

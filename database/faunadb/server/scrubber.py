@@ -1,10 +1,12 @@
-"""Is what lies on the disk still what was written? A slow walk over all pairs of the state.
+"""Background scrubbing: a slow scan that verifies the checksum of every key-value pair in the
+state.
 
-Every value is checked when it is read; what nobody reads for a year is read here (SAFETY 18). A
-slice is a few milliseconds of a thread that also copies snapshots, then it rests: a thousand
-pairs or four MiB in a second, and an hour after the last pair.
+Values are verified whenever they are read. The scrubber finds corruption in data that is rarely
+read (safety rule 18 in `docs/internals/safety.md`). It works in batches of a few milliseconds on
+the snapshot thread. It reads at most about 1,000 pairs or 4 MiB per second and pauses for an hour
+between scans.
 
-Trap: a slice is a reader, and a reader stops the reuse of pages: it must end soon.
+Note: each batch holds a read transaction, which prevents page reuse, so batches must be short.
 """
 
 import asyncio
@@ -20,7 +22,7 @@ SCAN_INTERVAL_S = 3600.0
 
 
 class Scrubber:
-    """Walks over the present `engine`; `run` raises `Corrupt` when something does not match."""
+    """Scans the state. `engine` returns the current engine, which a snapshot install replaces."""
 
     def __init__(
         self,
@@ -37,7 +39,7 @@ class Scrubber:
         self.completed_scans = 0
 
     async def run(self, executor: Executor) -> None:
-        """Scrub until cancelled, on one of `executor`."""
+        """Scrub on `executor` until cancelled. Raises `Corrupt` on a checksum mismatch."""
         loop = asyncio.get_running_loop()
         next_key: bytes | None = b""
         while True:

@@ -1,12 +1,15 @@
-"""`faunadb serve`: a member of a cluster, from an empty directory to the end of the process.
+"""The `faunadb serve` process: startup and shutdown of one cluster member.
 
-    empty     the client and admin ports answer; the peer port waits to be added
-    (net/join_listener.py)
-              or `POST /cluster/init` founds the cluster here
-    member    everything runs
-    removed   an applied configuration holds this id no more; it answers admin only
+The process goes through these states:
 
-SIGTERM: leadership is handed over, clients are drained, the log ends, CLEAN is written.
+    recovering  the data directory is being opened; only the admin port is listening
+    waiting     the directory is empty; the member waits for `POST /cluster/init` or for a
+                leader to add it (`net/join_listener.py`)
+    member      Raft, the client API and the peer network are running
+    removed     an applied configuration has removed this member; only the admin API works
+
+On SIGTERM the server transfers leadership, drains client requests, closes the WAL and writes the
+CLEAN marker. `PeerInbox` handles events from peers, and `AdminService` handles admin requests.
 """
 
 import asyncio
@@ -41,12 +44,16 @@ from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_transport import IncomingSnapshots
 
-DRAIN_S = 3.0  # with the hand-over before it and the sync after it, a stop takes five
+DRAIN_TIMEOUT_S = (
+    3.0  # keeps shutdown within 5 s, including leadership transfer and the final fsync
+)
 POLL_S = 0.01
-RELOAD_S = 60.0
+CERTIFICATE_RELOAD_INTERVAL_S = 60.0
 
 
 class MemberServer:
+    """Starts and stops the listeners and the member of one `faunadb serve` process."""
+
     def __init__(self, settings: MemberSettings, credentials: Credentials) -> None:
         startup = StartupIdentity(
             settings.cluster_id,
@@ -63,34 +70,33 @@ class MemberServer:
         limits = Limits()
         if credentials.api_server is not None:
             limits = Limits(connections_max=encrypted_connections_max())
-        self._front = HttpServer(self._database, Authenticator(settings.root_secret), limits)
-        self._admin_service = AdminService(startup, self._context, self._front.state)
-        self._admin = AdminServer(self._admin_service, settings.cluster_id.hex())
+        self._http_server = HttpServer(self._database, Authenticator(settings.root_secret), limits)
+        self._admin_service = AdminService(startup, self._context, self._http_server.state)
+        self._admin_server = AdminServer(self._admin_service, settings.cluster_id.hex())
         self._stopped = asyncio.Event()
 
     async def run(self) -> None:
         """Serve until SIGTERM or SIGINT."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._stopped.set)
+        for signal_number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(signal_number, self._stopped.set)
         listen, admin = self._settings.client_listen, self._settings.admin_listen
         assert admin is not None
         self._log.event(
             "server_starting", version=self._version, data_dir=str(self._settings.data_dir)
         )
         enable_crash_marker(self._context.opener.path)
-        self._admin_service.recovering = (
-            True  # until the member runs, or its directory is known to be empty
-        )
-        await self._admin.start(admin.host, admin.port, self._credentials.admin_server)
+        # Cleared when the member runs or its directory turns out to be empty.
+        self._admin_service.recovering = True
+        await self._admin_server.start(admin.host, admin.port, self._credentials.admin_server)
         opened = await self._recover()
-        await self._front.start(listen.host, listen.port, self._credentials.api_server)
+        await self._http_server.start(listen.host, listen.port, self._credentials.api_server)
         async with asyncio.TaskGroup() as group:
-            chores = [
+            background_tasks = [
                 group.create_task(work)
                 for work in (
                     self._reload_certificates(),
-                    self._front.run(),
+                    self._http_server.run(),
                     trim_heap_periodically(),
                 )
             ]
@@ -99,41 +105,42 @@ class MemberServer:
                     "waiting_for_cluster",
                     message="the data directory is empty; waiting to be initialized or added",
                 )
-                opened = await self._wait_until_told()
+                opened = await self._wait_for_cluster()
             if opened is not None:
                 await self._serve(opened, group)
-            for chore in chores:
-                chore.cancel()
-        await self._front.close()
-        await self._admin.close()
+            for task in background_tasks:
+                task.cancel()
+        await self._http_server.close()
+        await self._admin_server.close()
         if self._context.running is not None:
             self._context.running.close()
         self._log.event("server_stopped", clean=self._context.running is not None)
         self._context.transfer_executor.shutdown()
 
     async def _recover(self) -> tuple[DataDirectory, Restored] | None:
-        """Open the directory beside the loop: probes do not wait for a large state."""
+        """Open the data directory on a thread, so that probes respond during a long recovery."""
         try:
             opened = await asyncio.to_thread(self._context.opener.open)
         except BaseException:
-            await self._admin.close()
+            await self._admin_server.close()
             raise
         self._admin_service.recovering = opened is not None
         return opened
 
-    async def _wait_until_told(self) -> tuple[DataDirectory, Restored] | None:
-        """Be founded, be added, or be stopped (None)."""
-        settings, peers = self._settings, self._settings.peer_listen
-        assert peers is not None
-        room = JoinListener(
+    async def _wait_for_cluster(self) -> tuple[DataDirectory, Restored] | None:
+        """Wait until this member is bootstrapped or added. Return None if it is stopped first."""
+        settings, peer_listen = self._settings, self._settings.peer_listen
+        assert peer_listen is not None
+        listener = JoinListener(
             settings.cluster_id, settings.incarnation, settings.member_id, self._credentials
         )
-        await room.start(peers.host, peers.port)
-        while not (room.salt or self._context.bootstrapped or self._stopped.is_set()):  # noqa: ASYNC110 - once
+        await listener.start(peer_listen.host, peer_listen.port)
+        # runs only at startup
+        while not (listener.salt or self._context.bootstrapped or self._stopped.is_set()):  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
-        room.close()
-        if self._context.bootstrapped is None and room.salt:
-            self._context.opener.join(room.salt)
+        listener.close()
+        if self._context.bootstrapped is None and listener.salt:
+            self._context.opener.join(listener.salt)
             return self._context.opener.open()
         return self._context.bootstrapped
 
@@ -141,8 +148,8 @@ class MemberServer:
         self, opened: tuple[DataDirectory, Restored], group: asyncio.TaskGroup
     ) -> None:
         directory, _ = opened
-        peers = self._settings.peer_listen
-        assert peers is not None
+        peer_listen = self._settings.peer_listen
+        assert peer_listen is not None
         receiver = Receiver(
             self._context.opener.files,
             LmdbEngines(self._context.opener.path),
@@ -164,27 +171,27 @@ class MemberServer:
         )
         self._admin_service.node, self._database.running = running.node, running
         self._admin_service.recovering = False
-        await network.start(peers.host, peers.port)
-        links = group.create_task(network.run())
-        work = group.create_task(running.run())
-        watch = group.create_task(log_raft_changes(running.node.member, self._log))
-        stalls = group.create_task(log_stalls(running.wal, running.node.delays, self._log))
+        await network.start(peer_listen.host, peer_listen.port)
+        network_task = group.create_task(network.run())
+        member_task = group.create_task(running.run())
+        raft_log_task = group.create_task(log_raft_changes(running.node.member, self._log))
+        stall_log_task = group.create_task(log_stalls(running.wal, running.node.delays, self._log))
         for note in directory.notes:
             self._log.event("storage_recovery", message=note)
         await self._stopped.wait()
         self._log.event("server_stopping")
-        watch.cancel()
-        stalls.cancel()
+        raft_log_task.cancel()
+        stall_log_task.cancel()
         await running.transfer_leadership()
-        await self._front.drain(DRAIN_S)
+        await self._http_server.drain(DRAIN_TIMEOUT_S)
         network.close()
-        await links
-        work.cancel()
+        await network_task
+        member_task.cancel()
 
     async def _reload_certificates(self) -> None:
-        """Take renewed certificates without a restart; ones that do not fit are read again."""
+        """Pick up renewed certificates periodically. A failed reload is retried the next time."""
         while True:
-            await asyncio.sleep(RELOAD_S)
+            await asyncio.sleep(CERTIFICATE_RELOAD_INTERVAL_S)
             try:
                 self._credentials.reload()
             except OSError as error:
@@ -196,14 +203,15 @@ class MemberServer:
                 )
 
     def _on_removed(self) -> None:
+        """Stop the member and its event streams, and leave the admin API running."""
         self._admin_service.removed = True
         if self._context.running is not None:
             self._context.running.node.stop()
-        self._front.state.streams.abort_all()
+        self._http_server.state.streams.abort_all()
 
 
 async def serve_member(settings: MemberSettings) -> None:
-    """Run a member until it is told to stop."""
+    """Run a member until SIGTERM or SIGINT."""
     assert settings.tls_dir is not None
     try:
         credentials = Credentials(settings.tls_dir, settings.client_tls_dir)

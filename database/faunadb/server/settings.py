@@ -1,4 +1,4 @@
-"""What a member is told when it is started: read once, at the edge, frozen."""
+"""The immutable startup settings of a member, as parsed from the command line."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,18 +10,18 @@ CLIENT_PORT, ADMIN_PORT, PEER_PORT = 8443, 8444, 7500
 
 @dataclass(frozen=True)
 class Address:
-    """Where a port listens; port 0 takes a free one."""
+    """A listen address. Port 0 selects a free port."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str) -> "Address":
-        """Read `host:port`. Raises ValueError with a sentence."""
+        """Parse `host:port`, where an empty host means all interfaces. Raises ValueError."""
         host, colon, port = text.rpartition(":")
         if not colon or not port.isdigit() or int(port) > 65535:
             raise ValueError(f"expected HOST:PORT, got {text!r}")
-        return cls(host.strip("[]") or "0.0.0.0", int(port))  # noqa: S104 - asked for
+        return cls(host.strip("[]") or "0.0.0.0", int(port))  # noqa: S104 - requested by the user
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"
@@ -29,9 +29,11 @@ class Address:
 
 @dataclass(frozen=True)
 class RecoverSingle:
-    """Begin the member's own incarnation as its only voter, from `from_incarnation` (SAFETY 25).
+    """A request to become the only voter of a new incarnation after a quorum loss.
 
-    Its timestamps start above `min_timestamp_us`, too: what is known of the lost members.
+    `from_incarnation` is the one that lost its quorum (safety rule 25 in
+    `docs/internals/safety.md`). New timestamps start above `min_timestamp_us`, the highest
+    timestamp known from the lost members.
     """
 
     from_incarnation: int
@@ -40,7 +42,7 @@ class RecoverSingle:
 
 @dataclass(frozen=True)
 class MemberSettings:
-    """One member. `tls_dir` None and no seeds: a member that is alone for ever (`faunadb dev`)."""
+    """The settings of one member. `faunadb dev` has no `tls_dir`, admin port or peer port."""
 
     data_dir: Path
     cluster_id: bytes

@@ -1,6 +1,7 @@
-"""Snapshots between disk and network: neither knows the other.
+"""Adapters between snapshot files (`disk`) and the snapshot transfer protocol (`net`).
 
-Disk work happens on a thread of its own, so that a slow disk never delays a heartbeat.
+The two packages do not import each other. Disk I/O runs on an executor, so a slow disk never delays
+a heartbeat.
 """
 
 import asyncio
@@ -14,14 +15,14 @@ from faunadb.errors import Corrupt
 from faunadb.ports import Files
 from faunadb.raft.entries import MemberId
 
-READ_AHEAD_CHUNKS = 3  # else each read costs its sender two turns of a busy event loop
+READ_AHEAD_CHUNKS = 3  # without read-ahead, each chunk waits for two event loop iterations
 
 
 class OutgoingSnapshot:
-    """Implements `net.transfer.ChunkReader`. A snapshot whose data are broken is given up.
+    """A `ChunkSource` that reads a retained snapshot.
 
-    Whoever asks next gets another one; else no member could join, and no backup be made, until
-    so much was written that a new snapshot is due.
+    A snapshot that turns out to be corrupt is abandoned, so that the next request gets another one.
+    Otherwise joins and backups would fail until the next snapshot became due.
     """
 
     def __init__(
@@ -35,7 +36,7 @@ class OutgoingSnapshot:
         self._reads: dict[int, Future[bytes]] = {}  # by offset
 
     async def chunk(self, offset: int) -> bytes:
-        """Return a chunk, and begin to read the next ones. Raises `Corrupt`."""
+        """Return the chunk at `offset` and start reading the next ones. Raises `Corrupt`."""
         read_ahead = range(offset + CHUNK_BYTES, self.data_bytes, CHUNK_BYTES)[:READ_AHEAD_CHUNKS]
         self._reads = {
             position: self._reads.get(position) or self._executor.submit(self._read, position)
@@ -52,7 +53,7 @@ class OutgoingSnapshot:
             raise
 
     async def chunks(self, offset: int) -> AsyncGenerator[bytes, None]:
-        """Yield all data from `offset` on."""
+        """Yield the data from `offset`, which need not be a chunk boundary, to the end."""
         chunk_number, skip = divmod(offset, 1024 * 1024)
         position = chunk_number * 1024 * 1024
         while position < self.data_bytes:
@@ -61,12 +62,12 @@ class OutgoingSnapshot:
             position, skip = position + len(data), 0
 
     def close(self) -> None:
-        """Close the file behind a read that nobody waits for any more: it would seem damaged."""
+        """Close the file after any pending reads, which would otherwise report it as corrupt."""
         self._executor.submit(self._source.close)
 
 
 class IncomingSnapshots:
-    """Implements `net.transfer.Sink`; `on_received` is told of each that is durable and whole."""
+    """A `ChunkSink` that writes to disk and calls `on_received` for each complete snapshot."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""The product's clock and chance."""
+"""The operating system's clock and randomness, as implementations of `ports`."""
 
 import os
 import random
@@ -15,7 +15,7 @@ class SystemClock:
 
 
 class SystemRandom:
-    """Implements `ports.Chance`; `bytes` are fit for secrets."""
+    """Implements `ports.Random`. `bytes` is cryptographically secure."""
 
     def __init__(self) -> None:
         self._random = random.SystemRandom().random

@@ -1,14 +1,14 @@
-"""The worker process: evaluates one long query after the other on the state's file.
+"""The query worker process, which evaluates long queries one at a time against the LMDB state.
 
-Started by `node/workers/pool.py` with a pipe on standard input and output. It has a deep stack for
-deep recursion, a limit of memory, and dies with the member that started it.
+`node/workers/pool.py` starts it and communicates through standard input and output. A worker has a
+large stack for deep recursion and a memory limit, and it is killed when its parent exits.
 
-Where all workers share one processor, a quarter of each one's time is left to others: beside a
-processor that is never free the kernel looks for no other one when somebody wakes up (its bound is
-85 % of all), and the p99 of other clients doubles. Measured by `bench.bad_clients`: 1.2 instead
-of 2.0.
+When the workers are pinned to one CPU, each sleeps for a quarter of the time. If a CPU is never
+idle, the kernel stops searching for an idle CPU for waking tasks (its threshold is 85% total
+utilization), which doubles the p99 latency of other clients. In `bench.bad_clients`, sleeping
+reduces that factor from 2.0 to 1.2.
 
-Trap: standard output carries frames; nothing else may ever be printed there.
+Note: standard output carries protocol frames. Nothing else may be printed there.
 """
 
 import ctypes
@@ -46,13 +46,13 @@ from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import SchemaOf
 
 _PR_SET_PDEATHSIG = 1
-_RUN_SLICE_S = 0.015  # between two rests
-_SLEEP_RATIO = 1 / 3  # of the time computed
+_RUN_SLICE_S = 0.015  # run time between two sleeps
+_SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
 _SLEEP_S_MAX = 0.01
 
 
 def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) -> None:
-    """Serve until standard input ends; it begins with the cluster's key of cursors."""
+    """Evaluate jobs until standard input is closed. The input starts with the cursor key."""
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:
         return
@@ -69,8 +69,8 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
 
 
 def _supervise(worker: "_Worker", thread: threading.Thread) -> None:
-    """Let nothing be held for long by a query that computes: neither a state nor a processor."""
-    usleep = ctypes.PyDLL(None).usleep  # it keeps the interpreter's lock, so that all threads rest
+    """Prevent a long query from holding a read transaction or a shared CPU for too long."""
+    usleep = ctypes.PyDLL(None).usleep  # PyDLL holds the GIL, so all threads pause
     used_s = last_sleep_s = time.process_time()
     while thread.is_alive():
         worker.release_if_expired()
@@ -95,7 +95,7 @@ class _Worker:
         return self._reader is not None
 
     def release_if_expired(self) -> None:
-        """Let no state be held while a query computes; called from another thread."""
+        """Release a read transaction that has been open for too long. Called by `_supervise`."""
         reader = self._reader
         if reader is not None:
             reader.release_if_expired()
@@ -108,7 +108,7 @@ class _Worker:
                 done = self._evaluate(job)
             except OverBudget as over:
                 done = _error_result(
-                    InvalidRequest(f"The query is {over}: it would take too long.")
+                    InvalidRequest(f"The query exceeded its {over.resource} budget. Split it up.")
                 )
             except MemoryError:
                 fault = InvalidRequest(
@@ -135,7 +135,7 @@ class _Worker:
                 )
                 return JobResult(*result)
             root = self._language.view(reader, schema_of, job.ts, ids.generate)
-            return JobResult(self._language.answer(job.query, root, budget)[0])
+            return JobResult(self._language.execute(job.query, root, budget)[0])
         finally:
             self._reader = None
             reader.close()
@@ -143,7 +143,7 @@ class _Worker:
     def _feed(
         self, job: Job, schema_of: SchemaOf, reader: SlicedReader, ids: IdSource
     ) -> QueryResponse:
-        """Return a page; it ends a little before the time that is left for it."""
+        """Return one page of an event feed, stopping shortly before the query's timeout."""
         clock = SystemClock()
         end_s = clock.monotonic_s() + job.query.timeout_ms / 1000 * DEADLINE_FRACTION
         budget = Budget(STEPS_IN_WORKER, deep=True)
