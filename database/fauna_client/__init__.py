@@ -1,4 +1,8 @@
-"""A small client of a faunadb cluster: finds its members, fails over, applies a write once."""
+"""A cluster-aware Python client for faunadb.
+
+The client discovers the members of a cluster, fails over between them and retries each query under
+one request ID, so that a write is applied at most once. See `docs/reference/python-client.md`.
+"""
 
 from fauna_client.async_client import AsyncClient
 from fauna_client.client import Client

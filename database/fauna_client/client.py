@@ -1,14 +1,13 @@
-"""A client of one cluster, for threads.
+"""The synchronous, thread-safe client.
 
     with Client() as client:
         client.query("Users.all().count()")
 
-One thread beside the callers looks for members; queries run in their callers' threads. The rules
-are in `course` and `survey`; here they meet sockets.
+Each query runs in its caller's thread, and one background thread discovers members. This module
+performs the I/O for the policies in `retry` and `discovery`. A forked child process gets its own
+connections.
 
-A process that was forked off gets connections of its own.
-
-Trap: `close()` lets queries that are under way finish; whoever is last closes the sockets.
+Note: `close()` lets running queries finish. The last one to finish closes the sockets.
 """
 
 import contextlib
@@ -25,11 +24,16 @@ from typing import Any, Self, TypeVar
 
 import httpx
 
-from fauna_client.discovery import AGAIN_S, EVERY_S, Found, survey
-from fauna_client.endpoints import Directory
+from fauna_client.discovery import (
+    DISCOVERY_INTERVAL_MIN_S,
+    DISCOVERY_INTERVAL_S,
+    DiscoveryResult,
+    discover,
+)
+from fauna_client.endpoints import EndpointDirectory
 from fauna_client.errors import Unavailable
-from fauna_client.pool import Lines
-from fauna_client.retry import course
+from fauna_client.pool import ConnectionPool
+from fauna_client.retry import execute_query
 from fauna_client.settings import (
     CONNECT_TIMEOUT_S,
     CONNECTIONS,
@@ -38,9 +42,15 @@ from fauna_client.settings import (
     positive_s,
     read_settings,
 )
-from fauna_client.steps import Happened, Step, Wait
+from fauna_client.steps import Outcome, Step, Wait
 from fauna_client.template import Template
-from fauna_client.transport import CLOSED, happened, new_call, next_page, request_of
+from fauna_client.transport import (
+    CLOSED_MESSAGE,
+    classify_outcome,
+    new_call,
+    next_page,
+    request_arguments,
+)
 from fauna_client.values import Page, Result
 
 CLOSE_WAIT_S = 1.0
@@ -48,14 +58,19 @@ _T = TypeVar("_T")
 
 
 class Client:
-    """A connected client; may be used by many threads at once.
+    """A connection to one cluster, which threads may share. The constructor connects.
 
-    `endpoint` or `endpoints` are URLs of members or of a service before them (default:
-    $FAUNA_ENDPOINT, which may hold several with commas between, or http://localhost:8443).
-    `secret` defaults to $FAUNA_SECRET or "secret". Timeouts are in seconds; `connections` bounds
-    the sockets; `ca_file` (default: $FAUNA_CA_FILE) names the authorities that https endpoints are
-    checked with, PEM. Raises `ConnectionError` when no member answers within `connect_timeout`, of
-    which `Unauthorized` is one; `ValueError` for what cannot be meant.
+    - `endpoint` or `endpoints`: URLs of members or of a load balancer. The default is
+      $FAUNA_ENDPOINT (a comma-separated list) or else http://localhost:8443.
+    - `secret`: the default is $FAUNA_SECRET or else "secret".
+    - `connect_timeout`, `query_timeout`: in seconds.
+    - `connections`: the maximum number of open sockets.
+    - `ca_file`: a PEM file of CA certificates for https endpoints. The default is $FAUNA_CA_FILE or
+      else the default trust store of httpx.
+
+    Raises `Unavailable` if no member responds within `connect_timeout`, and `Unauthorized` if the
+    secret is rejected. Both are subclasses of `ConnectionError`. Raises `ValueError` for an invalid
+    argument.
     """
 
     def __init__(
@@ -82,7 +97,7 @@ class Client:
 
     @property
     def connect_timeout(self) -> float:
-        """Seconds to wait for a connection; a new value counts from the next one on."""
+        """Seconds to wait for a connection. A change applies to later requests."""
         return self._core.connect_s
 
     @connect_timeout.setter
@@ -91,7 +106,7 @@ class Client:
 
     @property
     def query_timeout(self) -> float:
-        """Seconds for a query with all its attempts; a new value counts from the next one on."""
+        """Seconds allowed for a query, including retries. A change applies to later queries."""
         return self._query_timeout_s
 
     @query_timeout.setter
@@ -100,42 +115,41 @@ class Client:
 
     @property
     def is_connected(self) -> bool:
-        """Whether a member answered, and has not failed since; asks nobody."""
+        """Whether some endpoint has responded and not failed since. Sends no request."""
         return not self._core.closed and self._core.directory.reachable
 
     @property
     def last_txn_ts(self) -> int:
-        """Microseconds: every query of this client sees at least what was there then."""
+        """The latest transaction time seen, in microseconds. No later query reads older data."""
         return self._core.last_txn_ts
 
     def get_node_count(self) -> int:
-        """Ask how many voters and learners the cluster has; 0 when closed.
+        """Fetch the number of voters and learners, or return 0 if the client is closed.
 
-        Raises `Unavailable` when no member answers within `connect_timeout`.
+        Raises `Unavailable` if no member responds within `connect_timeout`.
         """
-        return 0 if self._core.closed else self._core.count()
+        return 0 if self._core.closed else self._core.node_count()
 
     def query(
         self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
     ) -> Any:
-        """Run a query and return its value.
+        """Run a query and return its value. The arguments become variables in the query.
 
-        Arguments are variables of the query. Raises `QueryError` when the cluster refuses it,
-        `Unavailable` when nobody took it, `OutcomeUnknown` when it may have been applied,
-        `SystemError` when the client is closed.
+        Raises `QueryError` if the cluster rejects the query, `Unavailable` if no member accepted
+        it, `OutcomeUnknown` if it may have been applied, and `SystemError` if the client is closed.
         """
         return self.run(query, arguments, **named).value
 
     def run(
         self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
     ) -> Result:
-        """Run a query and return its value with all that was said about it; raises like `query`."""
+        """Run a query like `query`, and return its value together with the response metadata."""
         return self._core.run(query, {**(arguments or {}), **named}, self._query_timeout_s)
 
     def pages(
         self, query: str | Template, arguments: Mapping[str, Any] | None = None, /, **named: Any
     ) -> Iterator[Page]:
-        """Read a set page by page. Raises `TypeError` when the query returns no set."""
+        """Yield the pages of a set. Raises `TypeError` if the query does not return a set."""
         page = next_page(self.query(query, arguments, **named))
         yield page
         while page.after is not None:
@@ -143,16 +157,16 @@ class Client:
             yield page
 
     def close(self) -> None:
-        """Take no more queries, and close the connections; may be called again."""
+        """Reject new queries and close the connections once running queries finish. Idempotent."""
         self._core.close(CLOSE_WAIT_S)
         self._finalizer.detach()
 
-    def _begin_anew(self) -> None:
-        """Be a client of this process, with sockets, locks and a thread of its own."""
-        before = self._core
+    def _reset_after_fork(self) -> None:
+        """Replace the sockets, locks and thread inherited from the parent process."""
+        parent_core = self._core
         self._finalizer.detach()
-        self._core = _Core(self._settings, before.connect_s)
-        self._core.closed, self._core.last_txn_ts = before.closed, before.last_txn_ts
+        self._core = _Core(self._settings, parent_core.connect_s)
+        self._core.closed, self._core.last_txn_ts = parent_core.closed, parent_core.last_txn_ts
         self._finalizer = weakref.finalize(self, self._core.close, 0.0)
 
     def __enter__(self) -> Self:
@@ -167,153 +181,161 @@ class Client:
         self.close()
 
     def __repr__(self) -> str:
-        state = "connected" if self.is_connected else "closed" if self._core.closed else "away"
+        state = (
+            "connected" if self.is_connected else "closed" if self._core.closed else "disconnected"
+        )
         return f"<fauna_client.Client {state} {', '.join(self._core.directory.order())}>"
 
 
 _CLIENTS = weakref.WeakSet[Client]()
 
 
-def _forked() -> None:
-    """On common sockets parent and child would get each other's answers."""
+def _reset_clients_after_fork() -> None:
+    """Keep parent and child from reading each other's responses on shared sockets."""
     for client in list(_CLIENTS):
-        client._begin_anew()  # noqa: SLF001 - of this module
+        client._reset_after_fork()  # noqa: SLF001 - defined in this module
 
 
-os.register_at_fork(after_in_child=_forked)
+os.register_at_fork(after_in_child=_reset_clients_after_fork)
 
 
 class _Core:
-    """All but the face of a client, so that its thread does not keep a forgotten one alive."""
+    """The state and I/O of a `Client`.
+
+    The discovery thread refers only to this object, so an unreferenced `Client` can be
+    garbage-collected, which closes it.
+    """
 
     def __init__(self, settings: Settings, connect_s: float) -> None:
         self.connect_s = connect_s
-        self.directory = Directory(settings.endpoints)
+        self.directory = EndpointDirectory(settings.endpoints)
         self.last_txn_ts = 0
         self.closed = False
         self._secret = settings.secret
-        self._lines = Lines(settings)
+        self._pool = ConnectionPool(settings)
         self._changed = threading.Condition()
-        self._under_way = 0
-        self._found = Found()
-        self._surveyed = threading.Event()  # the first time, with success or a refusal
-        self._look = threading.Event()  # somebody failed: look at once
+        self._active_requests = 0
+        self._discovery = DiscoveryResult()
+        self._discovered = threading.Event()  # set once discovery succeeds or gets a 401
+        self._rediscover = threading.Event()  # set after a failure to trigger discovery
         self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._survey, name="fauna_client", daemon=True)
+        self._thread = threading.Thread(
+            target=self._discovery_loop, name="fauna_client", daemon=True
+        )
 
     def connect(self) -> None:
-        began = time.monotonic()
-        self._look_around()
-        self._surveyed.wait(self.connect_s)
-        if self._found.refused is not None:
-            raise self._found.refused
+        started = time.monotonic()
+        self._start_discovery()
+        self._discovered.wait(self.connect_s)
+        if self._discovery.auth_error is not None:
+            raise self._discovery.auth_error
         if self.directory.cluster is None:
-            seconds = time.monotonic() - began
-            raise Unavailable(f"not connected within {seconds:.1f} s: {self._found.problem}")
+            seconds = time.monotonic() - started
+            raise Unavailable(f"not connected within {seconds:.1f} s: {self._discovery.last_error}")
 
-    def _look_around(self) -> None:
-        """Start the thread; after a fork that is left to the first who asks."""
+    def _start_discovery(self) -> None:
+        """Start the discovery thread if needed. After a fork, the first request starts it."""
         with self._changed:
             if self._thread.ident is None and not self.closed:
                 self._thread.start()
 
     def run(self, query: str | Template, arguments: dict[str, Any], timeout_s: float) -> Result:
-        self._look_around()
+        self._start_discovery()
         call = new_call(
             query,
             arguments,
             nonce=secrets.token_bytes(16),
-            ahead_us=self.directory.ahead_us,
+            clock_offset_us=self.directory.clock_offset_us,
             secret=self._secret,
             last_txn_ts=self.last_txn_ts,
             timeout_s=timeout_s,
             connect_s=self.connect_s,
         )
         with self._in_flight():
-            steps = course(call, self.directory, time.monotonic, random.random)
-            calm = False
+            steps = execute_query(call, self.directory, time.monotonic, random.random)
+            first_attempt_succeeded = False
             try:
-                result = self._carry_out(steps)
-                calm = result.attempts == 1
+                result = self._run_steps(steps)
+                first_attempt_succeeded = result.attempts == 1
             finally:
-                if not calm:
-                    self._look.set()
+                if not first_attempt_succeeded:
+                    self._rediscover.set()
         with self._changed:
             self.last_txn_ts = max(self.last_txn_ts, result.txn_ts)
         return result
 
-    def count(self) -> int:
-        self._look_around()
+    def node_count(self) -> int:
+        self._start_discovery()
         with self._in_flight():
-            found = self._carry_out(
-                survey(self.directory, time.monotonic, self.connect_s, first=True)
+            discovery = self._run_steps(
+                discover(self.directory, time.monotonic, self.connect_s, first=True)
             )
-        if found.cluster is None:
-            raise found.refused or Unavailable(found.problem)
-        return found.cluster.node_count
+        if discovery.cluster is None:
+            raise discovery.auth_error or Unavailable(discovery.last_error)
+        return discovery.cluster.node_count
 
     def close(self, wait_s: float) -> None:
         with self._changed:
             self.closed = True
             self._stop.set()
-            self._look.set()
-            self._changed.wait_for(lambda: not self._under_way, wait_s)
-            last = not self._under_way
+            self._rediscover.set()
+            self._changed.wait_for(lambda: not self._active_requests, wait_s)
+            last = not self._active_requests
         if last:
-            self._lines.close()
+            self._pool.close()
         if self._thread.is_alive() and self._thread is not threading.current_thread():
             self._thread.join(wait_s)
 
-    def _survey(self) -> None:
-        """Look for members until closed: soon after a failure, else now and then."""
+    def _discovery_loop(self) -> None:
+        """Refresh the member list periodically and after each failure, until closed."""
         with contextlib.suppress(SystemError):
             while True:
-                self._look.clear()
+                self._rediscover.clear()
                 first = self.directory.cluster is None
                 with self._in_flight():
-                    steps = survey(self.directory, time.monotonic, self.connect_s, first=first)
-                    self._found = self._carry_out(steps)
+                    steps = discover(self.directory, time.monotonic, self.connect_s, first=first)
+                    self._discovery = self._run_steps(steps)
                 known = self.directory.cluster is not None
-                if known or self._found.refused is not None:
-                    self._surveyed.set()
-                if (known and first) or self._stop.wait(AGAIN_S):
+                if known or self._discovery.auth_error is not None:
+                    self._discovered.set()
+                if (known and first) or self._stop.wait(DISCOVERY_INTERVAL_MIN_S):
                     continue
-                if self._found.cluster is not None:
-                    self._look.wait(EVERY_S * random.uniform(0.8, 1.2))  # noqa: S311
+                if self._discovery.cluster is not None:
+                    self._rediscover.wait(DISCOVERY_INTERVAL_S * random.uniform(0.8, 1.2))  # noqa: S311
 
-    def _carry_out(self, steps: Generator[Step, Happened, _T]) -> _T:
-        came: Happened = None
+    def _run_steps(self, steps: Generator[Step, Outcome, _T]) -> _T:
+        outcome: Outcome = None
         while True:
             try:
-                step = steps.send(came)
+                step = steps.send(outcome)
             except StopIteration as end:
                 result: _T = end.value
                 return result
-            came = None
+            outcome = None
             if isinstance(step, Wait):
                 time.sleep(step.seconds)
             else:
-                answer: httpx.Response | Exception
+                response: httpx.Response | Exception
                 try:
-                    answer = self._lines.request(
-                        step.pool_s, partial(request_of, step, self._secret)
+                    response = self._pool.request(
+                        step.pool_s, partial(request_arguments, step, self._secret)
                     )
                 except (httpx.HTTPError, httpx.InvalidURL, UnicodeError) as error:
-                    answer = error
-                came = happened(answer)
+                    response = error
+                outcome = classify_outcome(response)
 
     @contextlib.contextmanager
     def _in_flight(self) -> Iterator[None]:
         with self._changed:
             if self.closed:
-                raise SystemError(CLOSED)
-            self._under_way += 1
+                raise SystemError(CLOSED_MESSAGE)
+            self._active_requests += 1
         try:
             yield
         finally:
             with self._changed:
-                self._under_way -= 1
-                last = self.closed and not self._under_way
+                self._active_requests -= 1
+                last = self.closed and not self._active_requests
                 self._changed.notify_all()
             if last:
-                self._lines.close()
+                self._pool.close()

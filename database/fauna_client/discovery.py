@@ -1,88 +1,100 @@
-"""Who is there: ask every known place for the members, and believe those that know a leader.
+"""Member discovery: probes each known endpoint with `GET /cluster/1`.
 
-Trap: a member that is cut off still answers. One that knows of no leader may teach us the members
-when we know none, but is not called well.
+Note: a partitioned member still responds. A member that reports no leader is therefore used only
+while the client has no member list at all. After that, its responses neither update the list nor
+mark its endpoint as healthy.
 """
 
 from collections.abc import Callable, Generator
 
 import msgspec
 
-from fauna_client.endpoints import Cluster, Directory
+from fauna_client.endpoints import Cluster, EndpointDirectory
 from fauna_client.errors import Unauthorized
 from fauna_client.responses import read_error
-from fauna_client.steps import Answered, Happened, NotSent, Send
+from fauna_client.steps import NotSent, Outcome, Responded, Send
 
 PATH = "/cluster/1"
-EVERY_S = 15.0  # the members change rarely; failures start a survey at once
-AGAIN_S = 0.5  # at the least between two of them
-_ASK_S, _ASK_S_MIN = 2.0, 0.05  # patience with one place
+DISCOVERY_INTERVAL_S = 15.0  # Membership changes rarely, and failures trigger discovery.
+DISCOVERY_INTERVAL_MIN_S = 0.5  # The minimum pause between two rounds.
+_PROBE_TIMEOUT_MAX_S, _PROBE_TIMEOUT_MIN_S = 2.0, 0.05  # Bounds for one endpoint.
 _decode = msgspec.json.Decoder(Cluster).decode
 
 
-class Found(msgspec.Struct):
-    """What a survey brought: the configuration that was told last, or why there is none."""
+class DiscoveryResult(msgspec.Struct):
+    """The outcome of a discovery round. If `cluster` is None, `last_error` gives the reason."""
 
     cluster: Cluster | None = None
-    problem: str = "no endpoint has answered"
-    refused: Unauthorized | None = None
+    last_error: str = "no endpoint has responded"
+    auth_error: Unauthorized | None = None
 
 
-def survey(
-    directory: Directory, now: Callable[[], float], connect_s: float, *, first: bool = False
-) -> Generator[Send, Happened, Found]:
-    """Ask every place once; `first` stops at the first one that knows the members."""
-    found, asked = Found(), set[str]()
-    until = now() + connect_s
-    trusted = False  # somebody who knows a leader has spoken
-    while places := [place for place in directory.to_ask() if place not in asked]:
-        endpoint = places[0]
-        asked.add(endpoint)
-        began = now()
-        patience = min(_ASK_S, max(_ASK_S_MIN, (until - began) / (1 + len(places))))
-        happened = yield Send(endpoint, "GET", PATH, patience, patience, patience)
-        cluster = _read(endpoint, happened, found)
-        if isinstance(happened, NotSent) and happened.ours:
+def discover(
+    directory: EndpointDirectory, now: Callable[[], float], connect_s: float, *, first: bool = False
+) -> Generator[Send, Outcome, DiscoveryResult]:
+    """Probe each endpoint once and update `directory`.
+
+    The probes share the `connect_s` seconds. With `first`, stop at the first endpoint that returns
+    a member list.
+    """
+    result, probed = DiscoveryResult(), set[str]()
+    deadline = now() + connect_s
+    leader_known = False  # A member list that names a leader was already adopted.
+    while remaining := [
+        candidate for candidate in directory.discovery_order() if candidate not in probed
+    ]:
+        endpoint = remaining[0]
+        probed.add(endpoint)
+        started = now()
+        timeout_s = min(
+            _PROBE_TIMEOUT_MAX_S,
+            max(_PROBE_TIMEOUT_MIN_S, (deadline - started) / (1 + len(remaining))),
+        )
+        outcome = yield Send(endpoint, "GET", PATH, timeout_s, timeout_s, timeout_s)
+        cluster = _parse_cluster(endpoint, outcome, result)
+        if isinstance(outcome, NotSent) and outcome.pool_exhausted:
             continue
-        if cluster is None or _is_foreign(directory, endpoint, cluster, found):
-            directory.failed(endpoint, now(), since=began)
+        if cluster is None or _is_foreign(directory, endpoint, cluster, result):
+            directory.record_failure(endpoint, now(), since=started)
             continue
-        directory.hear_time(cluster.time_us)
+        directory.record_cluster_time(cluster.time_us)
         if cluster.has_leader or directory.cluster is None:
-            directory.worked(endpoint, now(), now() - began)
-        if (cluster.has_leader and not trusted) or directory.cluster is None:
-            trusted = cluster.has_leader
-            directory.adopt(cluster)
-        if found.cluster is None or cluster.has_leader:
-            found.cluster = cluster
+            directory.record_success(endpoint, now(), now() - started)
+        if (cluster.has_leader and not leader_known) or directory.cluster is None:
+            leader_known = cluster.has_leader
+            directory.update_members(cluster)
+        if result.cluster is None or cluster.has_leader:
+            result.cluster = cluster
         if first:
             break
-    return found
+    return result
 
 
-def _read(endpoint: str, happened: Happened, found: Found) -> Cluster | None:
-    if not isinstance(happened, Answered):
-        found.problem = f"{endpoint}: {happened.reason if happened else 'no answer'}"
+def _parse_cluster(endpoint: str, outcome: Outcome, result: DiscoveryResult) -> Cluster | None:
+    if not isinstance(outcome, Responded):
+        result.last_error = f"{endpoint}: {outcome.reason if outcome else 'no response'}"
         return None
-    if happened.status != 200:
-        error = read_error(happened.status, happened.body)
-        found.problem = f"{endpoint}: {error}"
+    if outcome.status != 200:
+        error = read_error(outcome.status, outcome.body)
+        result.last_error = f"{endpoint}: {error}"
         if isinstance(error, Unauthorized):
-            found.refused = error
+            result.auth_error = error
         return None
     try:
-        return _decode(happened.body)
+        return _decode(outcome.body)
     except msgspec.DecodeError as error:
-        found.problem = f"{endpoint}: not a member: {error}"
+        result.last_error = f"{endpoint}: invalid response to GET {PATH}: {error}"
         return None
 
 
-def _is_foreign(directory: Directory, endpoint: str, cluster: Cluster, found: Found) -> bool:
-    """A name that the cluster told us may mean another cluster's member from here."""
+def _is_foreign(
+    directory: EndpointDirectory, endpoint: str, cluster: Cluster, result: DiscoveryResult
+) -> bool:
+    """Detect a discovered name that, from this client, resolves to another cluster's member."""
     known = directory.cluster
     if known is None or known.cluster_id == cluster.cluster_id:
         return False
-    if directory.is_named(endpoint):
-        found.problem = f"{endpoint}: belongs to another cluster"
+    if directory.is_discovered(endpoint):
+        result.last_error = f"{endpoint}: belongs to another cluster"
         return True
     return False

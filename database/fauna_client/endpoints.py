@@ -1,11 +1,13 @@
-"""Whom to ask, in which order.
+"""Endpoint health and the order in which a client tries endpoints.
 
-Two kinds of places: those that the caller gave, which always stay, and the members that the
-cluster names, which count once they answered from here (a name inside Kubernetes may mean nothing
-outside). Near ones come first; places that are equally near are put in an order of chance, so
-that many clients spread; one that failed goes to the end until it is seen well again.
+Configured endpoints come from the caller and are never dropped. Discovered endpoints come from the
+cluster's member list. They receive queries only after they have responded, because a Kubernetes DNS
+name may not resolve outside Kubernetes.
 
-Shared by all threads of a client: every method takes the lock and is short.
+Endpoints with low latency come first. Those with similar latency are ordered randomly to spread the
+load of many clients. A failed endpoint comes last until it responds again.
+
+All threads of a client share one directory, whose lock is held only briefly.
 """
 
 import random
@@ -15,11 +17,12 @@ from collections.abc import Iterable
 
 import msgspec
 
-NEAR_FACTOR, NEAR_S = 2.0, 0.001  # as near as the nearest: within twice its time and a millisecond
+# Latencies of up to twice the lowest latency plus 1 ms rank equally.
+NEAR_FACTOR, NEAR_S = 2.0, 0.001
 
 
 class Member(msgspec.Struct, frozen=True):
-    """A member as `GET /cluster/1` names it."""
+    """One member in the response to `GET /cluster/1`."""
 
     id: int
     name: str
@@ -29,13 +32,13 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """The answer of `GET /cluster/1`."""
+    """The response to `GET /cluster/1`."""
 
     cluster_id: str
     voters: int
     learners: int
     members: tuple[Member, ...]
-    time_us: int = 0  # the cluster's, 0 when it does not know it yet
+    time_us: int = 0  # the cluster's time, or 0 if the member does not know it yet
 
     @property
     def node_count(self) -> int:
@@ -46,106 +49,116 @@ class Cluster(msgspec.Struct, frozen=True):
         return any(member.leader for member in self.members)
 
 
-class _Place(msgspec.Struct):
-    given: bool
-    chance: float
-    seconds: float | None = None  # of the last question that was answered
-    answered_at: float | None = None
-    failed_at: float | None = None  # None while it is well
+class _EndpointState(msgspec.Struct):
+    configured: bool
+    tiebreaker: float
+    latency_s: float | None = None  # of the last successful discovery probe
+    responded_at: float | None = None
+    failed_at: float | None = None  # None while the endpoint is healthy
 
 
-class Directory:
-    """Everything that a client knows about where the cluster is."""
+class EndpointDirectory:
+    """The known endpoints of a cluster, with their health and latency."""
 
-    def __init__(self, given: Iterable[str]) -> None:
+    def __init__(self, configured: Iterable[str]) -> None:
         self._lock = threading.Lock()
-        self._places = {endpoint: self._new(given=True) for endpoint in given}
-        is_encrypted = any(endpoint.startswith("https:") for endpoint in self._places)
+        self._endpoints = {endpoint: self._new_state(configured=True) for endpoint in configured}
+        is_encrypted = any(endpoint.startswith("https:") for endpoint in self._endpoints)
         self._scheme = "https:" if is_encrypted else "http:"
         self.cluster: Cluster | None = None
-        self.ahead_us = 0  # the cluster's clock, of ours
+        self.clock_offset_us = 0  # the cluster's time minus the local time
 
     @property
     def reachable(self) -> bool:
-        """Whether somebody answered, and has not failed since."""
+        """Whether some endpoint has responded and not failed since."""
         with self._lock:
-            return any(p.answered_at and p.failed_at is None for p in self._places.values())
+            return any(s.responded_at and s.failed_at is None for s in self._endpoints.values())
 
     @property
-    def lone(self) -> bool:
-        """Whether the cluster is one member, which may have two names here (`localhost`)."""
+    def is_single_member(self) -> bool:
+        """Whether the cluster has one member, even if several endpoints lead to it."""
         with self._lock:
             return self.cluster is not None and self.cluster.node_count == 1
 
     def order(self) -> list[str]:
-        """Return the places to send a query to, best first; never empty."""
+        """Return the endpoints that may receive queries, best first. The list is never empty."""
         with self._lock:
             return self._sorted(
                 endpoint
-                for endpoint, place in self._places.items()
-                if place.given or place.answered_at is not None
+                for endpoint, state in self._endpoints.items()
+                if state.configured or state.responded_at is not None
             )
 
-    def to_ask(self) -> list[str]:
-        """Return all places, those too that never answered: given and well ones first."""
+    def discovery_order(self) -> list[str]:
+        """Return all endpoints, best first, including those that have never responded."""
         with self._lock:
-            return self._sorted(self._places)
+            return self._sorted(self._endpoints)
 
-    def is_named(self, endpoint: str) -> bool:
-        """Return whether we know `endpoint` from the cluster alone."""
+    def is_discovered(self, endpoint: str) -> bool:
+        """Return whether `endpoint` came from the member list and not from the caller."""
         with self._lock:
-            place = self._places.get(endpoint)
-            return place is not None and not place.given
+            state = self._endpoints.get(endpoint)
+            return state is not None and not state.configured
 
-    def adopt(self, cluster: Cluster) -> None:
-        """Believe what a member said about who the members are."""
+    def update_members(self, cluster: Cluster) -> None:
+        """Replace the discovered endpoints with those of the members in `cluster`."""
         with self._lock:
-            found = {member.endpoint.rstrip("/") for member in cluster.members}
-            # members behind something that ends TLS call themselves http: the secret stays off it;
-            # and for http no certificates are loaded to check https with
-            named = {endpoint for endpoint in found if endpoint.startswith(self._scheme)}
-            for endpoint in named - self._places.keys():
-                self._places[endpoint] = self._new(given=False)
-            for endpoint in self._places.keys() - named:
-                if not self._places[endpoint].given:
-                    del self._places[endpoint]
+            advertised = {member.endpoint.rstrip("/") for member in cluster.members}
+            # Use only endpoints with the configured scheme. Members behind a TLS-terminating proxy
+            # advertise http, which would expose the secret. An http client has loaded no CA
+            # certificates with which to verify https.
+            usable = {endpoint for endpoint in advertised if endpoint.startswith(self._scheme)}
+            for endpoint in usable - self._endpoints.keys():
+                self._endpoints[endpoint] = self._new_state(configured=False)
+            for endpoint in self._endpoints.keys() - usable:
+                if not self._endpoints[endpoint].configured:
+                    del self._endpoints[endpoint]
             self.cluster = cluster
 
-    def hear_time(self, time_us: int) -> None:
-        """Note the cluster's time: request ids are drawn by it, so our clock may be wrong."""
+    def record_cluster_time(self, time_us: int) -> None:
+        """Update the clock offset, which keeps request IDs valid if the local clock is wrong."""
         if time_us:
-            self.ahead_us = time_us - time.time_ns() // 1000
+            self.clock_offset_us = time_us - time.time_ns() // 1000
 
-    def worked(self, endpoint: str, now: float, seconds: float | None = None) -> None:
-        """Note an answer; `seconds` is how long a small question took."""
+    def record_success(self, endpoint: str, now: float, latency_s: float | None = None) -> None:
+        """Mark `endpoint` as healthy. `latency_s` is the round-trip time of a discovery probe."""
         with self._lock:
-            place = self._places.get(endpoint)
-            if place is not None:
-                place.answered_at, place.failed_at = now, None
-                place.seconds = seconds if seconds is not None else place.seconds
+            state = self._endpoints.get(endpoint)
+            if state is not None:
+                state.responded_at, state.failed_at = now, None
+                state.latency_s = latency_s if latency_s is not None else state.latency_s
 
-    def failed(self, endpoint: str, now: float, since: float | None = None) -> None:
-        """Put a place at the end, unless it has answered something else after `since`."""
+    def record_failure(self, endpoint: str, now: float, since: float | None = None) -> None:
+        """Mark `endpoint` as failed, unless it responded to another request after `since`."""
         with self._lock:
-            place = self._places.get(endpoint)
-            if place is None:
+            state = self._endpoints.get(endpoint)
+            if state is None:
                 return
-            if since is not None and (place.answered_at or 0) > since:
+            if since is not None and (state.responded_at or 0) > since:
                 return
-            place.failed_at = now
+            state.failed_at = now
 
     def _sorted(self, endpoints: Iterable[str]) -> list[str]:
-        known = [p.seconds for p in self._places.values() if p.seconds and p.failed_at is None]
-        near = min(known, default=0.0) * NEAR_FACTOR + NEAR_S
+        latencies = [
+            s.latency_s for s in self._endpoints.values() if s.latency_s and s.failed_at is None
+        ]
+        near_s = min(latencies, default=0.0) * NEAR_FACTOR + NEAR_S
 
         def rank(endpoint: str) -> tuple[float, bool, float, bool, float]:
-            place = self._places[endpoint]
-            seconds = place.seconds if place.seconds is not None else near + 1
-            failed = place.failed_at if place.failed_at is not None else 0.0
-            return failed, place.answered_at is None, max(seconds, near), place.given, place.chance
+            state = self._endpoints[endpoint]
+            latency_s = state.latency_s if state.latency_s is not None else near_s + 1
+            failed_at = state.failed_at if state.failed_at is not None else 0.0
+            return (
+                failed_at,
+                state.responded_at is None,
+                max(latency_s, near_s),
+                state.configured,
+                state.tiebreaker,
+            )
 
         return sorted(endpoints, key=rank)
 
     @staticmethod
-    def _new(*, given: bool) -> _Place:
-        return _Place(given=given, chance=random.uniform(0, 1))  # noqa: S311 - only an order
+    def _new_state(*, configured: bool) -> _EndpointState:
+        tiebreaker = random.uniform(0, 1)  # noqa: S311 - not used for security
+        return _EndpointState(configured=configured, tiebreaker=tiebreaker)

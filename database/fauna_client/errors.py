@@ -1,28 +1,29 @@
-"""Everything that a caller of the client can do something about.
+"""The client's exceptions.
 
-    QueryError         the cluster answered: this query is wrong, refused or aborted
-      Contended        409: other writes were faster, every time; nothing was applied
-      DeadlineExceeded 440: too late to begin; nothing was applied
-      ServerError      500: the member says that it is broken
-    Unauthorized       401: the secret opens nothing
-    Unavailable        nobody answered; nothing was applied
-    OutcomeUnknown     the query was sent and may have been applied, or may yet be
+    QueryError         the cluster rejected or aborted the query
+      Contended        409: every attempt conflicted with other writes; nothing was applied
+      DeadlineExceeded 440: the query timed out; nothing was applied
+      ServerError      500: internal error in a member; the outcome is unknown
+    Unauthorized       401: the secret was rejected
+    Unavailable        no member accepted the query; nothing was applied
+    OutcomeUnknown     the query was sent and may have been applied, or may still be
 
-`Unauthorized` and `Unavailable` are `ConnectionError`s too: that is what constructors raise.
+`Unauthorized` and `Unavailable` are also `ConnectionError`s, because they are raised when a client
+connects.
 """
 
 from typing import Any
 
 
 class FaunaError(Exception):
-    """Base class of all that this package raises, but for `ValueError` and `SystemError`."""
+    """The base class of errors from the cluster or the network."""
 
 
 class QueryError(FaunaError):
-    """The cluster refused or failed a query.
+    """An error response to a query.
 
-    `certain` says that nothing of it was or will be applied. It is False in one case only: an
-    earlier attempt of the same query got no answer and may still be applied.
+    If `certain` is true, the query was not applied and never will be. It is false for a
+    `ServerError`, and when an earlier attempt received no response and may still be applied.
     """
 
     def __init__(
@@ -38,9 +39,9 @@ class QueryError(FaunaError):
     ) -> None:
         super().__init__(code, message)
         self.code, self.message, self.status = code, message, status
-        self.summary = summary  # points into the text of the query
+        self.summary = summary  # shows the location of the error in the query
         self.constraint_failures = constraint_failures
-        self.abort = abort  # the value given to abort(), when `code` is "abort"
+        self.abort = abort  # the argument of abort(), if `code` is "abort"
         self.txn_ts = txn_ts
         self.certain = True
 
@@ -49,24 +50,24 @@ class QueryError(FaunaError):
 
 
 class Contended(QueryError):
-    """Every attempt within the timeout met conflicting writes; nothing was applied."""
+    """Every attempt within the timeout conflicted with other writes. Nothing was applied."""
 
 
 class DeadlineExceeded(QueryError):
-    """The timeout passed before anything was proposed."""
+    """The timeout expired before the query committed anything. Nothing was applied."""
 
 
 class ServerError(QueryError):
-    """A member failed at the query; whether it was applied is not known (`certain` is False)."""
+    """A member had an internal error. The query may have been applied, so `certain` is false."""
 
 
 class Unauthorized(FaunaError, ConnectionError):
-    """The secret opens nothing."""
+    """The cluster rejected the secret."""
 
 
 class Unavailable(FaunaError, ConnectionError):
-    """No member took the query within the timeout; nothing was applied."""
+    """No member accepted the query within the timeout. Nothing was applied."""
 
 
 class OutcomeUnknown(FaunaError):
-    """The query may have been applied, or may be within the next seconds. Read before repeating."""
+    """The query may have been applied, or may be within seconds. Check before you retry it."""

@@ -1,8 +1,8 @@
-"""The sockets of a client that threads share: one line for one request at a time.
+"""The connection pool of the synchronous client.
 
-A pool of httpx that several threads use at once may look whether an idle connection is still
-good just while another thread begins to use it, and close it under its hands (seen with httpcore
-1.0.9: `ReadError: Bad file descriptor`). Here a line belongs to who took it.
+Each connection is a separate `httpx.Client` that one thread uses at a time. httpx's own pool is
+unsafe to share: one thread can check an idle connection and close it just as another starts to use
+it. With httpcore 1.0.9, this raises `ReadError: Bad file descriptor`.
 """
 
 import queue
@@ -13,41 +13,45 @@ from typing import Any
 import httpx
 
 from fauna_client.settings import Settings
-from fauna_client.transport import IDLE_S, trusted
+from fauna_client.transport import IDLE_TIMEOUT_S, ssl_context
 
 
-class Lines:
-    """At most `settings.connections` sockets; the one used last is taken first."""
+class ConnectionPool:
+    """A pool of `settings.connections` connections. The most recently used one is reused first."""
 
     def __init__(self, settings: Settings) -> None:
-        self._free: queue.LifoQueue[httpx.Client] = queue.LifoQueue()
-        only = httpx.Limits(max_connections=1, max_keepalive_connections=1, keepalive_expiry=IDLE_S)
-        verify = trusted(settings)
-        self._all = [
-            httpx.Client(verify=verify, trust_env=False, limits=only)
+        self._idle: queue.LifoQueue[httpx.Client] = queue.LifoQueue()
+        limits = httpx.Limits(
+            max_connections=1, max_keepalive_connections=1, keepalive_expiry=IDLE_TIMEOUT_S
+        )
+        verify = ssl_context(settings)
+        self._connections = [
+            httpx.Client(verify=verify, trust_env=False, limits=limits)
             for _ in range(settings.connections)
         ]
-        for line in self._all:
-            self._free.put(line)
+        for connection in self._connections:
+            self._idle.put(connection)
 
     def request(
-        self, wait_s: float, arguments_of: Callable[[float], dict[str, Any]]
+        self, wait_s: float, make_arguments: Callable[[float], dict[str, Any]]
     ) -> httpx.Response:
-        """Make one request on a free line; it is told for how many seconds it waited.
+        """Send one request on an idle connection.
 
-        Raises `httpx.PoolTimeout` when none became free within `wait_s`, else as httpx does.
+        `make_arguments` receives the seconds spent waiting and returns the arguments for httpx.
+        Raises `httpx.PoolTimeout` if no connection becomes idle within `wait_s`. Other httpx
+        exceptions propagate.
         """
-        began = time.monotonic()
+        started = time.monotonic()
         try:
-            line = self._free.get(timeout=max(0.0, wait_s))
+            connection = self._idle.get(timeout=max(0.0, wait_s))
         except queue.Empty:
-            raise httpx.PoolTimeout("all lines are busy") from None
+            raise httpx.PoolTimeout("all connections are busy") from None
         try:
-            return line.request(**arguments_of(time.monotonic() - began))
+            return connection.request(**make_arguments(time.monotonic() - started))
         finally:
-            self._free.put(line)
+            self._idle.put(connection)
 
     def close(self) -> None:
-        """Close all sockets; nobody may be using one."""
-        for line in self._all:
-            line.close()
+        """Close all connections. None may be in use."""
+        for connection in self._connections:
+            connection.close()

@@ -1,4 +1,4 @@
-"""What an HTTP answer of a member means: a result, or an error to raise."""
+"""Decoding of query responses into results and exceptions."""
 
 from typing import Any
 
@@ -16,8 +16,8 @@ from fauna_client.values import Result
 
 
 def read_result(body: bytes) -> Result:
-    """Return the result of a 200. Raises `ValueError` when it cannot be read."""
-    content = _object(body)
+    """Decode the body of a 200 response. Raises `ValueError` if it is malformed."""
+    content = _json_object(body)
     try:
         return Result(
             value=decode(content["data"]),
@@ -27,46 +27,48 @@ def read_result(body: bytes) -> Result:
             stats=content.get("stats", {}),
         )
     except (KeyError, TypeError, AttributeError, RecursionError) as error:
-        raise ValueError(f"the answer has an unexpected shape: {error!r}") from error
+        raise ValueError(f"the response has an unexpected structure: {error!r}") from error
 
 
 def read_error(status: int, body: bytes) -> QueryError | Unauthorized:
-    """Return what to raise for any other status; never raises itself."""
+    """Return the exception for an error response, even if its body is not valid JSON."""
     try:
-        content = _object(body)
+        content = _json_object(body)
     except ValueError:
         content = {}
-    said = content.get("error")
-    problem: dict[str, Any] = said if isinstance(said, dict) else {"message": str(said or status)}
-    message = str(problem.get("message", ""))
+    reported = content.get("error")
+    details: dict[str, Any] = (
+        reported if isinstance(reported, dict) else {"message": str(reported or status)}
+    )
+    message = str(details.get("message", ""))
     if status == 401:
         return Unauthorized(message)
-    return _kind(status)(
-        str(problem.get("code", "")),
+    return _error_class(status)(
+        str(details.get("code", "")),
         message,
         status=status,
         summary=content.get("summary", ""),
-        constraint_failures=tuple(problem.get("constraint_failures", ())),
-        abort=_abort(problem),
+        constraint_failures=tuple(details.get("constraint_failures", ())),
+        abort=_abort_value(details),
         txn_ts=content.get("txn_ts", 0),
     )
 
 
-def _kind(status: int) -> type[QueryError]:
+def _error_class(status: int) -> type[QueryError]:
     if status >= 500:
         return ServerError
     return {409: Contended, 440: DeadlineExceeded}.get(status, QueryError)
 
 
-def _abort(problem: dict[str, Any]) -> Any:
+def _abort_value(details: dict[str, Any]) -> Any:
     try:
-        return decode(problem.get("abort"))
+        return decode(details.get("abort"))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return problem["abort"]
+        return details["abort"]
 
 
-def _object(body: bytes) -> dict[str, Any]:
+def _json_object(body: bytes) -> dict[str, Any]:
     try:
         return msgspec.json.decode(body, type=dict[str, Any])
     except (msgspec.DecodeError, RecursionError) as error:
-        raise ValueError(f"the answer is no JSON object: {error}") from error
+        raise ValueError(f"the response is not a JSON object: {error}") from error

@@ -1,4 +1,4 @@
-"""Where the cluster is and how long to wait for it: arguments first, then the environment."""
+"""Client settings, taken from the constructor's arguments, then the environment, then defaults."""
 
 import os
 from collections.abc import Iterable
@@ -7,19 +7,19 @@ import httpx
 import msgspec
 
 ENDPOINT_DEFAULT = "http://localhost:8443"
-SECRET_DEFAULT = "secret"  # noqa: S105 - that of `faunadb dev`
+SECRET_DEFAULT = "secret"  # noqa: S105 - the default secret of `faunadb dev`
 CONNECT_TIMEOUT_S = 5.0
 QUERY_TIMEOUT_S = 10.0
-CONNECTIONS = 16  # at once and in all, of one client
+CONNECTIONS = 16  # per client, across all endpoints
 
 
 class Settings(msgspec.Struct, frozen=True):
-    """What a client was asked to be; see `Client`."""
+    """The validated connection settings. See `Client` for their meaning."""
 
     endpoints: tuple[str, ...]
     secret: str
     connections: int
-    ca_file: str | None  # None: the authorities of this machine
+    ca_file: str | None  # None selects the default trust store
 
     @property
     def encrypted(self) -> bool:
@@ -33,19 +33,19 @@ def read_settings(
     connections: int,
     ca_file: str | None,
 ) -> Settings:
-    """Join arguments and environment. Raises `ValueError` for what cannot be meant."""
+    """Combine arguments, environment and defaults. Raises `ValueError` for an invalid setting."""
     if endpoint is not None and endpoints is not None:
-        raise ValueError("give either endpoint or endpoints")
-    given = endpoint if endpoint is not None else endpoints
-    if given is None:
-        given = os.environ.get("FAUNA_ENDPOINT") or ENDPOINT_DEFAULT
-    texts = given.split(",") if isinstance(given, str) else list(given)
-    if not texts:
-        raise ValueError("there is no endpoint")
+        raise ValueError("pass either endpoint or endpoints, not both")
+    configured = endpoint if endpoint is not None else endpoints
+    if configured is None:
+        configured = os.environ.get("FAUNA_ENDPOINT") or ENDPOINT_DEFAULT
+    urls = configured.split(",") if isinstance(configured, str) else list(configured)
+    if not urls:
+        raise ValueError("at least one endpoint is required")
     if connections < 1:
-        raise ValueError("a client needs at least one connection")
+        raise ValueError(f"connections must be at least 1, not {connections}")
     return Settings(
-        tuple(dict.fromkeys(map(read_endpoint, texts))),
+        tuple(dict.fromkeys(map(read_endpoint, urls))),
         _read_secret(secret or os.environ.get("FAUNA_SECRET") or SECRET_DEFAULT),
         connections,
         ca_file or os.environ.get("FAUNA_CA_FILE") or None,
@@ -53,27 +53,27 @@ def read_settings(
 
 
 def _read_secret(text: str) -> str:
-    """Return a secret as a header can carry it. Raises `ValueError`, which does not quote it."""
-    secret = text.strip()  # files end with a new line
+    """Return the secret as a valid header value. The `ValueError` never includes the secret."""
+    secret = text.strip()  # A secret read from a file usually ends with a newline.
     if not secret or not secret.isascii() or not secret.isprintable():
-        raise ValueError("the secret has characters that no secret of Fauna has")
+        raise ValueError("the secret must be a non-empty string of printable ASCII characters")
     return secret
 
 
 def read_endpoint(text: str) -> str:
-    """Return scheme, host and port of a URL. Raises `ValueError`."""
+    """Reduce a URL to its scheme, host and port. Raises `ValueError` if it is not an HTTP URL."""
     try:
         url = httpx.URL(text.strip())
     except (httpx.InvalidURL, TypeError) as error:
-        raise ValueError(f"no endpoint: {text!r}: {error}") from error
+        raise ValueError(f"invalid endpoint {text!r}: {error}") from error
     if url.scheme not in {"http", "https"} or not url.host:
-        raise ValueError(f"no endpoint: {text!r}: it looks like http://host:8443")
+        raise ValueError(f"invalid endpoint {text!r}: expected a URL such as http://host:8443")
     return str(url.copy_with(path="/", query=None, fragment=None)).rstrip("/")
 
 
 def positive_s(name: str, value: float) -> float:
-    """Return `value` when it is a time to wait in seconds. Raises `ValueError`."""
+    """Return `value` as seconds. Raises `ValueError` unless it is positive and finite."""
     seconds = float(value)
     if not 0 < seconds < float("inf"):
-        raise ValueError(f"{name} is a number of seconds above 0, not {value}")
+        raise ValueError(f"{name} must be a number of seconds above 0, not {value}")
     return seconds

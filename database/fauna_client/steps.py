@@ -1,36 +1,37 @@
-"""What a conversation with the cluster consists of, whoever carries it out.
+"""The I/O steps that the retry and discovery policies request, and their outcomes.
 
-`course` and `survey` are generators: they yield a step, are sent what came of it, and know no
-socket. `Client` carries the steps out with threads, `AsyncClient` on an event loop.
+`execute_query` and `discover` are generators that do no I/O. They yield a step and are resumed with
+its outcome. `Client` performs the steps with blocking calls, and `AsyncClient` on an event loop.
 """
 
 import msgspec
 
 
 class Send(msgspec.Struct, frozen=True):
-    """Send a request and wait: `connect_s` to connect, `silence_s` for each piece of the answer.
+    """An HTTP request to send.
 
-    Before that, wait up to `pool_s` for a free connection of the client.
+    It may wait `pool_s` for an idle connection, `connect_s` to connect, and `read_timeout_s` for
+    each chunk of the response.
     """
 
     endpoint: str
     method: str
     path: str
     connect_s: float
-    silence_s: float
+    read_timeout_s: float
     pool_s: float
     headers: dict[str, str] = {}
     body: bytes = b""
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Do nothing for a while."""
+    """A pause before the next step. Its outcome is None."""
 
     seconds: float
 
 
-class Answered(msgspec.Struct, frozen=True):
-    """A whole answer came."""
+class Responded(msgspec.Struct, frozen=True):
+    """A complete response was received."""
 
     status: int
     body: bytes
@@ -38,17 +39,17 @@ class Answered(msgspec.Struct, frozen=True):
 
 
 class NotSent(msgspec.Struct, frozen=True):
-    """Nobody heard the request; `ours` when the client had no free connection for it."""
+    """The request never left the client. If `pool_exhausted`, the endpoint is not at fault."""
 
     reason: str
-    ours: bool = False
+    pool_exhausted: bool = False
 
 
-class Lost(msgspec.Struct, frozen=True):
-    """It may have been heard; no answer came."""
+class NoResponse(msgspec.Struct, frozen=True):
+    """The request may have reached the server, but no complete response was received."""
 
     reason: str
 
 
 Step = Send | Wait
-Happened = Answered | NotSent | Lost | None
+Outcome = Responded | NotSent | NoResponse | None

@@ -1,7 +1,7 @@
-"""Values as the wire has them, and back: the tagged format of Fauna v10.
+"""Conversion between Python values and the tagged JSON format of Fauna v10.
 
-Trap: whole numbers and doubles are different types in the language, so 1 and 1.0 are sent
-differently; a whole number beyond 64 bits is refused rather than rounded.
+Note: integers and doubles are distinct FQL types, so 1 and 1.0 are encoded differently. An integer
+that needs more than 64 bits is rejected, not rounded.
 """
 
 import base64
@@ -18,26 +18,26 @@ _INT_BITS, _LONG_BITS = 31, 63
 
 
 def encode_query(query: str | Template) -> Any:
-    """Return what stands under "query" in the body."""
+    """Return the "query" field of a request body."""
     if isinstance(query, str):
         return query
     if isinstance(query, Template):
-        return {"fql": [_piece(piece) for piece in query.pieces]}
-    raise TypeError(f"a query is text or made by fql(), not {type(query).__name__}")
+        return {"fql": [_encode_piece(piece) for piece in query.pieces]}
+    raise TypeError(f"a query must be a string or the result of fql(), not {type(query).__name__}")
 
 
 def encode_arguments(arguments: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what stands under "arguments" in the body."""
+    """Return the "arguments" field of a request body."""
     return {name: encode(value) for name, value in arguments.items()}
 
 
 def encode(value: Any) -> Any:  # noqa: C901, PLR0911 - one case for each type
-    """Return the tagged form of a value. Raises `ValueError` for what cannot be sent."""
+    """Return the tagged form of a value. Raises `ValueError` if it has no FQL equivalent."""
     match value:
         case None | bool() | str():
             return value
         case int():
-            return _encode_whole(value)
+            return _encode_integer(value)
         case float():
             return {"@double": _encode_double(value)}
         case datetime():
@@ -62,7 +62,7 @@ def encode(value: Any) -> Any:  # noqa: C901, PLR0911 - one case for each type
 
 
 def decode(value: Any) -> Any:
-    """Return the value that a tagged form stands for. Raises `ValueError` for an unknown tag."""
+    """Return the Python value of a tagged form. Raises `ValueError` for an unknown tag."""
     if isinstance(value, list):
         return [decode(element) for element in value]
     if not isinstance(value, dict):
@@ -72,26 +72,26 @@ def decode(value: Any) -> Any:
         if tag.startswith("@"):
             decoder = _DECODERS.get(tag)
             if decoder is None:
-                raise ValueError(f"the answer has a tag that this client does not know: {tag}")
+                raise ValueError(f"the response contains the unknown type tag {tag}")
             return decoder(content)
     return _decode_fields(value)
 
 
-def _piece(piece: Any) -> Any:
+def _encode_piece(piece: Any) -> Any:
     if isinstance(piece, str):
         return piece
-    return _hole(piece[0]) if isinstance(piece, tuple) else encode_query(piece)
+    return _encode_interpolation(piece[0]) if isinstance(piece, tuple) else encode_query(piece)
 
 
-def _hole(value: Any) -> Any:
-    """Values in which a template hides are built by the query; all others are one value."""
+def _encode_interpolation(value: Any) -> Any:
+    """Encode a placeholder's value. A container that holds a template is encoded per element."""
     if isinstance(value, Template):
         return encode_query(value)
     if not _has_template(value):
         return {"value": encode(value)}
     if isinstance(value, Mapping):
-        return {"object": {key: _hole(element) for key, element in value.items()}}
-    return {"array": [_hole(element) for element in value]}
+        return {"object": {key: _encode_interpolation(element) for key, element in value.items()}}
+    return {"array": [_encode_interpolation(element) for element in value]}
 
 
 def _has_template(value: Any) -> bool:
@@ -105,10 +105,10 @@ def _has_template(value: Any) -> bool:
     return False
 
 
-def _encode_whole(value: int) -> dict[str, str]:
+def _encode_integer(value: int) -> dict[str, str]:
     bits = (value if value >= 0 else ~value).bit_length()
     if bits > _LONG_BITS:
-        raise ValueError(f"{value} has more than 64 bits")
+        raise ValueError(f"{value} does not fit in 64 bits")
     return {"@int" if bits <= _INT_BITS else "@long": str(int(value))}
 
 
@@ -120,13 +120,13 @@ def _encode_double(value: float) -> str:
 
 def _encode_time(value: datetime) -> str:
     if value.tzinfo is None:
-        raise ValueError("a datetime needs a time zone to be sent")
+        raise ValueError("a naive datetime cannot be sent; give it a time zone")
     return value.astimezone(UTC).replace(tzinfo=None).isoformat() + "Z"
 
 
 def _encode_fields(value: Mapping[str, Any]) -> dict[str, Any]:
     if not all(isinstance(key, str) for key in value):
-        raise ValueError("the keys of an object are strings")
+        raise ValueError("the keys of an object must be strings")
     encoded = {key: encode(element) for key, element in value.items()}
     return {"@object": encoded} if any(key.startswith("@") for key in encoded) else encoded
 
@@ -166,8 +166,8 @@ def _decode_document(content: dict[str, Any]) -> Document:
     else:
         ttl = None
     key = "id" if "id" in fields else "name"
-    named = {key: fields.pop(key)}
-    return Document(coll=coll.name, ts=fields.pop("ts"), ttl=ttl, fields=fields, **named)
+    identifier = {key: fields.pop(key)}
+    return Document(coll=coll.name, ts=fields.pop("ts"), ttl=ttl, fields=fields, **identifier)
 
 
 def _decode_reference(content: dict[str, Any]) -> Reference:

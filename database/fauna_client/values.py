@@ -1,7 +1,7 @@
-"""What a query returns that Python has no type for.
+"""Types for the FQL values that have no Python equivalent, and for query results.
 
-Numbers, strings, booleans, None, lists, dictionaries, aware datetimes, dates, bytes and UUIDs are
-themselves. All types here are frozen and compare by value.
+Numbers, strings, booleans, null, arrays, objects, times, dates, bytes and UUIDs map to standard
+Python types. The types in this module are frozen and compare by value.
 """
 
 from collections.abc import Iterator
@@ -12,15 +12,15 @@ import msgspec
 
 
 class Module(msgspec.Struct, frozen=True):
-    """A name of the language, for instance a collection: pass it to use it in a query."""
+    """An FQL module, such as a collection. It can be passed as a query argument."""
 
     name: str
 
 
 class Reference(msgspec.Struct, frozen=True, kw_only=True):
-    """Points at a document by `id`, or by `name` in collections of definitions.
+    """A reference to a document by `id`, or by `name` in a system collection such as `Role`.
 
-    `exists` is False when the query found that there is none, for the reason `cause`.
+    If the query found that the document is missing, `exists` is false and `cause` gives the reason.
     """
 
     coll: str
@@ -31,14 +31,14 @@ class Reference(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Moment(msgspec.Struct, frozen=True):
-    """A time or date that `datetime` cannot hold (years beyond 9999, nanoseconds), as text."""
+    """A time or date that `datetime` cannot represent (nanoseconds, a year after 9999), as text."""
 
     tag: str  # "@time" or "@date"
     text: str
 
 
 class Document(msgspec.Struct, frozen=True, kw_only=True):
-    """A document; `document["field"]` reads one of its own fields."""
+    """A document. `document["name"]` reads a user-defined field."""
 
     coll: str
     ts: datetime | Moment
@@ -62,7 +62,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Page(msgspec.Struct, frozen=True):
-    """One page of a set; `after` is where the next one begins, None on the last."""
+    """One page of a set. `after` is the cursor of the next page, or None on the last page."""
 
     data: list[Any]
     after: str | None = None
@@ -75,26 +75,28 @@ class Page(msgspec.Struct, frozen=True):
 
 
 class SetCursor(msgspec.Struct, frozen=True):
-    """A set that was not read, because it stands inside a document or too deep."""
+    """A set returned as a cursor, without elements, because it is in a document or deeply
+    nested.
+    """
 
     cursor: str
 
 
 class EventSource(msgspec.Struct, frozen=True):
-    """Where a stream or feed begins."""
+    """A token from which an event feed or stream starts."""
 
     token: str
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):
-    """A value with what the cluster says about how it came.
+    """The value of a query together with the response metadata.
 
-    `certain` is False in one case only: an earlier attempt of the query got no answer, this one
-    wrote nothing, and the earlier one may still write.
+    `certain` is false only if this attempt wrote nothing and an earlier attempt, which received no
+    response, may still write.
     """
 
     value: Any
-    txn_ts: int  # microseconds since 1970
+    txn_ts: int  # microseconds since the Unix epoch
     summary: str = ""
     schema_version: int = 0
     stats: dict[str, Any] = {}

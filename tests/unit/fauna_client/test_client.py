@@ -24,11 +24,11 @@ from fauna_client import (
     Unavailable,
     fql,
 )
-from fauna_client.discovery import survey
-from fauna_client.endpoints import Cluster, Directory, Member
-from fauna_client.retry import SILENCE_S, course
-from fauna_client.steps import Happened, Lost, NotSent, Send
-from fauna_client.transport import new_call, request_of
+from fauna_client.discovery import discover
+from fauna_client.endpoints import Cluster, EndpointDirectory, Member
+from fauna_client.retry import READ_TIMEOUT_S, execute_query
+from fauna_client.steps import NoResponse, NotSent, Outcome, Send
+from fauna_client.transport import new_call, request_arguments
 from support.fake_member import FakeMember, error, members, ok
 
 HANG_S = 20.0
@@ -234,7 +234,7 @@ def test_a_lone_member_with_two_names_is_asked_once(one: FakeMember) -> None:
     """Given as `localhost` and named as 127.0.0.1, it has no other one to leave a long query to."""
 
     def slowly() -> tuple[int, dict[str, Any]]:
-        time.sleep(SILENCE_S * 1.5)
+        time.sleep(READ_TIMEOUT_S * 1.5)
         return ok(3)
 
     with Client(one.url.replace("127.0.0.1", "localhost"), query_timeout=HANG_S) as client:
@@ -504,10 +504,10 @@ def test_a_forked_process_has_connections_of_its_own(one: FakeMember) -> None:
 def test_the_secret_does_not_leave_tls() -> None:
     """Members behind something that ends TLS call themselves http."""
     members = tuple(Member(n, f"m{n}", f"http://m{n}:8443", "voter", n == 1) for n in (1, 2))
-    directory = Directory(["https://db.example:443"])
-    directory.adopt(Cluster("c", 2, 0, members))
+    directory = EndpointDirectory(["https://db.example:443"])
+    directory.update_members(Cluster("c", 2, 0, members))
 
-    assert ["https://db.example:443"] == directory.to_ask()
+    assert ["https://db.example:443"] == directory.discovery_order()
 
 
 @pytest.mark.parametrize("secret", ["geheimß", "two\nlines", " "])
@@ -533,12 +533,12 @@ def test_an_endpoint_that_no_host_has_is_passed_over(one: FakeMember) -> None:
 def test_silent_endpoints_leave_time_for_the_one_that_answers() -> None:
     """Whichever is asked last: all together take no longer than it may take to connect."""
     now_s, asked = 0.0, 0
-    steps = survey(Directory([f"http://{name}" for name in "abcde"]), lambda: now_s, 5.0)
-    happened: Happened = None
+    steps = discover(EndpointDirectory([f"http://{name}" for name in "abcde"]), lambda: now_s, 5.0)
+    happened: Outcome = None
     with contextlib.suppress(StopIteration):
         while True:
             step = steps.send(happened)
-            now_s, asked, happened = now_s + step.silence_s, asked + 1, Lost("silence")
+            now_s, asked, happened = now_s + step.read_timeout_s, asked + 1, NoResponse("silence")
     assert 5 == asked
     assert now_s <= 5.0
 
@@ -547,9 +547,16 @@ def test_a_query_that_nobody_heard_for_long_gets_a_young_id() -> None:
     """The cluster refuses an id that is older than what it remembers."""
     seconds = iter(range(0, 10_000, 60))
     call = new_call(
-        "1", {}, nonce=b"n" * 16, ahead_us=0, secret="s", last_txn_ts=0, timeout_s=5e3, connect_s=1
+        "1",
+        {},
+        nonce=b"n" * 16,
+        clock_offset_us=0,
+        secret="s",
+        last_txn_ts=0,
+        timeout_s=5e3,
+        connect_s=1,
     )
-    steps = course(call, Directory(["http://a"]), lambda: next(seconds), lambda: 0.0)
+    steps = execute_query(call, EndpointDirectory(["http://a"]), lambda: next(seconds), lambda: 0.0)
     ids: list[str] = []
     step: object = next(steps)
     while len(ids) < 20:
@@ -565,7 +572,7 @@ def test_waiting_for_a_connection_counts() -> None:
     """What the query has left is less by then, here and at the member."""
     headers = {"x-query-timeout-ms": "4500"}
     send = Send("http://a", "POST", "/query/1", 1.0, 5.0, 4.5, headers)
-    arguments = request_of(send, "secret", 2.0)
+    arguments = request_arguments(send, "secret", 2.0)
 
     assert (3.0, "2500") == (
         arguments["timeout"].read,
@@ -598,5 +605,5 @@ def test_pages_are_read_to_the_end(one: FakeMember) -> None:
 
 def test_only_sets_have_pages(one: FakeMember) -> None:
     """Anything else is a TypeError."""
-    with Client(one.url) as client, pytest.raises(TypeError, match="no set"):
+    with Client(one.url) as client, pytest.raises(TypeError, match="must return a set"):
         list(client.pages("1"))

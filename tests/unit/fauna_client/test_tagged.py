@@ -175,11 +175,11 @@ def test_a_hole_can_be_meant_as_text() -> None:
 @pytest.mark.parametrize(("text", "values"), [("${a}", {}), ("1", {"a": 1}), ("${a}", {"b": 1})])
 def test_holes_and_values_belong_together(text: str, values: dict[str, Any]) -> None:
     """A value without its hole is as wrong as a hole without its value."""
-    with pytest.raises(ValueError, match="hole"):
+    with pytest.raises(ValueError, match="placeholder"):
         fql(text, **values)
 
 
 def test_only_text_and_templates_are_queries() -> None:
     """A TypeError for anything else."""
-    with pytest.raises(TypeError, match="a query is text"):
+    with pytest.raises(TypeError, match="a query must be a string"):
         encode_query(7)  # type: ignore[arg-type]
