@@ -32,6 +32,7 @@ validation:
 
 markdown_extensions:
   - admonition
+  - def_list
   - tables
   - toc: {permalink: true, toc_depth: 3}
   - pymdownx.highlight
@@ -72,7 +73,7 @@ nav:
           - how-to/quorum-loss-without-kubernetes.md
   - Runbooks:
       - runbooks/FaunaBackupNotVerified.md
-      - runbooks/FaunaCertificateTrouble.md
+      - runbooks/FaunaTLSNotReady.md
       - runbooks/FaunaClusterAtRisk.md
       - runbooks/FaunaClusterBlocked.md
       - runbooks/FaunaClusterDegraded.md
@@ -83,7 +84,7 @@ nav:
       - runbooks/FaunaMemberDiverged.md
       - runbooks/FaunaMemberInternalErrors.md
       - runbooks/FaunaMemberNoLeader.md
-      - runbooks/FaunaOperatorBlind.md
+      - runbooks/FaunaOperatorWatchStalled.md
       - runbooks/FaunaOperatorFailing.md
       - runbooks/FaunaOperatorNoLeader.md
       - runbooks/FaunaScheduleBlocked.md

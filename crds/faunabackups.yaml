@@ -1,5 +1,5 @@
-# The API of a FaunaBackup. A field is here only if the operator honours it.
-# Defaults are repeated in operator/fauna_operator/controllers/backup/model.py; a test compares them.
+# The FaunaBackup custom resource. Run `make references` after changing it.
+# A test checks that the defaults match operator/fauna_operator/controllers/backup/model.py.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -21,168 +21,333 @@ spec:
       subresources:
         status: {}
       additionalPrinterColumns:
-        - {name: Cluster, type: string, jsonPath: .spec.clusterRef.name}
-        - {name: Phase, type: string, jsonPath: .status.phase}
-        - {name: Why, type: string, jsonPath: '.status.conditions[?(@.type=="Succeeded")].reason'}
-        - {name: Size, type: string, jsonPath: .status.size}
-        - {name: Index, type: integer, jsonPath: .status.snapshotIndex}
-        - {name: Snapshot, type: date, jsonPath: .status.snapshotTime}
-        - {name: Verified, type: string, jsonPath: '.status.conditions[?(@.type=="Verified")].reason'}
-        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
-        - {name: Member, type: string, priority: 1, jsonPath: .status.member}
-        - {name: Message, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Succeeded")].message'}
-        - {name: URI, type: string, priority: 1, jsonPath: .status.uri}
+        - name: Cluster
+          type: string
+          jsonPath: .spec.clusterRef.name
+        - name: Phase
+          type: string
+          jsonPath: .status.phase
+        - name: Why
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Succeeded")].reason
+        - name: Size
+          type: string
+          jsonPath: .status.size
+        - name: Index
+          type: integer
+          jsonPath: .status.snapshotIndex
+        - name: Snapshot
+          type: date
+          jsonPath: .status.snapshotTime
+        - name: Verified
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Verified")].reason
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Member
+          type: string
+          priority: 1
+          jsonPath: .status.member
+        - name: Message
+          type: string
+          priority: 1
+          jsonPath: .status.conditions[?(@.type=="Succeeded")].message
+        - name: URI
+          type: string
+          priority: 1
+          jsonPath: .status.uri
       schema:
         openAPIV3Schema:
-          description: One backup of a FaunaCluster, and its data in an object store or on a volume.
+          description: >-
+            A FaunaBackup is one backup of a FaunaCluster, stored in an object store or on a volume.
           type: object
           required: [spec]
           x-kubernetes-validations:
             - rule: self.metadata.name.size() <= 52
-              message: a name has at most 52 characters, because its Jobs are named after it
+              message: the name must be at most 52 characters long, because Job names are derived
+                from it
             - rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-              message: a name has no dots, because its Jobs are named after it
+              message: the name must not contain dots, because Job names are derived from it
           properties:
-            apiVersion: {type: string}
-            kind: {type: string}
-            metadata: {type: object}
+            apiVersion:
+              description: The API group and version of this resource.
+              type: string
+            kind:
+              description: The kind of this resource.
+              type: string
+            metadata:
+              type: object
             spec:
+              description: The backup to take. The spec is immutable.
               type: object
               required: [clusterRef]
               x-kubernetes-validations:
                 - rule: self == oldSelf
-                  message: a backup cannot be changed; make another one
+                  message: spec is immutable; create another FaunaBackup
               properties:
                 clusterRef:
+                  description: The FaunaCluster to back up.
                   type: object
                   required: [name]
                   properties:
-                    name: {type: string, minLength: 1, maxLength: 40}
+                    name:
+                      description: The name of a FaunaCluster in the same namespace.
+                      type: string
+                      minLength: 1
+                      maxLength: 40
                 storage:
-                  description: Where the data go; absent means where the cluster's spec.backup.storage says. Exactly one of s3 and pvc.
+                  description: >-
+                    Where to store the backup. Set exactly one of `s3` and `pvc`. If omitted,
+                    the cluster's `spec.backup.storage` is used.
                   type: object
                   x-kubernetes-validations:
                     - rule: has(self.s3) != has(self.pvc)
-                      message: storage names exactly one of s3 and pvc
+                      message: storage must set exactly one of s3 and pvc
                   properties:
                     s3:
+                      description: A bucket in Amazon S3 or in an S3-compatible object store.
                       type: object
                       required: [bucket]
                       properties:
-                        bucket: {type: string, minLength: 3, maxLength: 63}
-                        prefix: {type: string, default: "", maxLength: 256}
-                        region: {type: string, default: us-east-1, minLength: 1, maxLength: 64}
-                        endpoint:
-                          description: Another server than Amazon's, such as http://minio.storage.svc:9000.
+                        bucket:
+                          description: The name of the bucket, which must already exist.
                           type: string
-                          default: ""
+                          minLength: 3
+                          maxLength: 63
+                        prefix:
+                          description: >-
+                            The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
+                            ID>/`.
+                          type: string
+                          default: ''
+                          maxLength: 256
+                        region:
+                          description: The region of the bucket.
+                          type: string
+                          default: us-east-1
+                          minLength: 1
+                          maxLength: 64
+                        endpoint:
+                          description: >-
+                            The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                            Leave it empty for Amazon S3.
+                          type: string
+                          default: ''
                           maxLength: 256
                           x-kubernetes-validations:
-                            - rule: self == '' || (isURL(self) && url(self).getScheme() in ['http', 'https'])
-                              message: endpoint is a URL that begins with http:// or https://
-                        forcePathStyle: {type: boolean, default: false}
+                            - rule: self == '' || (isURL(self) && url(self).getScheme() in ['http',
+                                'https'])
+                              message: endpoint must be a URL that begins with http:// or https://
+                        forcePathStyle:
+                          description: >-
+                            Put the bucket name in the URL path instead of the host name. Most
+                            self-hosted servers require this.
+                          type: boolean
+                          default: false
                         credentials:
+                          description: The credentials for the object store.
                           type: object
                           default: {}
                           properties:
                             secretName:
-                              description: A Secret with access-key-id, secret-access-key, and if need be session-token and ca.crt. Empty means the identity that the pod's surroundings give it.
+                              description: >-
+                                The name of a Secret with the keys `access-key-id` and `secret-access-key`,
+                                and optionally `session-token` and `ca.crt`. If empty, the pod
+                                uses the credentials that its environment provides.
                               type: string
-                              default: ""
+                              default: ''
                               maxLength: 253
                     pvc:
-                      description: A volume claim that exists, mounted by the Jobs.
+                      description: >-
+                        An existing PersistentVolumeClaim (PVC) that the backup and restore Jobs
+                        mount. Log archiving requires the access mode ReadWriteMany.
                       type: object
                       required: [claimName]
                       properties:
-                        claimName: {type: string, minLength: 1, maxLength: 253}
-                        subPath:
+                        claimName:
+                          description: The name of the PVC, in the same namespace.
                           type: string
-                          default: ""
+                          minLength: 1
+                          maxLength: 253
+                        subPath:
+                          description: >-
+                            A relative directory within the volume. If empty, the root of the
+                            volume is used.
+                          type: string
+                          default: ''
                           maxLength: 256
                           x-kubernetes-validations:
-                            - rule: "!self.matches('(^|/)[.][.]?(/|$)') && !self.startsWith('/')"
-                              message: subPath is a path below the volume, without . and ..
+                            - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                              message: subPath must be a relative path without . or .. components
                 target:
-                  description: Which member is read. PreferReplica takes the leader only when nobody else can.
+                  description: >-
+                    The member to read from. `PreferReplica` uses the leader only when no other
+                    member is available.
                   type: string
                   default: PreferReplica
                   enum: [PreferReplica, Leader]
                 verify:
-                  description: What is done before the backup counts. Checksum reads every part back; Restore also restores it into a scratch directory and compares state hashes.
+                  description: >-
+                    How the backup is verified before it is marked Completed. `Checksum` reads
+                    every part back. `Restore` also restores the backup into a scratch directory
+                    and compares state hashes.
                   type: string
                   default: Checksum
                   enum: [None, Checksum, Restore]
                 timeout:
-                  description: How long it may wait to begin, and how long it may then take with all its tries.
+                  description: >-
+                    How long the backup may wait to start, and then how long it may run, including
+                    retries. It must be between 1m and 168h.
                   type: string
                   default: 6h
                   maxLength: 16
-                  pattern: '^([0-9]+[hms])+$'
+                  pattern: ^([0-9]+[hms])+$
                   x-kubernetes-validations:
                     - rule: duration(self) >= duration('1m') && duration(self) <= duration('168h')
-                      message: timeout is from 1m to 168h
+                      message: timeout must be between 1m and 168h
                 backoffLimit:
-                  description: How often a failed try is made again.
+                  description: The number of retries after a failed attempt.
                   type: integer
                   format: int32
                   default: 3
                   minimum: 0
                   maximum: 10
                 bandwidthMiBPerSecond:
-                  description: The most that any step reads or writes; 0 means no limit.
+                  description: >-
+                    The maximum read or write rate of each step, in MiB per second. 0 means no
+                    limit.
                   type: integer
                   format: int32
                   default: 0
                   minimum: 0
                   maximum: 100000
                 deletionPolicy:
-                  description: Whether the data go with this resource.
+                  description: >-
+                    What happens to the stored data when the FaunaBackup is deleted. `Delete`
+                    removes it and `Retain` keeps it.
                   type: string
                   default: Delete
                   enum: [Delete, Retain]
                 allowUnhealthyCluster:
-                  description: Try also while the cluster is not Available.
+                  description: >-
+                    Attempt the backup even if the cluster's Available condition is not True.
                   type: boolean
                   default: false
             status:
+              description: The progress and result of the backup.
               type: object
               x-kubernetes-validations:
-                - rule: "!has(oldSelf.phase) || oldSelf.phase != 'Completed' || !has(self.phase) || self.phase in ['Completed', 'Deleting']"
-                  message: a completed backup stays completed
-                - rule: "!has(oldSelf.backupID) || !has(self.backupID) || self.backupID == oldSelf.backupID"
-                  message: a backup has one id for ever
+                - rule: '!has(oldSelf.phase) || oldSelf.phase != ''Completed'' || !has(self.phase)
+                    || self.phase in [''Completed'', ''Deleting'']'
+                  message: a completed backup cannot return to an earlier phase
+                - rule: '!has(oldSelf.backupID) || !has(self.backupID) || self.backupID == oldSelf.backupID'
+                  message: status.backupID is immutable once set
               properties:
-                observedGeneration: {type: integer, format: int64}
-                phase: {type: string, enum: [Pending, Running, Completed, Failed, Deleting]}
-                backupID: {type: string}
-                clusterID: {type: string}
-                incarnation: {type: integer}
-                image: {type: string}
-                imagePullPolicy: {type: string}
+                observedGeneration:
+                  description: The `metadata.generation` that this status describes.
+                  type: integer
+                  format: int64
+                phase:
+                  description: The phase of the backup.
+                  type: string
+                  enum: [Pending, Running, Completed, Failed, Deleting]
+                backupID:
+                  description: >-
+                    The ID of the backup in the storage location. It never changes.
+                  type: string
+                clusterID:
+                  description: The ID of the cluster that was backed up.
+                  type: string
+                incarnation:
+                  description: The cluster's incarnation at the time of the backup.
+                  type: integer
+                image:
+                  description: >-
+                    The container image of the backup's Jobs. It is recorded so that the data
+                    can be deleted after the cluster is gone.
+                  type: string
+                imagePullPolicy:
+                  description: The image pull policy of the backup's Jobs.
+                  type: string
                 imagePullSecrets:
+                  description: The image pull Secrets of the backup's Jobs.
                   type: array
-                  items: {type: string}
-                storage: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                uri: {type: string}
-                startedAt: {type: string, format: date-time}
-                completedAt: {type: string, format: date-time}
-                attempts: {type: integer}
-                member: {type: string}
-                snapshotIndex: {type: integer, format: int64}
-                snapshotTerm: {type: integer, format: int64}
-                snapshotTime: {type: string, format: date-time}
-                sizeBytes: {type: integer, format: int64}
-                storedBytes: {type: integer, format: int64}
-                size: {type: string}
-                parts: {type: integer}
-                documentCount: {type: integer, format: int64}
-                stateHash: {type: string}
-                manifestSHA256: {type: string}
-                verified: {type: string, enum: [None, Checksum, Restore]}
-                verifiedAt: {type: string, format: date-time}
-                error: {type: string}
+                  items:
+                    type: string
+                storage:
+                  description: >-
+                    The storage location that the backup uses, in the same form as `spec.storage`.
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                uri:
+                  description: The URI of the backup's data.
+                  type: string
+                startedAt:
+                  description: The time when the backup started.
+                  type: string
+                  format: date-time
+                completedAt:
+                  description: The time when the backup completed or failed.
+                  type: string
+                  format: date-time
+                attempts:
+                  description: The number of attempts made.
+                  type: integer
+                member:
+                  description: The member that the snapshot was read from.
+                  type: string
+                snapshotIndex:
+                  description: The Raft index of the last entry in the backup.
+                  type: integer
+                  format: int64
+                snapshotTerm:
+                  description: The Raft term of the last entry in the backup.
+                  type: integer
+                  format: int64
+                snapshotTime:
+                  description: >-
+                    The time of the last write in the backup. For an idle cluster, it is earlier
+                    than `startedAt`.
+                  type: string
+                  format: date-time
+                sizeBytes:
+                  description: The uncompressed size of the data, in bytes.
+                  type: integer
+                  format: int64
+                storedBytes:
+                  description: The compressed size in the storage location, in bytes.
+                  type: integer
+                  format: int64
+                size:
+                  description: The size in human-readable form.
+                  type: string
+                parts:
+                  description: The number of data files in the backup.
+                  type: integer
+                documentCount:
+                  description: The number of documents in the backup.
+                  type: integer
+                  format: int64
+                stateHash:
+                  description: The hash of the database state in the backup.
+                  type: string
+                manifestSHA256:
+                  description: The SHA-256 digest of the backup's manifest.
+                  type: string
+                verified:
+                  description: The verification that the backup has passed.
+                  type: string
+                  enum: [None, Checksum, Restore]
+                verifiedAt:
+                  description: The time when the backup was verified.
+                  type: string
+                  format: date-time
+                error:
+                  description: The reason why the backup failed.
+                  type: string
                 conditions:
+                  description: The backup's conditions, Succeeded and Verified.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
@@ -190,9 +355,24 @@ spec:
                     type: object
                     required: [type, status]
                     properties:
-                      type: {type: string}
-                      status: {type: string, enum: ["True", "False", Unknown]}
-                      reason: {type: string}
-                      message: {type: string}
-                      observedGeneration: {type: integer, format: int64}
-                      lastTransitionTime: {type: string, format: date-time}
+                      type:
+                        description: The type of the condition.
+                        type: string
+                      status:
+                        description: Whether the condition holds.
+                        type: string
+                        enum: ['True', 'False', Unknown]
+                      reason:
+                        description: A machine-readable reason for the condition's status.
+                        type: string
+                      message:
+                        description: A human-readable explanation of the condition's status.
+                        type: string
+                      observedGeneration:
+                        description: The `metadata.generation` for which the condition was set.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: The time when the condition's status last changed.
+                        type: string
+                        format: date-time

@@ -1,5 +1,5 @@
-# The API of a FaunaCluster. A field is here only if the operator honours it.
-# Defaults are repeated in operator/fauna_operator/model/desired.py; a test compares them.
+# The FaunaCluster custom resource. Run `make references` after changing it.
+# A test checks that the defaults match operator/fauna_operator/model/desired.py.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -25,46 +25,96 @@ spec:
           statusReplicasPath: .status.replicas
           labelSelectorPath: .status.selector
       additionalPrinterColumns:
-        - {name: Phase, type: string, jsonPath: .status.phase}
-        - {name: Desired, type: integer, jsonPath: .spec.replicas}
-        - {name: Ready, type: integer, jsonPath: .status.readyReplicas}
-        - {name: Voters, type: integer, jsonPath: .status.voters}
-        - {name: Leader, type: string, jsonPath: .status.leader}
-        - {name: Available, type: string, jsonPath: '.status.conditions[?(@.type=="Available")].status'}
-        - {name: Why, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].reason'}
-        - {name: Last Backup, type: date, jsonPath: .status.backup.lastSuccessfulTime}
-        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
-        - {name: Message, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].message'}
-        - {name: Progressing, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Progressing")].reason'}
-        - {name: Degraded, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Degraded")].reason'}
-        - {name: Operation, type: string, priority: 1, jsonPath: .status.operation.type}
-        - {name: Step, type: string, priority: 1, jsonPath: .status.operation.step}
-        - {name: Cluster ID, type: string, priority: 1, jsonPath: .status.clusterID}
+        - name: Phase
+          type: string
+          jsonPath: .status.phase
+        - name: Desired
+          type: integer
+          jsonPath: .spec.replicas
+        - name: Ready
+          type: integer
+          jsonPath: .status.readyReplicas
+        - name: Voters
+          type: integer
+          jsonPath: .status.voters
+        - name: Leader
+          type: string
+          jsonPath: .status.leader
+        - name: Available
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Available")].status
+        - name: Reason
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Ready")].reason
+        - name: Last Backup
+          type: date
+          jsonPath: .status.backup.lastSuccessfulTime
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Message
+          type: string
+          priority: 1
+          jsonPath: .status.conditions[?(@.type=="Ready")].message
+        - name: Progressing
+          type: string
+          priority: 1
+          jsonPath: .status.conditions[?(@.type=="Progressing")].reason
+        - name: Degraded
+          type: string
+          priority: 1
+          jsonPath: .status.conditions[?(@.type=="Degraded")].reason
+        - name: Operation
+          type: string
+          priority: 1
+          jsonPath: .status.operation.type
+        - name: Step
+          type: string
+          priority: 1
+          jsonPath: .status.operation.step
+        - name: Cluster ID
+          type: string
+          priority: 1
+          jsonPath: .status.clusterID
       schema:
         openAPIV3Schema:
-          description: A strictly serializable document database of one or several members.
+          description: >-
+            A FaunaCluster is a replicated, strictly serializable document database. The operator
+            runs each member in its own pod with its own PersistentVolumeClaim (PVC).
           type: object
           required: [spec]
           x-kubernetes-validations:
             - rule: self.metadata.name.size() <= 40
-              message: a name has at most 40 characters, because members and Services are named after it
+              message: the name must be at most 40 characters long, because pod and Service names
+                are derived from it
             - rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-              message: a name begins with a letter and has no dots, because Services are named after it
-            - rule: "!self.metadata.name.matches('-(read|leader|members)$')"
-              message: a name does not end in -read, -leader or -members, which are the Services of another cluster
+              message: the name must begin with a letter and contain no dots, because Service
+                names are derived from it
+            - rule: '!self.metadata.name.matches(''-(read|leader|members)$'')'
+              message: the name must not end in -read, -leader or -members, because it could conflict
+                with the Services of another cluster
           properties:
-            apiVersion: {type: string}
-            kind: {type: string}
-            metadata: {type: object}
+            apiVersion:
+              description: The API group and version of this resource.
+              type: string
+            kind:
+              description: The kind of this resource.
+              type: string
+            metadata:
+              type: object
             spec:
+              description: The desired state of the cluster.
               type: object
               required: [storage]
               x-kubernetes-validations:
-                - rule: "has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)"
-                  message: bootstrap is read once, when the cluster begins; make a new cluster
+                - rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap)
+                    || self.bootstrap == oldSelf.bootstrap)
+                  message: bootstrap is immutable; create a new cluster to use another source
               properties:
                 replicas:
-                  description: How many members there are. An odd number of them votes, up to maxVoters; the others are read replicas.
+                  description: >-
+                    The number of members: 1, or 3 to 31. The largest odd number of members up
+                    to `maxVoters` are voters. The others are read replicas.
                   type: integer
                   format: int32
                   default: 3
@@ -72,364 +122,675 @@ spec:
                   maximum: 31
                   x-kubernetes-validations:
                     - rule: self != 2
-                      message: replicas is 1, or 3 to 31; two members would stop as soon as either of them does
+                      message: replicas must be 1, or 3 to 31; two members cannot tolerate the
+                        failure of either
                 maxVoters:
-                  description: The most members that vote. 1 survives no loss, 3 survive one, 5 survive two.
+                  description: >-
+                    The maximum number of voting members: 1, 3, 5 or 7. Three voters tolerate
+                    one failure, five tolerate two and seven tolerate three.
                   type: integer
                   format: int32
                   default: 5
                   x-kubernetes-validations:
                     - rule: self in [1, 3, 5, 7]
-                      message: maxVoters is 1, 3, 5, or 7; an even number of voters survives no more than one fewer
+                      message: maxVoters must be 1, 3, 5 or 7; an even number of voters adds no
+                        fault tolerance
                 image:
-                  description: What the members run.
+                  description: >-
+                    The container image of the members and of their backup Jobs. Changing it starts
+                    a rolling update.
                   type: object
                   default: {}
                   properties:
-                    repository: {type: string, default: faunadb, minLength: 1}
-                    tag: {type: string, default: latest, pattern: '^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$'}
-                    digest:
-                      description: Wins over the tag.
+                    repository:
+                      description: The image name, without a tag.
                       type: string
-                      default: ""
-                      pattern: '^(sha256:[0-9a-f]{64})?$'
-                    pullPolicy: {type: string, default: IfNotPresent, enum: [Always, IfNotPresent, Never]}
+                      default: faunadb
+                      minLength: 1
+                    tag:
+                      description: The image tag.
+                      type: string
+                      default: latest
+                      pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$
+                    digest:
+                      description: >-
+                        The image digest, as `sha256:<hex>`. It takes precedence over the tag.
+                      type: string
+                      default: ''
+                      pattern: ^(sha256:[0-9a-f]{64})?$
+                    pullPolicy:
+                      description: The image pull policy.
+                      type: string
+                      default: IfNotPresent
+                      enum: [Always, IfNotPresent, Never]
                     pullSecrets:
+                      description: The names of image pull Secrets in the same namespace.
                       type: array
                       default: []
                       maxItems: 8
-                      items: {type: string}
+                      items:
+                        type: string
                 storage:
-                  description: The volume of each member; there is no ephemeral mode.
+                  description: >-
+                    The persistent volume of each member. Ephemeral storage is not supported.
                   type: object
                   required: [size]
                   x-kubernetes-validations:
                     - rule: has(self.storageClassName) == has(oldSelf.storageClassName)
-                      message: storageClassName cannot be added or removed later; make a new cluster
+                      message: storageClassName cannot be added or removed; restore a backup into
+                        a new cluster instead
                   properties:
                     size:
-                      description: Of each volume. Volumes grow with it where their storage class allows that, and never shrink.
+                      description: >-
+                        The size of each volume, such as `20Gi`. Increasing it expands existing
+                        volumes if their StorageClass allows expansion. Volumes never shrink.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
                         - rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
-                          message: size is a positive quantity such as 20Gi
+                          message: size must be a positive quantity, such as 20Gi
                     storageClassName:
-                      description: The storage class; absent means the default class of the Kubernetes cluster.
+                      description: >-
+                        The StorageClass of the volumes. If omitted, the default StorageClass
+                        is used. This field is immutable.
                       type: string
                       minLength: 1
                       x-kubernetes-validations:
                         - rule: self == oldSelf
-                          message: storageClassName cannot be changed; make a new cluster
+                          message: storageClassName cannot be changed; restore a backup into a
+                            new cluster instead
                     volumePolicy:
-                      description: What becomes of volumes that nobody needs any more.
+                      description: How the volumes of removed members are handled.
                       type: object
                       default: {}
                       properties:
                         quarantineFor:
-                          description: How long the volume of a member that left is kept; it holds for volumes that are put aside from then on.
+                          description: >-
+                            How long the PVC of a removed member is kept before the operator deletes
+                            it. A change affects only PVCs that are quarantined afterwards.
                           type: string
                           default: 168h
                           maxLength: 16
-                          pattern: '^([0-9]+[hms])+$'
+                          pattern: ^([0-9]+[hms])+$
                 resources:
-                  description: Of each member.
+                  description: >-
+                    The CPU and memory of each member's container. Changing them starts a rolling
+                    update.
                   type: object
-                  default: {requests: {cpu: 500m, memory: 1Gi}, limits: {memory: 1Gi}}
+                  default:
+                    requests:
+                      cpu: 500m
+                      memory: 1Gi
+                    limits:
+                      memory: 1Gi
                   x-kubernetes-validations:
-                    - rule: "[self.requests, self.limits].all(each, each.all(name, isQuantity(string(each[name]))))"
-                      message: resources are quantities, such as 500m or 2Gi
-                    - rule: "['cpu', 'memory'].all(name, !(name in self.requests && name in self.limits) || !isQuantity(string(self.requests[name])) || !isQuantity(string(self.limits[name])) || quantity(string(self.requests[name])).compareTo(quantity(string(self.limits[name]))) <= 0)"
-                      message: "a request is above its limit; say both: unsaid requests are cpu 500m and memory 1Gi, and unsaid limits memory 1Gi"
+                    - rule: '[self.requests, self.limits].all(each, each.all(name, isQuantity(string(each[name]))))'
+                      message: resources must be quantities, such as 500m or 2Gi
+                    - rule: '[''cpu'', ''memory''].all(name, !(name in self.requests && name in
+                        self.limits) || !isQuantity(string(self.requests[name])) || !isQuantity(string(self.limits[name]))
+                        || quantity(string(self.requests[name])).compareTo(quantity(string(self.limits[name])))
+                        <= 0)'
+                      message: a request exceeds its limit; set both, because requests default
+                        to cpu 500m and memory 1Gi, and limits default to memory 1Gi
                   properties:
                     requests:
+                      description: The resource requests, by resource name.
                       type: object
-                      default: {cpu: 500m, memory: 1Gi}
+                      default:
+                        cpu: 500m
+                        memory: 1Gi
                       maxProperties: 8
-                      additionalProperties: {x-kubernetes-int-or-string: true, maxLength: 32, anyOf: [{type: integer}, {type: string}]}
+                      additionalProperties:
+                        x-kubernetes-int-or-string: true
+                        maxLength: 32
+                        anyOf:
+                          - type: integer
+                          - type: string
                     limits:
+                      description: The resource limits, by resource name.
                       type: object
-                      default: {memory: 1Gi}
+                      default:
+                        memory: 1Gi
                       maxProperties: 8
-                      additionalProperties: {x-kubernetes-int-or-string: true, maxLength: 32, anyOf: [{type: integer}, {type: string}]}
+                      additionalProperties:
+                        x-kubernetes-int-or-string: true
+                        maxLength: 32
+                        anyOf:
+                          - type: integer
+                          - type: string
                 scheduling:
-                  description: Where members may run.
+                  description: Constraints on the nodes that members run on.
                   type: object
                   default: {}
                   properties:
                     nodeAntiAffinity:
-                      description: Required keeps two members off one node; Preferred lets them share when there are too few.
+                      description: >-
+                        `Required` never places two members on one node. `Preferred` allows it
+                        when there are too few nodes. With `Required`, keep one spare node so
+                        that a failed member can be replaced.
                       type: string
                       default: Required
                       enum: [Required, Preferred]
-                    zoneSpread: {type: string, default: Preferred, enum: [Required, Preferred, None]}
-                    zoneKey: {type: string, default: topology.kubernetes.io/zone, minLength: 1}
+                    zoneSpread:
+                      description: >-
+                        Whether members must, should or need not be spread across zones.
+                      type: string
+                      default: Preferred
+                      enum: [Required, Preferred, None]
+                    zoneKey:
+                      description: The node label that identifies a node's zone.
+                      type: string
+                      default: topology.kubernetes.io/zone
+                      minLength: 1
                     nodeSelector:
+                      description: The labels that a node must have to run a member.
                       type: object
                       default: {}
-                      additionalProperties: {type: string}
+                      additionalProperties:
+                        type: string
                     tolerations:
+                      description: The tolerations of the member pods.
                       type: array
                       default: []
                       maxItems: 32
-                      items: {type: object, x-kubernetes-preserve-unknown-fields: true}
-                    priorityClassName: {type: string, default: ""}
+                      items:
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                    priorityClassName:
+                      description: The PriorityClass of the member pods.
+                      type: string
+                      default: ''
                 auth:
+                  description: Authentication settings.
                   type: object
                   default: {}
                   properties:
                     rootSecret:
-                      description: The Secret with the first secret of the database; without a name the operator makes one.
+                      description: >-
+                        The Secret that holds the root secret, which grants admin access to the
+                        database. This field is immutable.
                       type: object
                       default: {}
                       x-kubernetes-validations:
                         - rule: self == oldSelf
-                          message: auth.rootSecret cannot be changed; change the secret inside the database
+                          message: auth.rootSecret cannot be changed; create additional keys in
+                            the database instead
                       properties:
-                        name: {type: string, default: ""}
-                        key: {type: string, default: secret, minLength: 1}
+                        name:
+                          description: >-
+                            The name of an existing Secret. If empty, the operator generates the
+                            Secret `<cluster>-root`.
+                          type: string
+                          default: ''
+                        key:
+                          description: The key within the Secret.
+                          type: string
+                          default: secret
+                          minLength: 1
                 tls:
-                  description: How clients reach the members. Between members it is mutual TLS in any case.
+                  description: >-
+                    TLS for client connections. Traffic between members always uses mutual TLS.
                   type: object
                   default: {}
                   x-kubernetes-validations:
-                    - rule: "(has(self.mode) && self.mode == 'Secret') == (has(self.secret) && has(self.secret.serverSecretName) && self.secret.serverSecretName != '')"
-                      message: tls.secret.serverSecretName goes with mode Secret, and mode Secret with it
+                    - rule: (has(self.mode) && self.mode == 'Secret') == (has(self.secret) &&
+                        has(self.secret.serverSecretName) && self.secret.serverSecretName != '')
+                      message: tls.secret.serverSecretName must be set if and only if tls.mode
+                        is Secret
                   properties:
                     mode:
-                      description: Disabled is plain HTTP. SelfSigned is HTTPS under the cluster's own authority, which the ConfigMap <cluster>-ca holds. Secret is HTTPS with a certificate that you bring.
+                      description: >-
+                        `Disabled` serves plain HTTP. `SelfSigned` serves HTTPS with a certificate
+                        from the cluster's own CA, which is published in the ConfigMap `<cluster>-ca`.
+                        `Secret` serves HTTPS with a certificate that you provide.
                       type: string
                       default: Disabled
                       enum: [Disabled, SelfSigned, Secret]
                     secret:
-                      description: For mode Secret.
+                      description: The certificate to use in mode `Secret`.
                       type: object
                       default: {}
                       properties:
                         serverSecretName:
-                          description: A Secret of type kubernetes.io/tls, as cert-manager writes it. It names all Services and members that clients call.
+                          description: >-
+                            The name of a Secret of type `kubernetes.io/tls`, such as one that
+                            cert-manager writes. The certificate must cover every Service and
+                            member name that clients connect to.
                           type: string
-                          default: ""
+                          default: ''
                           maxLength: 253
-                          pattern: '^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$'
+                          pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$
                     extraDNSNames:
-                      description: For mode SelfSigned, names by which clients from elsewhere reach the members.
+                      description: >-
+                        Additional DNS names for the certificate in mode `SelfSigned`, such as
+                        the name of an external load balancer.
                       type: array
                       default: []
                       maxItems: 32
                       items:
                         type: string
                         maxLength: 253
-                        pattern: '^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'
+                        pattern: ^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         x-kubernetes-validations:
-                          - rule: "!self.matches('^[0-9.]+$')"
-                            message: extraDNSNames are names, not addresses
+                          - rule: '!self.matches(''^[0-9.]+$'')'
+                            message: extraDNSNames must be DNS names, not IP addresses
                 selfHealing:
-                  description: What the operator may do about a lost member without asking.
+                  description: Automatic replacement of members whose data is lost.
                   type: object
                   default: {}
                   properties:
-                    enabled: {type: boolean, default: true}
-                    maxReplacementsPerHour: {type: integer, default: 2, minimum: 0, maximum: 10}
+                    enabled:
+                      description: >-
+                        Replace a member automatically when its volume is deleted, empty or corrupt,
+                        or its node no longer exists.
+                      type: boolean
+                      default: true
+                    maxReplacementsPerHour:
+                      description: The maximum number of automatic replacements in one hour.
+                      type: integer
+                      default: 2
+                      minimum: 0
+                      maximum: 10
                     unreachableAfter:
-                      description: Also replace a member that its leader has not heard for so long, such as 10m, although its volume may be whole. Empty means never.
+                      description: >-
+                        Also replace a member that the leader has been unable to reach for this
+                        long, such as `10m`, even though its volume may be intact. The minimum
+                        is `20s`. If empty, unreachable members are not replaced.
                       type: string
-                      default: ""
+                      default: ''
                       maxLength: 16
-                      pattern: '^([0-9]+[hms])*$'
+                      pattern: ^([0-9]+[hms])*$
                       x-kubernetes-validations:
                         - rule: self == '' || duration(self) >= duration('20s')
-                          message: unreachableAfter is empty, or at least 20s
+                          message: unreachableAfter must be empty or at least 20s
                 updateStrategy:
-                  description: How pods are taken one after the other when what they run changes.
+                  description: >-
+                    Settings for rolling updates, which restart one member at a time and the leader
+                    last.
                   type: object
                   default: {}
                   properties:
                     memberReadyTimeout:
-                      description: A member that is not Ready after so long stops the rollout, and gets the last template with which all were Ready.
+                      description: >-
+                        How long an updated member may take to become Ready. After this time the
+                        rollout stops, and the member is rolled back to the last working pod template.
                       type: string
                       default: 15m
                       maxLength: 16
-                      pattern: '^([0-9]+[hms])+$'
+                      pattern: ^([0-9]+[hms])+$
                     minReadySeconds:
-                      description: How long a member is Ready before the next one is taken.
+                      description: >-
+                        How many seconds an updated member must stay Ready before the next member
+                        is updated.
                       type: integer
                       default: 15
                       minimum: 0
                       maximum: 3600
                 bootstrap:
-                  description: How the cluster begins. Read once.
+                  description: >-
+                    The initial data of the cluster. If omitted, the cluster starts empty. This
+                    field is immutable.
                   type: object
                   properties:
                     restore:
-                      description: Begin with a backup instead of nothing, under a cluster id of its own.
+                      description: >-
+                        Initialize the cluster from a backup. The new cluster gets its own cluster
+                        ID.
                       type: object
                       required: [storage, clusterID, backupID]
                       x-kubernetes-validations:
-                        - rule: "!has(self.targetTime) || !has(self.targetIndex)"
-                          message: targetTime and targetIndex are two ways to say one thing
+                        - rule: '!has(self.targetTime) || !has(self.targetIndex)'
+                          message: set at most one of targetTime and targetIndex
                       properties:
                         storage:
-                          description: Where the backup lies; exactly one of s3 and pvc.
+                          description: >-
+                            The location of the backup. Set exactly one of `s3` and `pvc`.
                           type: object
                           x-kubernetes-validations:
                             - rule: has(self.s3) != has(self.pvc)
-                              message: storage names exactly one of s3 and pvc
+                              message: storage must set exactly one of s3 and pvc
                           properties:
                             s3:
+                              description: A bucket in Amazon S3 or in an S3-compatible object
+                                store.
                               type: object
                               required: [bucket]
                               properties:
-                                bucket: {type: string, minLength: 3, maxLength: 63}
-                                prefix: {type: string, default: "", maxLength: 256}
-                                region: {type: string, default: us-east-1, minLength: 1, maxLength: 64}
-                                endpoint:
-                                  description: Another server than Amazon's, such as http://minio.storage.svc:9000.
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
                                   type: string
-                                  default: ""
+                                  minLength: 3
+                                  maxLength: 63
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                region:
+                                  description: The region of the bucket.
+                                  type: string
+                                  default: us-east-1
+                                  minLength: 1
+                                  maxLength: 64
+                                endpoint:
+                                  description: >-
+                                    The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                                    Leave it empty for Amazon S3.
+                                  type: string
+                                  default: ''
                                   maxLength: 256
                                   x-kubernetes-validations:
-                                    - rule: self == '' || (isURL(self) && url(self).getScheme() in ['http', 'https'])
-                                      message: endpoint is a URL that begins with http:// or https://
-                                forcePathStyle: {type: boolean, default: false}
+                                    - rule: self == '' || (isURL(self) && url(self).getScheme()
+                                        in ['http', 'https'])
+                                      message: endpoint must be a URL that begins with http://
+                                        or https://
+                                forcePathStyle:
+                                  description: >-
+                                    Put the bucket name in the URL path instead of the host name.
+                                    Most self-hosted servers require this.
+                                  type: boolean
+                                  default: false
                                 credentials:
+                                  description: The credentials for the object store.
                                   type: object
                                   default: {}
                                   properties:
                                     secretName:
-                                      description: A Secret with access-key-id, secret-access-key, and if need be session-token and ca.crt. Empty means the identity that the pod's surroundings give it.
+                                      description: >-
+                                        The name of a Secret with the keys `access-key-id` and
+                                        `secret-access-key`, and optionally `session-token` and
+                                        `ca.crt`. If empty, the pod uses the credentials that
+                                        its environment provides.
                                       type: string
-                                      default: ""
+                                      default: ''
                                       maxLength: 253
                             pvc:
-                              description: A volume claim that exists, mounted by the Jobs.
+                              description: >-
+                                An existing PersistentVolumeClaim (PVC) that the backup and restore
+                                Jobs mount. Log archiving requires the access mode ReadWriteMany.
                               type: object
                               required: [claimName]
                               properties:
-                                claimName: {type: string, minLength: 1, maxLength: 253}
-                                subPath:
+                                claimName:
+                                  description: The name of the PVC, in the same namespace.
                                   type: string
-                                  default: ""
+                                  minLength: 1
+                                  maxLength: 253
+                                subPath:
+                                  description: >-
+                                    A relative directory within the volume. If empty, the root
+                                    of the volume is used.
+                                  type: string
+                                  default: ''
                                   maxLength: 256
                                   x-kubernetes-validations:
-                                    - rule: "!self.matches('(^|/)[.][.]?(/|$)') && !self.startsWith('/')"
-                                      message: subPath is a path below the volume, without . and ..
-                        clusterID: {description: Of the cluster that was backed up., type: string, pattern: '^[0-9a-f]{32}$'}
-                        backupID: {type: string, minLength: 1, maxLength: 100}
-                        targetTime: {type: string, format: date-time}
-                        targetIndex: {type: integer, format: int64, minimum: 1}
-                        timeout: {type: string, default: 12h, maxLength: 16, pattern: '^([0-9]+[hms])+$'}
+                                    - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                                      message: subPath must be a relative path without . or ..
+                                        components
+                        clusterID:
+                          description: >-
+                            The ID of the cluster that was backed up. It is the directory below
+                            the storage prefix, and `status.clusterID` of the FaunaBackup.
+                          type: string
+                          pattern: ^[0-9a-f]{32}$
+                        backupID:
+                          description: >-
+                            The ID of the backup. It is the directory below the cluster ID, and
+                            `status.backupID` of the FaunaBackup.
+                          type: string
+                          minLength: 1
+                          maxLength: 100
+                        targetTime:
+                          description: >-
+                            Restore to this point in time (RFC 3339) by replaying the log archive
+                            on top of the backup. Log archiving must have been enabled. Cannot
+                            be combined with `targetIndex`.
+                          type: string
+                          format: date-time
+                        targetIndex:
+                          description: >-
+                            Restore up to and including this Raft log index by replaying the log
+                            archive on top of the backup. Log archiving must have been enabled.
+                            Cannot be combined with `targetTime`.
+                          type: integer
+                          format: int64
+                          minimum: 1
+                        timeout:
+                          description: The time limit of the Job that restores the backup.
+                          type: string
+                          default: 12h
+                          maxLength: 16
+                          pattern: ^([0-9]+[hms])+$
                 backup:
-                  description: What holds for all backups of this cluster.
+                  description: Backup storage and log archiving for this cluster.
                   type: object
                   default: {}
                   x-kubernetes-validations:
-                    - rule: "!has(self.archive) || !self.archive.enabled || has(self.storage)"
-                      message: archive needs storage
+                    - rule: '!has(self.archive) || !self.archive.enabled || has(self.storage)'
+                      message: backup.archive requires backup.storage
                   properties:
                     archive:
-                      description: Committed entries are stored beside the backups as they come, so that a restore may end at any of them.
+                      description: >-
+                        Continuous archiving of the Raft log to `spec.backup.storage`. Point-in-time
+                        recovery requires it.
                       type: object
                       default: {}
                       properties:
-                        enabled: {type: boolean, default: false}
+                        enabled:
+                          description: Run a log archiver for this cluster.
+                          type: boolean
+                          default: false
                     storage:
-                      description: Where the data of a FaunaBackup go that names no storage itself. Exactly one of s3 and pvc.
+                      description: >-
+                        The storage for the log archive, and for FaunaBackups that do not specify
+                        their own. Set exactly one of `s3` and `pvc`.
                       type: object
                       x-kubernetes-validations:
                         - rule: has(self.s3) != has(self.pvc)
-                          message: storage names exactly one of s3 and pvc
+                          message: storage must set exactly one of s3 and pvc
                       properties:
                         s3:
+                          description: A bucket in Amazon S3 or in an S3-compatible object store.
                           type: object
                           required: [bucket]
                           properties:
-                            bucket: {type: string, minLength: 3, maxLength: 63}
-                            prefix: {type: string, default: "", maxLength: 256}
-                            region: {type: string, default: us-east-1, minLength: 1, maxLength: 64}
-                            endpoint:
-                              description: Another server than Amazon's, such as http://minio.storage.svc:9000.
+                            bucket:
+                              description: The name of the bucket, which must already exist.
                               type: string
-                              default: ""
+                              minLength: 3
+                              maxLength: 63
+                            prefix:
+                              description: >-
+                                The key prefix. A backup is stored under `<prefix>/<cluster ID>/<backup
+                                ID>/`.
+                              type: string
+                              default: ''
+                              maxLength: 256
+                            region:
+                              description: The region of the bucket.
+                              type: string
+                              default: us-east-1
+                              minLength: 1
+                              maxLength: 64
+                            endpoint:
+                              description: >-
+                                The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                                Leave it empty for Amazon S3.
+                              type: string
+                              default: ''
                               maxLength: 256
                               x-kubernetes-validations:
-                                - rule: self == '' || (isURL(self) && url(self).getScheme() in ['http', 'https'])
-                                  message: endpoint is a URL that begins with http:// or https://
-                            forcePathStyle: {type: boolean, default: false}
+                                - rule: self == '' || (isURL(self) && url(self).getScheme() in
+                                    ['http', 'https'])
+                                  message: endpoint must be a URL that begins with http:// or
+                                    https://
+                            forcePathStyle:
+                              description: >-
+                                Put the bucket name in the URL path instead of the host name.
+                                Most self-hosted servers require this.
+                              type: boolean
+                              default: false
                             credentials:
+                              description: The credentials for the object store.
                               type: object
                               default: {}
                               properties:
                                 secretName:
-                                  description: A Secret with access-key-id, secret-access-key, and if need be session-token and ca.crt. Empty means the identity that the pod's surroundings give it.
+                                  description: >-
+                                    The name of a Secret with the keys `access-key-id` and `secret-access-key`,
+                                    and optionally `session-token` and `ca.crt`. If empty, the
+                                    pod uses the credentials that its environment provides.
                                   type: string
-                                  default: ""
+                                  default: ''
                                   maxLength: 253
                         pvc:
-                          description: A volume claim that exists, mounted by the Jobs.
+                          description: >-
+                            An existing PersistentVolumeClaim (PVC) that the backup and restore
+                            Jobs mount. Log archiving requires the access mode ReadWriteMany.
                           type: object
                           required: [claimName]
                           properties:
-                            claimName: {type: string, minLength: 1, maxLength: 253}
-                            subPath:
+                            claimName:
+                              description: The name of the PVC, in the same namespace.
                               type: string
-                              default: ""
+                              minLength: 1
+                              maxLength: 253
+                            subPath:
+                              description: >-
+                                A relative directory within the volume. If empty, the root of
+                                the volume is used.
+                              type: string
+                              default: ''
                               maxLength: 256
                               x-kubernetes-validations:
-                                - rule: "!self.matches('(^|/)[.][.]?(/|$)') && !self.startsWith('/')"
-                                  message: subPath is a path below the volume, without . and ..
+                                - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                                  message: subPath must be a relative path without . or .. components
                 paused:
-                  description: Touch nothing while it is true; status is still reported.
+                  description: >-
+                    Pause reconciliation. The operator changes nothing but continues to update
+                    the status.
                   type: boolean
                   default: false
                 deletionProtection:
-                  description: Refuse to delete this resource while it is true, where the API server has ValidatingAdmissionPolicies and the chart brought its own.
+                  description: >-
+                    Reject attempts to delete this resource. This requires Kubernetes 1.30 or
+                    later and the chart's admission policies.
                   type: boolean
                   default: false
             status:
+              description: The most recently observed state of the cluster.
               type: object
               x-kubernetes-validations:
-                - rule: '!has(oldSelf.clusterID) || !has(self.clusterID) || self.clusterID == oldSelf.clusterID'
-                  message: a cluster id is drawn once
-                - rule: '!has(oldSelf.bootstrapped) || !oldSelf.bootstrapped || !has(self.bootstrapped) || self.bootstrapped'
-                  message: bootstrapped never becomes false again
-                - rule: '!has(oldSelf.incarnation) || !has(self.incarnation) || self.incarnation >= oldSelf.incarnation'
-                  message: an incarnation that has ended never comes back
+                - rule: '!has(oldSelf.clusterID) || !has(self.clusterID) || self.clusterID ==
+                    oldSelf.clusterID'
+                  message: status.clusterID is immutable once set
+                - rule: '!has(oldSelf.bootstrapped) || !oldSelf.bootstrapped || !has(self.bootstrapped)
+                    || self.bootstrapped'
+                  message: status.bootstrapped cannot change from true to false
+                - rule: '!has(oldSelf.incarnation) || !has(self.incarnation) || self.incarnation
+                    >= oldSelf.incarnation'
+                  message: status.incarnation cannot decrease
               properties:
-                observedGeneration: {type: integer, format: int64}
-                phase: {type: string}
-                clusterID: {type: string}
-                incarnation: {type: integer}
-                seed: {type: integer}
-                nextMemberSerial: {type: integer}
-                bootstrapped: {type: boolean}
-                initAttempts: {type: integer}
-                origin:
-                  description: How the present incarnation began, if a FaunaRestore raised it.
+                observedGeneration:
+                  description: The `metadata.generation` that this status describes.
+                  type: integer
+                  format: int64
+                phase:
+                  description: >-
+                    A one-word summary of the cluster's state, such as Running, Scaling, Degraded
+                    or QuorumLost. Use the conditions in automation.
+                  type: string
+                clusterID:
+                  description: >-
+                    The random ID that the cluster received when it was created. It never changes.
+                  type: string
+                incarnation:
+                  description: >-
+                    A counter that increases with each in-place restore or quorum recovery. Members
+                    reject peers from another incarnation.
+                  type: integer
+                bootstrapMemberID:
+                  description: >-
+                    The ID of the member that starts the current incarnation. The other members
+                    join it.
+                  type: integer
+                nextMemberID:
+                  description: >-
+                    The ID that the next new member will receive. Member IDs are never reused.
+                  type: integer
+                bootstrapped:
+                  description: >-
+                    Whether the Raft cluster has been initialized. The operator never initializes
+                    a cluster twice.
+                  type: boolean
+                initAttempts:
+                  description: >-
+                    The number of times that the operator has tried to initialize the Raft cluster.
+                  type: integer
+                restoreOrigin:
+                  description: >-
+                    How the current incarnation started, if a FaunaRestore started it.
                   type: object
                   properties:
-                    restore: {type: string}
-                    uid: {type: string}
-                    member: {type: integer}
-                    fromIncarnation: {type: integer}
-                    recovers: {type: boolean}
-                    floorTs: {type: integer, format: int64}
-                    done: {type: boolean}
+                    restore:
+                      description: The name of the FaunaRestore.
+                      type: string
+                    uid:
+                      description: The UID of the FaunaRestore.
+                      type: string
+                    member:
+                      description: The ID of the member that starts the incarnation.
+                      type: integer
+                    fromIncarnation:
+                      description: The incarnation that was replaced.
+                      type: integer
+                    fromSurvivor:
+                      description: >-
+                        True if the data came from a surviving member, and false if it came from
+                        a backup.
+                      type: boolean
+                    minTimestampMicros:
+                      description: >-
+                        The lower bound for transaction timestamps in the new incarnation, in
+                        microseconds since the Unix epoch.
+                      type: integer
+                      format: int64
+                    completed:
+                      description: Whether the restore has finished.
+                      type: boolean
                 recovery:
-                  description: The FaunaRestore that is under way on this cluster.
+                  description: >-
+                    The FaunaRestore that is in progress on this cluster, if any.
                   type: object
                   properties:
-                    restore: {type: string}
-                    phase: {type: string}
+                    restore:
+                      description: The name of the FaunaRestore.
+                      type: string
+                    phase:
+                      description: The phase of the FaunaRestore.
+                      type: string
                 restored:
-                  description: What the last backup that filled a volume of this cluster brought.
+                  description: >-
+                    The position reached by the most recent restore from a backup.
                   type: object
                   properties:
-                    index: {type: integer, format: int64}
-                    term: {type: integer, format: int64}
-                    stateHash: {type: string}
-                seen:
-                  description: The most that each member was ever seen to have, written once a minute; what a recovery would lose is counted by it.
+                    index:
+                      description: The Raft index of the last restored entry.
+                      type: integer
+                      format: int64
+                    term:
+                      description: The Raft term of the last restored entry.
+                      type: integer
+                      format: int64
+                    stateHash:
+                      description: The hash of the restored database state.
+                      type: string
+                memberWatermarks:
+                  description: >-
+                    The furthest log position observed on each member, updated about once a minute.
+                    A recovery uses it to compute a lower bound on data loss.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [memberID]
@@ -437,26 +798,77 @@ spec:
                     type: object
                     required: [memberID]
                     properties:
-                      memberID: {type: string}
-                      index: {type: integer, format: int64}
-                      tsCeiling: {type: integer, format: int64}
-                      observedAt: {type: string, format: date-time}
-                replicas: {type: integer, format: int32}
-                selector: {type: string}
-                readyReplicas: {type: integer, format: int32}
-                updatedReplicas: {type: integer, format: int32}
-                voters: {type: integer}
-                healthyVoters: {type: integer}
-                learners: {type: integer}
-                leader: {type: string}
-                term: {type: integer, format: int64}
+                      memberID:
+                        description: The ID of the member.
+                        type: string
+                      index:
+                        description: The highest Raft log index observed on the member.
+                        type: integer
+                        format: int64
+                      timestampCeilingMicros:
+                        description: >-
+                          The highest timestamp ceiling observed on the member, in microseconds
+                          since the Unix epoch.
+                        type: integer
+                        format: int64
+                      observedAt:
+                        description: The time of the observation.
+                        type: string
+                        format: date-time
+                replicas:
+                  description: The current number of members.
+                  type: integer
+                  format: int32
+                selector:
+                  description: >-
+                    The label selector of the member pods, for the scale subresource.
+                  type: string
+                readyReplicas:
+                  description: The number of members whose pod is Ready.
+                  type: integer
+                  format: int32
+                updatedReplicas:
+                  description: The number of members that run the current pod template.
+                  type: integer
+                  format: int32
+                voters:
+                  description: The number of voters in the committed Raft configuration.
+                  type: integer
+                healthyVoters:
+                  description: >-
+                    The number of voters that are in contact with the leader, including the leader.
+                  type: integer
+                learners:
+                  description: >-
+                    The number of non-voting members: read replicas, and new members that are
+                    catching up.
+                  type: integer
+                leader:
+                  description: The pod name of the current Raft leader.
+                  type: string
+                term:
+                  description: >-
+                    The current Raft term. It increases with every leader election.
+                  type: integer
+                  format: int64
                 configuration:
+                  description: >-
+                    The log position of the committed Raft membership configuration.
                   type: object
                   properties:
-                    incarnation: {type: integer}
-                    term: {type: integer, format: int64}
-                    index: {type: integer, format: int64}
+                    incarnation:
+                      description: The incarnation in which the configuration was committed.
+                      type: integer
+                    term:
+                      description: The Raft term of the configuration entry.
+                      type: integer
+                      format: int64
+                    index:
+                      description: The Raft index of the configuration entry.
+                      type: integer
+                      format: int64
                 members:
+                  description: The state of each member.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [name]
@@ -464,24 +876,59 @@ spec:
                     type: object
                     required: [name]
                     properties:
-                      name: {type: string}
-                      memberID: {type: string}
-                      claimName: {type: string}
-                      node: {type: string}
-                      role: {type: string}
-                      state: {type: string}
-                      ready: {type: boolean}
-                      version: {type: string}
+                      name:
+                        description: The name of the member's pod.
+                        type: string
+                      memberID:
+                        description: The member's ID in the Raft configuration.
+                        type: string
+                      claimName:
+                        description: The name of the member's PVC.
+                        type: string
+                      node:
+                        description: The node that runs the member's pod.
+                        type: string
+                      role:
+                        description: The member's Raft role, such as Leader, Voter or Learner.
+                        type: string
+                      state:
+                        description: >-
+                          The member's state, such as Member, Starting, Waiting (to join), Unreachable,
+                          Unschedulable, Quarantined (its data directory is unusable), Removed
+                          or NoPod.
+                        type: string
+                      ready:
+                        description: Whether the member's pod is Ready.
+                        type: boolean
+                      version:
+                        description: The database version that the member reports.
+                        type: string
                 operation:
-                  description: What is being done; absent when nothing is.
+                  description: >-
+                    The operation in progress. It is absent when the cluster is idle.
                   type: object
                   properties:
-                    type: {type: string}
-                    step: {type: string}
-                    member: {type: string}
-                    startedAt: {type: string, format: date-time}
-                    blockedBy: {type: string}
+                    type:
+                      description: >-
+                        The kind of operation: Bootstrap, AddMember, RemoveMember, ReplaceMember
+                        or Rollout.
+                      type: string
+                    step:
+                      description: The current step of the operation.
+                      type: string
+                    member:
+                      description: The name of the member that the step applies to.
+                      type: string
+                    startedAt:
+                      description: The time when the operation started.
+                      type: string
+                      format: date-time
+                    blockedBy:
+                      description: What the operation is waiting for, if anything.
+                      type: string
                 quarantinedVolumes:
+                  description: >-
+                    The PVCs of former members that are retained but no longer used.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [name]
@@ -489,17 +936,40 @@ spec:
                     type: object
                     required: [name]
                     properties:
-                      name: {type: string}
-                      deleteAfter: {type: string}
+                      name:
+                        description: The name of the PVC.
+                        type: string
+                      deleteAfter:
+                        description: >-
+                          The time after which the operator deletes the PVC. Without a time, the
+                          PVC is kept until you delete it.
+                        type: string
                 backup:
+                  description: A summary of this cluster's FaunaBackups.
                   type: object
                   properties:
-                    lastSuccessfulName: {type: string}
-                    lastSuccessfulTime: {type: string, format: date-time}
-                    lastFailedName: {type: string}
-                    lastFailedTime: {type: string, format: date-time}
-                    lastVerifiedTime: {type: string, format: date-time}
+                    lastSuccessfulName:
+                      description: The name of the most recent completed backup.
+                      type: string
+                    lastSuccessfulTime:
+                      description: The time when the most recent completed backup finished.
+                      type: string
+                      format: date-time
+                    lastFailedName:
+                      description: The name of the most recent failed backup.
+                      type: string
+                    lastFailedTime:
+                      description: The time when the most recent failed backup failed.
+                      type: string
+                      format: date-time
+                    lastVerifiedTime:
+                      description: The time when a backup was last verified.
+                      type: string
+                      format: date-time
                 conditions:
+                  description: >-
+                    The cluster's conditions. Available shows whether a quorum is serving clients,
+                    and Ready shows whether the cluster also matches its spec.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
@@ -507,9 +977,24 @@ spec:
                     type: object
                     required: [type, status]
                     properties:
-                      type: {type: string}
-                      status: {type: string, enum: ["True", "False", Unknown]}
-                      reason: {type: string}
-                      message: {type: string}
-                      observedGeneration: {type: integer, format: int64}
-                      lastTransitionTime: {type: string, format: date-time}
+                      type:
+                        description: The type of the condition.
+                        type: string
+                      status:
+                        description: Whether the condition holds.
+                        type: string
+                        enum: ['True', 'False', Unknown]
+                      reason:
+                        description: A machine-readable reason for the condition's status.
+                        type: string
+                      message:
+                        description: A human-readable explanation of the condition's status.
+                        type: string
+                      observedGeneration:
+                        description: The `metadata.generation` for which the condition was set.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: The time when the condition's status last changed.
+                        type: string
+                        format: date-time

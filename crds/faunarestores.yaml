@@ -1,5 +1,5 @@
-# The API of a FaunaRestore. A field is here only if the operator honours it.
-# Defaults are repeated in operator/fauna_operator/model/restores.py; a test compares them.
+# The FaunaRestore custom resource. Run `make references` after changing it.
+# A test checks that the defaults match operator/fauna_operator/model/restores.py.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -21,196 +21,399 @@ spec:
       subresources:
         status: {}
       additionalPrinterColumns:
-        - {name: In Place, type: string, jsonPath: .spec.target.inPlace.clusterName}
-        - {name: New Cluster, type: string, jsonPath: .spec.target.newCluster.name}
-        - {name: Phase, type: string, jsonPath: .status.phase}
-        - {name: Restored, type: integer, jsonPath: .status.restoredIndex}
-        - {name: Lost, type: integer, jsonPath: .status.lostAtLeast.entries}
-        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
-        - {name: Message, type: string, jsonPath: .status.message}
-        - {name: Survivor, type: string, priority: 1, jsonPath: .status.survivor}
-        - {name: Incarnation, type: integer, priority: 1, jsonPath: .status.newIncarnation}
+        - name: In Place
+          type: string
+          jsonPath: .spec.target.inPlace.clusterName
+        - name: New Cluster
+          type: string
+          jsonPath: .spec.target.newCluster.name
+        - name: Phase
+          type: string
+          jsonPath: .status.phase
+        - name: Restored
+          type: integer
+          jsonPath: .status.restoredIndex
+        - name: Lost
+          type: integer
+          jsonPath: .status.minimumDataLoss.entries
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Message
+          type: string
+          jsonPath: .status.message
+        - name: Survivor
+          type: string
+          priority: 1
+          jsonPath: .status.survivor
+        - name: Incarnation
+          type: integer
+          priority: 1
+          jsonPath: .status.newIncarnation
       schema:
         openAPIV3Schema:
-          description: Data brought back, from a backup or from the one member that is left, into a new cluster or in place.
+          description: >-
+            A FaunaRestore restores a backup, in place or into a new cluster, or recovers a cluster
+            that has lost its quorum from a surviving member. It runs once and never deletes a
+            volume.
           type: object
           required: [spec]
           x-kubernetes-validations:
             - rule: self.metadata.name.size() <= 40
-              message: a name has at most 40 characters, because its Jobs are named after it
+              message: the name must be at most 40 characters long, because Job names are derived
+                from it
             - rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-              message: a name has no dots, because its Jobs are named after it
+              message: the name must not contain dots, because Job names are derived from it
           properties:
-            apiVersion: {type: string}
-            kind: {type: string}
-            metadata: {type: object}
+            apiVersion:
+              description: The API group and version of this resource.
+              type: string
+            kind:
+              description: The kind of this resource.
+              type: string
+            metadata:
+              type: object
             spec:
+              description: >-
+                The source and the target of the restore. The spec is immutable.
               type: object
               required: [source, target]
               x-kubernetes-validations:
                 - rule: self == oldSelf
-                  message: a restore cannot be changed; make another one
-                - rule: "!has(self.target.inPlace) || self.dryRun || (has(self.confirm) && has(self.confirm.clusterUID) && self.confirm.clusterUID != '' && self.confirm.acceptDataLoss)"
-                  message: in place needs confirm.clusterUID, the uid of the FaunaCluster, and confirm.acceptDataLoss
-                - rule: "!has(self.source.survivingMember) || has(self.target.inPlace)"
-                  message: survivingMember is for inPlace only
+                  message: spec is immutable; create another FaunaRestore
+                - rule: '!has(self.target.inPlace) || self.dryRun || (has(self.confirm) && has(self.confirm.clusterUID)
+                    && self.confirm.clusterUID != '''' && self.confirm.acceptDataLoss)'
+                  message: an in-place restore requires confirm.clusterUID (the metadata.uid of
+                    the FaunaCluster) and confirm.acceptDataLoss set to true
+                - rule: '!has(self.source.survivingMember) || has(self.target.inPlace)'
+                  message: source.survivingMember requires target.inPlace
               properties:
                 source:
-                  description: Where the data come from; exactly one of backupName, external, and survivingMember.
+                  description: >-
+                    The data to restore. Set exactly one of `backupName`, `external` and `survivingMember`.
                   type: object
                   x-kubernetes-validations:
-                    - rule: "[has(self.backupName), has(self.external), has(self.survivingMember)].filter(x, x).size() == 1"
-                      message: source names exactly one of backupName, external, and survivingMember
-                    - rule: "!has(self.targetTime) || !has(self.targetIndex)"
-                      message: targetTime and targetIndex are two ways to say one thing
-                    - rule: "!has(self.survivingMember) || (!has(self.targetTime) && !has(self.targetIndex))"
-                      message: a surviving member keeps all that it has; a point in time needs a backup
+                    - rule: '[has(self.backupName), has(self.external), has(self.survivingMember)].filter(x,
+                        x).size() == 1'
+                      message: source must set exactly one of backupName, external and survivingMember
+                    - rule: '!has(self.targetTime) || !has(self.targetIndex)'
+                      message: set at most one of targetTime and targetIndex
+                    - rule: '!has(self.survivingMember) || (!has(self.targetTime) && !has(self.targetIndex))'
+                      message: targetTime and targetIndex require a backup and cannot be used
+                        with survivingMember
                   properties:
                     backupName:
-                      description: A FaunaBackup of this namespace.
+                      description: The name of a FaunaBackup in the same namespace.
                       type: string
                       minLength: 1
                       maxLength: 253
                     external:
-                      description: A backup that no FaunaBackup here knows.
+                      description: >-
+                        A backup that has no FaunaBackup in this namespace, identified by its
+                        storage location.
                       type: object
                       required: [storage, clusterID, backupID]
                       properties:
                         storage:
-                          description: Where the backup lies; exactly one of s3 and pvc.
+                          description: >-
+                            The location of the backup. Set exactly one of `s3` and `pvc`.
                           type: object
                           x-kubernetes-validations:
                             - rule: has(self.s3) != has(self.pvc)
-                              message: storage names exactly one of s3 and pvc
+                              message: storage must set exactly one of s3 and pvc
                           properties:
                             s3:
+                              description: A bucket in Amazon S3 or in an S3-compatible object
+                                store.
                               type: object
                               required: [bucket]
                               properties:
-                                bucket: {type: string, minLength: 3, maxLength: 63}
-                                prefix: {type: string, default: "", maxLength: 256}
-                                region: {type: string, default: us-east-1, minLength: 1, maxLength: 64}
-                                endpoint:
-                                  description: Another server than Amazon's, such as http://minio.storage.svc:9000.
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
                                   type: string
-                                  default: ""
+                                  minLength: 3
+                                  maxLength: 63
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                region:
+                                  description: The region of the bucket.
+                                  type: string
+                                  default: us-east-1
+                                  minLength: 1
+                                  maxLength: 64
+                                endpoint:
+                                  description: >-
+                                    The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                                    Leave it empty for Amazon S3.
+                                  type: string
+                                  default: ''
                                   maxLength: 256
                                   x-kubernetes-validations:
-                                    - rule: self == '' || (isURL(self) && url(self).getScheme() in ['http', 'https'])
-                                      message: endpoint is a URL that begins with http:// or https://
-                                forcePathStyle: {type: boolean, default: false}
+                                    - rule: self == '' || (isURL(self) && url(self).getScheme()
+                                        in ['http', 'https'])
+                                      message: endpoint must be a URL that begins with http://
+                                        or https://
+                                forcePathStyle:
+                                  description: >-
+                                    Put the bucket name in the URL path instead of the host name.
+                                    Most self-hosted servers require this.
+                                  type: boolean
+                                  default: false
                                 credentials:
+                                  description: The credentials for the object store.
                                   type: object
                                   default: {}
                                   properties:
                                     secretName:
-                                      description: A Secret with access-key-id, secret-access-key, and if need be session-token and ca.crt. Empty means the identity that the pod's surroundings give it.
+                                      description: >-
+                                        The name of a Secret with the keys `access-key-id` and
+                                        `secret-access-key`, and optionally `session-token` and
+                                        `ca.crt`. If empty, the pod uses the credentials that
+                                        its environment provides.
                                       type: string
-                                      default: ""
+                                      default: ''
                                       maxLength: 253
                             pvc:
-                              description: A volume claim that exists, mounted by the Jobs.
+                              description: >-
+                                An existing PersistentVolumeClaim (PVC) that the backup and restore
+                                Jobs mount. Log archiving requires the access mode ReadWriteMany.
                               type: object
                               required: [claimName]
                               properties:
-                                claimName: {type: string, minLength: 1, maxLength: 253}
-                                subPath:
+                                claimName:
+                                  description: The name of the PVC, in the same namespace.
                                   type: string
-                                  default: ""
+                                  minLength: 1
+                                  maxLength: 253
+                                subPath:
+                                  description: >-
+                                    A relative directory within the volume. If empty, the root
+                                    of the volume is used.
+                                  type: string
+                                  default: ''
                                   maxLength: 256
                                   x-kubernetes-validations:
-                                    - rule: "!self.matches('(^|/)[.][.]?(/|$)') && !self.startsWith('/')"
-                                      message: subPath is a path below the volume, without . and ..
-                        clusterID: {description: Of the cluster that was backed up., type: string, pattern: '^[0-9a-f]{32}$'}
-                        backupID: {type: string, minLength: 1, maxLength: 100}
+                                    - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                                      message: subPath must be a relative path without . or ..
+                                        components
+                        clusterID:
+                          description: >-
+                            The ID of the cluster that was backed up. It is the directory below
+                            the storage prefix, and `status.clusterID` of the FaunaBackup.
+                          type: string
+                          pattern: ^[0-9a-f]{32}$
+                        backupID:
+                          description: >-
+                            The ID of the backup. It is the directory below the cluster ID, and
+                            `status.backupID` of the FaunaBackup.
+                          type: string
+                          minLength: 1
+                          maxLength: 100
                     survivingMember:
-                      description: The member that goes on alone when a majority is lost for ever.
+                      description: >-
+                        Recover from one remaining member after a majority of the voters has been
+                        permanently lost. Writes that did not reach this member are lost. Set
+                        either `name` or `auto`. Requires `target.inPlace`.
                       type: object
                       x-kubernetes-validations:
                         - rule: has(self.name) != (has(self.auto) && self.auto)
-                          message: name a member, or say auto
+                          message: set either name or auto
                       properties:
-                        name: {description: Refused when another member that answers has more., type: string, minLength: 1, maxLength: 63}
-                        auto: {description: Take the one that has most of all that answer., type: boolean, default: false}
-                    targetTime: {description: Up to this time; needs the archive of the log., type: string, format: date-time}
-                    targetIndex: {description: Up to this entry; needs the archive of the log., type: integer, format: int64, minimum: 1}
+                        name:
+                          description: >-
+                            The pod name of the member to recover from. The restore is refused
+                            if another reachable member has a more complete log.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                        auto:
+                          description: Choose the reachable member with the most complete log.
+                          type: boolean
+                          default: false
+                    targetTime:
+                      description: >-
+                        Restore to this point in time (RFC 3339) by replaying the log archive
+                        on top of the backup. Log archiving must have been enabled. Cannot be
+                        combined with `targetIndex`.
+                      type: string
+                      format: date-time
+                    targetIndex:
+                      description: >-
+                        Restore up to and including this Raft log index by replaying the log archive
+                        on top of the backup. Log archiving must have been enabled. Cannot be
+                        combined with `targetTime`.
+                      type: integer
+                      format: int64
+                      minimum: 1
                 target:
-                  description: Where the data go; exactly one.
+                  description: >-
+                    Where to restore the data. Set exactly one of `inPlace` and `newCluster`.
                   type: object
                   x-kubernetes-validations:
                     - rule: has(self.inPlace) != has(self.newCluster)
-                      message: target names exactly one of inPlace and newCluster
+                      message: target must set exactly one of inPlace and newCluster
                   properties:
                     inPlace:
-                      description: An existing FaunaCluster goes on under its id, as a new incarnation. Its old volumes are put aside and kept.
+                      description: >-
+                        Replace the data of an existing FaunaCluster. The cluster keeps its ID
+                        and starts a new incarnation. Its old PVCs are quarantined and kept until
+                        you delete them. Requires `spec.confirm`.
                       type: object
                       required: [clusterName]
                       properties:
-                        clusterName: {type: string, minLength: 1, maxLength: 40}
+                        clusterName:
+                          description: The name of the FaunaCluster, in the same namespace.
+                          type: string
+                          minLength: 1
+                          maxLength: 40
                         safetyBackup:
-                          description: Make a FaunaBackup of what is there first. Not with survivingMember.
+                          description: >-
+                            Back up the current data before replacing it. Set it to false if the
+                            cluster can no longer be read. It does not apply to `survivingMember`.
                           type: boolean
                           default: true
                     newCluster:
-                      description: A FaunaCluster is made for the data, under an id of its own.
+                      description: >-
+                        Create a FaunaCluster for the restored data. It gets its own cluster ID.
                       type: object
                       required: [name, spec]
                       properties:
-                        name: {type: string, minLength: 1, maxLength: 40}
+                        name:
+                          description: The name of the new FaunaCluster.
+                          type: string
+                          minLength: 1
+                          maxLength: 40
                         spec:
-                          description: The spec of the FaunaCluster, without bootstrap.
+                          description: The spec of the new FaunaCluster, without `bootstrap`.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                 confirm:
-                  description: What a person must say before data of a cluster are given up.
+                  description: >-
+                    The confirmation that an in-place restore requires, unless it is a dry run.
                   type: object
                   default: {}
                   properties:
-                    clusterUID: {description: metadata.uid of the FaunaCluster., type: string, default: ""}
-                    acceptDataLoss: {type: boolean, default: false}
+                    clusterUID:
+                      description: >-
+                        The `metadata.uid` of the target FaunaCluster. It prevents a restore into
+                        the wrong cluster.
+                      type: string
+                      default: ''
+                    acceptDataLoss:
+                      description: >-
+                        Must be true, to acknowledge that writes after the restore point are lost.
+                      type: boolean
+                      default: false
                 timeout:
-                  description: How long the Job that reads the backup may take.
+                  description: The time limit of the Job that reads the backup.
                   type: string
                   default: 12h
                   maxLength: 16
-                  pattern: '^([0-9]+[hms])+$'
+                  pattern: ^([0-9]+[hms])+$
                 dryRun:
-                  description: Say what would be restored and lost, and do nothing.
+                  description: >-
+                    Report what would be restored and what would be lost, without changing the
+                    cluster.
                   type: boolean
                   default: false
             status:
+              description: The progress and result of the restore.
               type: object
               x-kubernetes-validations:
-                - rule: "!has(oldSelf.phase) || !(oldSelf.phase in ['Completed', 'Failed']) || (has(self.phase) && self.phase == oldSelf.phase)"
-                  message: a restore that ended stays so
+                - rule: '!has(oldSelf.phase) || !(oldSelf.phase in [''Completed'', ''Failed''])
+                    || (has(self.phase) && self.phase == oldSelf.phase)'
+                  message: status.phase cannot change once it is Completed or Failed
               properties:
-                phase: {type: string, enum: [Pending, Trying, SafetyBackup, Creating, Accepted, Fencing, Restoring, Starting, Regrowing, Completed, Failed]}
-                message: {type: string}
-                startedAt: {type: string, format: date-time}
-                completedAt: {type: string, format: date-time}
+                phase:
+                  description: The phase of the restore. Completed and Failed are final.
+                  type: string
+                  enum: [Pending, Validating, SafetyBackup, Creating, Accepted, Fencing, Restoring,
+                    Starting, ScalingUp, Completed, Failed]
+                message:
+                  description: What the restore is doing or waiting for, or why it failed.
+                  type: string
+                startedAt:
+                  description: The time when the restore started.
+                  type: string
+                  format: date-time
+                completedAt:
+                  description: The time when the restore completed or failed.
+                  type: string
+                  format: date-time
                 source:
-                  description: The backup, as it was found when the restore was accepted.
+                  description: >-
+                    The location of the backup, as resolved when the restore was accepted.
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
-                survivor: {type: string}
-                member: {type: integer}
-                oldClusterID: {type: string}
-                newClusterID: {type: string}
-                oldIncarnation: {type: integer}
-                newIncarnation: {type: integer}
-                floorTs: {type: integer, format: int64}
-                restoredIndex: {type: integer, format: int64}
-                restoredTime: {type: string, format: date-time}
-                stateHash: {type: string}
-                lostFromIndex: {type: integer, format: int64}
-                lostAtLeast:
-                  description: Entries that other members were once seen to have beyond what was restored, and when.
+                survivor:
+                  description: >-
+                    The name of the member that was chosen for a quorum recovery.
+                  type: string
+                member:
+                  description: The ID of the member that starts the new incarnation.
+                  type: integer
+                oldClusterID:
+                  description: The cluster ID before the restore.
+                  type: string
+                newClusterID:
+                  description: The cluster ID after the restore.
+                  type: string
+                oldIncarnation:
+                  description: The cluster's incarnation before the restore.
+                  type: integer
+                newIncarnation:
+                  description: The cluster's incarnation after the restore.
+                  type: integer
+                minTimestampMicros:
+                  description: >-
+                    The lower bound for transaction timestamps in the new incarnation, in microseconds
+                    since the Unix epoch.
+                  type: integer
+                  format: int64
+                restoredIndex:
+                  description: The Raft index of the last restored entry.
+                  type: integer
+                  format: int64
+                restoredTime:
+                  description: The time of the last restored write.
+                  type: string
+                  format: date-time
+                stateHash:
+                  description: The hash of the restored database state.
+                  type: string
+                lostFromIndex:
+                  description: >-
+                    The first Raft index that the restore does not include. Any entries from this
+                    index on are lost.
+                  type: integer
+                  format: int64
+                minimumDataLoss:
+                  description: >-
+                    A lower bound on the data loss, based on the log positions last observed on
+                    the members. The actual loss may be larger.
                   type: object
                   properties:
-                    entries: {type: integer, format: int64}
-                    observedAt: {type: string, format: date-time}
-                safetyBackupName: {type: string}
+                    entries:
+                      description: >-
+                        The number of log entries that were observed beyond the restore point.
+                      type: integer
+                      format: int64
+                    observedAt:
+                      description: The time of that observation.
+                      type: string
+                      format: date-time
+                safetyBackupName:
+                  description: >-
+                    The name of the FaunaBackup that was taken before the data was replaced.
+                  type: string
                 conditions:
+                  description: >-
+                    The restore's conditions. Succeeded is Unknown until the restore has finished.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
@@ -218,8 +421,20 @@ spec:
                     type: object
                     required: [type, status]
                     properties:
-                      type: {type: string}
-                      status: {type: string, enum: ["True", "False", Unknown]}
-                      reason: {type: string}
-                      message: {type: string}
-                      lastTransitionTime: {type: string, format: date-time}
+                      type:
+                        description: The type of the condition.
+                        type: string
+                      status:
+                        description: Whether the condition holds.
+                        type: string
+                        enum: ['True', 'False', Unknown]
+                      reason:
+                        description: A machine-readable reason for the condition's status.
+                        type: string
+                      message:
+                        description: A human-readable explanation of the condition's status.
+                        type: string
+                      lastTransitionTime:
+                        description: The time when the condition's status last changed.
+                        type: string
+                        format: date-time

@@ -1,5 +1,5 @@
-# The API of a FaunaScheduledBackup. A field is here only if the operator honours it.
-# Defaults are repeated in operator/fauna_operator/controllers/backup/model.py; a test compares them.
+# The FaunaScheduledBackup custom resource. Run `make references` after changing it.
+# A test checks that the defaults match operator/fauna_operator/controllers/backup/model.py.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -21,217 +21,352 @@ spec:
       subresources:
         status: {}
       additionalPrinterColumns:
-        - {name: Cluster, type: string, jsonPath: .spec.template.spec.clusterRef.name}
-        - {name: Schedule, type: string, jsonPath: .spec.schedule}
-        - {name: Suspended, type: boolean, jsonPath: .spec.suspend}
-        - {name: Why, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].reason'}
-        - {name: Last, type: date, jsonPath: .status.lastScheduleTime}
-        - {name: LastSuccess, type: date, jsonPath: .status.lastSuccessfulTime}
-        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
-        - {name: Next, type: string, priority: 1, jsonPath: .status.nextScheduleTime}
-        - {name: Missed, type: integer, priority: 1, jsonPath: .status.missedRuns}
-        - {name: Message, type: string, priority: 1, jsonPath: '.status.conditions[?(@.type=="Ready")].message'}
+        - name: Cluster
+          type: string
+          jsonPath: .spec.template.spec.clusterRef.name
+        - name: Schedule
+          type: string
+          jsonPath: .spec.schedule
+        - name: Suspended
+          type: boolean
+          jsonPath: .spec.suspend
+        - name: Why
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Ready")].reason
+        - name: Last
+          type: date
+          jsonPath: .status.lastScheduleTime
+        - name: LastSuccess
+          type: date
+          jsonPath: .status.lastSuccessfulTime
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Next
+          type: string
+          priority: 1
+          jsonPath: .status.nextScheduleTime
+        - name: Missed
+          type: integer
+          priority: 1
+          jsonPath: .status.missedRuns
+        - name: Message
+          type: string
+          priority: 1
+          jsonPath: .status.conditions[?(@.type=="Ready")].message
       schema:
         openAPIV3Schema:
-          description: Makes FaunaBackups at given times, and deletes old ones.
+          description: >-
+            A FaunaScheduledBackup creates FaunaBackups on a cron schedule and deletes old ones.
+            Deleting the schedule deletes no backups.
           type: object
           required: [spec]
           x-kubernetes-validations:
             - rule: self.metadata.name.size() <= 40
-              message: a name has at most 40 characters, because its backups are named after it
+              message: the name must be at most 40 characters long, because backup names are derived
+                from it
             - rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
-              message: a name has no dots, because its backups are named after it
+              message: the name must not contain dots, because backup names are derived from it
           properties:
-            apiVersion: {type: string}
-            kind: {type: string}
-            metadata: {type: object}
+            apiVersion:
+              description: The API group and version of this resource.
+              type: string
+            kind:
+              description: The kind of this resource.
+              type: string
+            metadata:
+              type: object
             spec:
+              description: >-
+                The schedule, the retention policy and the template for each backup.
               type: object
               required: [schedule, template]
               properties:
                 schedule:
-                  description: Minute, hour, day of month, month, day of week; or @hourly, @daily, @weekly, @monthly, @yearly.
+                  description: >-
+                    A cron expression with five fields (minute, hour, day of month, month and
+                    day of week), or one of `@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly`.
                   type: string
                   maxLength: 128
-                  pattern: '^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|\S+( +\S+){4})$'
+                  pattern: ^(@(hourly|daily|midnight|weekly|monthly|yearly|annually)|\S+( +\S+){4})$
                 timeZone:
-                  description: The name of a time zone, such as Europe/Zurich.
+                  description: The IANA time zone of the schedule, such as `Europe/Zurich`.
                   type: string
                   default: Etc/UTC
                   minLength: 1
                   maxLength: 64
                 suspend:
-                  description: Make no new backup while it is true.
+                  description: >-
+                    Stop creating backups. Runs that fall due while the schedule is suspended
+                    are skipped.
                   type: boolean
                   default: false
                 immediate:
-                  description: Make one at once, when the schedule is created.
+                  description: Also create a backup as soon as the schedule is created.
                   type: boolean
                   default: false
                 startingDeadline:
-                  description: A run that could not begin within this time is skipped and counted.
+                  description: >-
+                    How late a run may start. A later run is skipped and counted in `status.missedRuns`.
+                    The minimum is `1m`.
                   type: string
                   default: 1h
                   maxLength: 16
-                  pattern: '^([0-9]+[hms])+$'
+                  pattern: ^([0-9]+[hms])+$
                   x-kubernetes-validations:
                     - rule: duration(self) >= duration('1m')
-                      message: startingDeadline is at least 1m
+                      message: startingDeadline must be at least 1m
                 concurrencyPolicy:
-                  description: While the last one still runs, Forbid waits for it; Replace deletes it.
+                  description: >-
+                    What happens when a run is due and the previous backup is still running. `Forbid`
+                    waits for that backup, and `Replace` deletes it.
                   type: string
                   default: Forbid
                   enum: [Forbid, Replace]
                 retention:
-                  description: Which of its backups are deleted. The last verified one never is.
+                  description: >-
+                    Which old backups are deleted. The most recent completed backup, the most
+                    recent verified backup and any backup that a restore is reading are always
+                    kept.
                   type: object
                   default: {}
                   properties:
                     keepLast:
-                      description: How many completed ones are kept.
+                      description: The number of completed backups to keep.
                       type: integer
                       format: int32
                       default: 7
                       minimum: 1
                       maximum: 1000
                     maxAge:
-                      description: Also delete what is older, such as 720h. Empty means never.
+                      description: >-
+                        Also delete backups older than this, such as `720h`. If empty, there is
+                        no age limit.
                       type: string
-                      default: ""
+                      default: ''
                       maxLength: 16
-                      pattern: '^([0-9]+[hms])*$'
+                      pattern: ^([0-9]+[hms])*$
                     failedHistoryLimit:
-                      description: How many failed ones are kept.
+                      description: The number of failed backups to keep.
                       type: integer
                       format: int32
                       default: 3
                       minimum: 0
                       maximum: 100
                 template:
+                  description: The template for each FaunaBackup.
                   type: object
                   required: [spec]
                   properties:
                     labels:
+                      description: Labels to add to each FaunaBackup.
                       type: object
                       default: {}
-                      additionalProperties: {type: string}
+                      additionalProperties:
+                        type: string
                     annotations:
+                      description: Annotations to add to each FaunaBackup.
                       type: object
                       default: {}
-                      additionalProperties: {type: string}
+                      additionalProperties:
+                        type: string
                     spec:
                       description: The spec of each FaunaBackup.
                       type: object
                       required: [clusterRef]
                       x-kubernetes-validations:
                         - rule: self.clusterRef == oldSelf.clusterRef
-                          message: template.spec.clusterRef cannot be changed; make another schedule
+                          message: template.spec.clusterRef is immutable; create another FaunaScheduledBackup
                       properties:
                         clusterRef:
+                          description: The FaunaCluster to back up.
                           type: object
                           required: [name]
                           properties:
-                            name: {type: string, minLength: 1, maxLength: 40}
+                            name:
+                              description: The name of a FaunaCluster in the same namespace.
+                              type: string
+                              minLength: 1
+                              maxLength: 40
                         storage:
-                          description: Where the data go; absent means where the cluster's spec.backup.storage says. Exactly one of s3 and pvc.
+                          description: >-
+                            Where to store the backup. Set exactly one of `s3` and `pvc`. If omitted,
+                            the cluster's `spec.backup.storage` is used.
                           type: object
                           x-kubernetes-validations:
                             - rule: has(self.s3) != has(self.pvc)
-                              message: storage names exactly one of s3 and pvc
+                              message: storage must set exactly one of s3 and pvc
                           properties:
                             s3:
+                              description: A bucket in Amazon S3 or in an S3-compatible object
+                                store.
                               type: object
                               required: [bucket]
                               properties:
-                                bucket: {type: string, minLength: 3, maxLength: 63}
-                                prefix: {type: string, default: "", maxLength: 256}
-                                region: {type: string, default: us-east-1, minLength: 1, maxLength: 64}
-                                endpoint:
-                                  description: Another server than Amazon's, such as http://minio.storage.svc:9000.
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
                                   type: string
-                                  default: ""
+                                  minLength: 3
+                                  maxLength: 63
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                region:
+                                  description: The region of the bucket.
+                                  type: string
+                                  default: us-east-1
+                                  minLength: 1
+                                  maxLength: 64
+                                endpoint:
+                                  description: >-
+                                    The URL of an S3-compatible server, such as `http://minio.storage.svc:9000`.
+                                    Leave it empty for Amazon S3.
+                                  type: string
+                                  default: ''
                                   maxLength: 256
                                   x-kubernetes-validations:
-                                    - rule: self == '' || (isURL(self) && url(self).getScheme() in ['http', 'https'])
-                                      message: endpoint is a URL that begins with http:// or https://
-                                forcePathStyle: {type: boolean, default: false}
+                                    - rule: self == '' || (isURL(self) && url(self).getScheme()
+                                        in ['http', 'https'])
+                                      message: endpoint must be a URL that begins with http://
+                                        or https://
+                                forcePathStyle:
+                                  description: >-
+                                    Put the bucket name in the URL path instead of the host name.
+                                    Most self-hosted servers require this.
+                                  type: boolean
+                                  default: false
                                 credentials:
+                                  description: The credentials for the object store.
                                   type: object
                                   default: {}
                                   properties:
                                     secretName:
-                                      description: A Secret with access-key-id, secret-access-key, and if need be session-token and ca.crt. Empty means the identity that the pod's surroundings give it.
+                                      description: >-
+                                        The name of a Secret with the keys `access-key-id` and
+                                        `secret-access-key`, and optionally `session-token` and
+                                        `ca.crt`. If empty, the pod uses the credentials that
+                                        its environment provides.
                                       type: string
-                                      default: ""
+                                      default: ''
                                       maxLength: 253
                             pvc:
-                              description: A volume claim that exists, mounted by the Jobs.
+                              description: >-
+                                An existing PersistentVolumeClaim (PVC) that the backup and restore
+                                Jobs mount. Log archiving requires the access mode ReadWriteMany.
                               type: object
                               required: [claimName]
                               properties:
-                                claimName: {type: string, minLength: 1, maxLength: 253}
-                                subPath:
+                                claimName:
+                                  description: The name of the PVC, in the same namespace.
                                   type: string
-                                  default: ""
+                                  minLength: 1
+                                  maxLength: 253
+                                subPath:
+                                  description: >-
+                                    A relative directory within the volume. If empty, the root
+                                    of the volume is used.
+                                  type: string
+                                  default: ''
                                   maxLength: 256
                                   x-kubernetes-validations:
-                                    - rule: "!self.matches('(^|/)[.][.]?(/|$)') && !self.startsWith('/')"
-                                      message: subPath is a path below the volume, without . and ..
+                                    - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
+                                      message: subPath must be a relative path without . or ..
+                                        components
                         target:
-                          description: Which member is read. PreferReplica takes the leader only when nobody else can.
+                          description: >-
+                            The member to read from. `PreferReplica` uses the leader only when
+                            no other member is available.
                           type: string
                           default: PreferReplica
                           enum: [PreferReplica, Leader]
                         verify:
-                          description: What is done before the backup counts. Checksum reads every part back; Restore also restores it into a scratch directory and compares state hashes.
+                          description: >-
+                            How the backup is verified before it is marked Completed. `Checksum`
+                            reads every part back. `Restore` also restores the backup into a scratch
+                            directory and compares state hashes.
                           type: string
                           default: Checksum
                           enum: [None, Checksum, Restore]
                         timeout:
-                          description: How long it may wait to begin, and how long it may then take with all its tries.
+                          description: >-
+                            How long the backup may wait to start, and then how long it may run,
+                            including retries. It must be between 1m and 168h.
                           type: string
                           default: 6h
                           maxLength: 16
-                          pattern: '^([0-9]+[hms])+$'
+                          pattern: ^([0-9]+[hms])+$
                           x-kubernetes-validations:
                             - rule: duration(self) >= duration('1m') && duration(self) <= duration('168h')
-                              message: timeout is from 1m to 168h
+                              message: timeout must be between 1m and 168h
                         backoffLimit:
-                          description: How often a failed try is made again.
+                          description: The number of retries after a failed attempt.
                           type: integer
                           format: int32
                           default: 3
                           minimum: 0
                           maximum: 10
                         bandwidthMiBPerSecond:
-                          description: The most that any step reads or writes; 0 means no limit.
+                          description: >-
+                            The maximum read or write rate of each step, in MiB per second. 0
+                            means no limit.
                           type: integer
                           format: int32
                           default: 0
                           minimum: 0
                           maximum: 100000
                         deletionPolicy:
-                          description: Whether the data go with this resource.
+                          description: >-
+                            What happens to the stored data when the FaunaBackup is deleted. `Delete`
+                            removes it and `Retain` keeps it.
                           type: string
                           default: Delete
                           enum: [Delete, Retain]
                         allowUnhealthyCluster:
-                          description: Try also while the cluster is not Available.
+                          description: >-
+                            Attempt the backup even if the cluster's Available condition is not
+                            True.
                           type: boolean
                           default: false
             status:
+              description: The most recently observed state of the schedule.
               type: object
               properties:
-                observedGeneration: {type: integer, format: int64}
-                lastScheduleTime: {type: string, format: date-time}
-                nextScheduleTime: {type: string, format: date-time}
-                lastSuccessfulTime: {type: string, format: date-time}
-                lastBackupName: {type: string}
+                observedGeneration:
+                  description: The `metadata.generation` that this status describes.
+                  type: integer
+                  format: int64
+                lastScheduleTime:
+                  description: The scheduled time of the most recent run.
+                  type: string
+                  format: date-time
+                nextScheduleTime:
+                  description: The time of the next run.
+                  type: string
+                  format: date-time
+                lastSuccessfulTime:
+                  description: The time when the most recent successful backup completed.
+                  type: string
+                  format: date-time
+                lastBackupName:
+                  description: The name of the most recently created FaunaBackup.
+                  type: string
                 active:
+                  description: The names of this schedule's backups that have not finished.
                   type: array
-                  items: {type: string}
-                missedRuns: {type: integer, format: int64}
+                  items:
+                    type: string
+                missedRuns:
+                  description: >-
+                    The number of runs that were skipped because they missed `spec.startingDeadline`.
+                  type: integer
+                  format: int64
                 conditions:
+                  description: >-
+                    The schedule's conditions, which show whether it can create backups.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
@@ -239,9 +374,24 @@ spec:
                     type: object
                     required: [type, status]
                     properties:
-                      type: {type: string}
-                      status: {type: string, enum: ["True", "False", Unknown]}
-                      reason: {type: string}
-                      message: {type: string}
-                      observedGeneration: {type: integer, format: int64}
-                      lastTransitionTime: {type: string, format: date-time}
+                      type:
+                        description: The type of the condition.
+                        type: string
+                      status:
+                        description: Whether the condition holds.
+                        type: string
+                        enum: ['True', 'False', Unknown]
+                      reason:
+                        description: A machine-readable reason for the condition's status.
+                        type: string
+                      message:
+                        description: A human-readable explanation of the condition's status.
+                        type: string
+                      observedGeneration:
+                        description: The `metadata.generation` for which the condition was set.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: The time when the condition's status last changed.
+                        type: string
+                        format: date-time

@@ -65,24 +65,25 @@ def test_crds_are_upgraded_and_stay(kubernetes: Cluster, namespace: str, tmp_pat
     """An upgrade brings the new CRDs; an uninstall leaves them and every FaunaCluster alone."""
     older = tmp_path / "older"
     shutil.copytree(CHART, older)  # follows the link to crds/
-    text = (older / "files/crds/faunaclusters.yaml").read_text()
-    (older / "files/crds/faunaclusters.yaml").write_text(
-        "".join(line for line in text.splitlines(keepends=True) if "name: Why," not in line)
-    )
+    crd_file = older / "files/crds/faunaclusters.yaml"
+    crd = yaml.safe_load(crd_file.read_text())
+    shown = crd["spec"]["versions"][0]["additionalPrinterColumns"]
+    shown[:] = [column for column in shown if column["name"] != "Reason"]
+    crd_file.write_text(yaml.safe_dump(crd))
     release = Release(kubernetes, namespace, tmp_path)
     database = Database(kubernetes, namespace)
     try:
         notes = release.upgrade(chart=older)
         assert f"watches {namespace}." in notes
-        assert "Why" not in columns(kubernetes)
+        assert "Reason" not in columns(kubernetes)
         database.create(deploy.manifest(kubernetes, paused=True))
         before = database.resource()["metadata"]["uid"]
 
         release.upgrade()
-        assert "Why" in columns(kubernetes)
+        assert "Reason" in columns(kubernetes)
 
         release.uninstall()
-        assert "Why" in columns(kubernetes)
+        assert "Reason" in columns(kubernetes)
         assert before == database.resource()["metadata"]["uid"]
         deployments = f"/apis/apps/v1/namespaces/{namespace}/deployments"
         assert [] == kubernetes.api.items(deployments)
@@ -93,7 +94,7 @@ def test_crds_are_upgraded_and_stay(kubernetes: Cluster, namespace: str, tmp_pat
 
 
 def test_every_command_of_the_page(kubernetes: Cluster, namespace: str, tmp_path: Path) -> None:
-    """`docs/install.md`, line by line, in a namespace of our own."""
+    """`docs/how-to/install.md`, line by line, in a namespace of our own."""
     release = Release(kubernetes, namespace, tmp_path)
     (tmp_path / "charts").symlink_to(CHART.parent)
     repository, _, tag = kubernetes.images[NAME].rpartition(":")
@@ -102,7 +103,7 @@ def test_every_command_of_the_page(kubernetes: Cluster, namespace: str, tmp_path
     kubernetes.kubectl("delete", "namespace", namespace)  # the page begins by making it
     (tmp_path / "kubectl").symlink_to(kubernetes.kubectl_program)
     (tmp_path / "helm").symlink_to(ensure(HELM))
-    page = (REPOSITORY / "docs/install.md").read_text()
+    page = (REPOSITORY / "docs/how-to/install.md").read_text()
     lines = [
         line for b in re.findall(r"```sh\n(.*?)```", page, re.DOTALL) for line in b.splitlines()
     ]
@@ -311,8 +312,14 @@ def test_the_columns_answer_the_first_question(shared: Members) -> None:
     database = shared.database
     line = database.cluster.kubectl("get", "faunacluster", database.name, "-n", database.namespace)
     header, row = line.splitlines()[:2]
-    assert ["PHASE", "DESIRED", "READY", "VOTERS", "LEADER", "AVAILABLE", "WHY"] == header.split()[
-        1:8
-    ]
+    assert [
+        "PHASE",
+        "DESIRED",
+        "READY",
+        "VOTERS",
+        "LEADER",
+        "AVAILABLE",
+        "REASON",
+    ] == header.split()[1:8]
     assert ["Running", "3", "3", "3"] == row.split()[1:5]
     assert ["True", "AllMembersReady"] == row.split()[6:8]

@@ -32,30 +32,30 @@ def manifest(name: str = "orders", **spec: Any) -> str:
 
 
 REFUSED = [
-    ({"replicas": 2}, "replicas is 1, or 3 to 31"),
+    ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
     ({"replicas": 0}, "greater than or equal to 1"),
     ({"replicas": 32}, "less than or equal to 31"),
-    ({"maxVoters": 4}, "maxVoters is 1, 3, 5, or 7"),
-    ({"selfHealing": {"unreachableAfter": "5s"}}, "unreachableAfter is empty, or at least 20s"),
+    ({"maxVoters": 4}, "maxVoters must be 1, 3, 5 or 7"),
+    ({"selfHealing": {"unreachableAfter": "5s"}}, "unreachableAfter must be empty or at least 20s"),
     ({"updateStrategy": {"memberReadyTimeout": "soon"}}, "updateStrategy.memberReadyTimeout"),
-    ({"storage": {"size": "0"}}, "size is a positive quantity"),
-    ({"storage": {"size": "much"}}, "size is a positive quantity"),
+    ({"storage": {"size": "0"}}, "size must be a positive quantity"),
+    ({"storage": {"size": "much"}}, "size must be a positive quantity"),
     ({"storage": {}}, "spec.storage.size"),
-    ({"resources": {"limits": {"memory": "banana"}}}, "resources are quantities"),
-    ({"resources": {"limits": {"memory": "512Mi"}}}, "a request is above its limit"),
-    ({"resources": {"requests": {"memory": "4Gi"}}}, "unsaid limits memory 1Gi"),
-    ({"resources": {"limits": {"cpu": "0.25", "memory": "1Gi"}}}, "a request is above its limit"),
-    ({"tls": {"mode": "Secret"}}, "tls.secret.serverSecretName goes with mode Secret"),
+    ({"resources": {"limits": {"memory": "banana"}}}, "resources must be quantities"),
+    ({"resources": {"limits": {"memory": "512Mi"}}}, "a request exceeds its limit"),
+    ({"resources": {"requests": {"memory": "4Gi"}}}, "limits default to memory 1Gi"),
+    ({"resources": {"limits": {"cpu": "0.25", "memory": "1Gi"}}}, "a request exceeds its limit"),
+    ({"tls": {"mode": "Secret"}}, "tls.secret.serverSecretName must be set if and only if"),
     ({"tls": {"extraDNSNames": ["https://db"]}}, "spec.tls.extraDNSNames"),
-    ({"tls": {"extraDNSNames": ["10.0.0.1"]}}, "are names, not addresses"),
+    ({"tls": {"extraDNSNames": ["10.0.0.1"]}}, "must be DNS names, not IP addresses"),
     ({"image": {"digest": "sha256:1"}}, "spec.image.digest"),
     ({"image": {"pullPolicy": "Sometimes"}}, "spec.image.pullPolicy"),
     ({"scheduling": {"nodeAntiAffinity": "Never"}}, "spec.scheduling.nodeAntiAffinity"),
     ({"selfHealing": {"maxReplacementsPerHour": -1}}, "maxReplacementsPerHour"),
-    ({"name": "a" * 41}, "a name has at most 40 characters"),
-    ({"name": "1orders"}, "a name begins with a letter"),
-    ({"name": "or.ders"}, "a name begins with a letter"),
-    ({"name": "orders-read"}, "which are the Services of another cluster"),
+    ({"name": "a" * 41}, "the name must be at most 40 characters"),
+    ({"name": "1orders"}, "the name must begin with a letter"),
+    ({"name": "or.ders"}, "the name must begin with a letter"),
+    ({"name": "orders-read"}, "conflict with the Services of another cluster"),
 ]
 
 
@@ -71,7 +71,7 @@ def test_refused_at_creation(
 CHANGES = [
     ({"storage": {"storageClassName": "fast"}}, "storageClassName cannot be added or removed"),
     ({"auth": {"rootSecret": {"name": "other"}}}, "auth.rootSecret cannot be changed"),
-    ({"replicas": 2}, "replicas is 1, or 3 to 31"),
+    ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
 ]
 
 
@@ -89,7 +89,7 @@ def test_refused_as_a_change(
 def test_two_is_refused_through_scale_too(crd: Cluster, namespace: str) -> None:
     """`kubectl scale` meets the same rule; 5 is fine."""
     crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
-    with pytest.raises(CommandFailed, match="replicas is 1, or 3 to 31"):
+    with pytest.raises(CommandFailed, match="replicas must be 1, or 3 to 31"):
         crd.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=2")
 
     crd.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=5")
@@ -102,9 +102,9 @@ def test_what_is_drawn_once_stays(crd: Cluster, namespace: str) -> None:
     """Status refuses another cluster id, and `bootstrapped` going back to false."""
     crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
     status(crd, namespace, {"clusterID": "aa", "bootstrapped": True})
-    with pytest.raises(CommandFailed, match="a cluster id is drawn once"):
+    with pytest.raises(CommandFailed, match="clusterID is immutable"):
         status(crd, namespace, {"clusterID": "bb"})
-    with pytest.raises(CommandFailed, match="bootstrapped never becomes false"):
+    with pytest.raises(CommandFailed, match="bootstrapped cannot change from true to false"):
         status(crd, namespace, {"bootstrapped": False})
 
 

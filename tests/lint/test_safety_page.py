@@ -1,4 +1,4 @@
-"""Does docs/safety.md name, for every rule, tests that exist?"""
+"""Does docs/internals/safety.md name, for every rule, tests that exist?"""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ import pytest
 from mutation import BUGS
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/safety.md").read_text()
+PAGE = (ROOT / "docs/internals/safety.md").read_text()
 ROW = re.compile(r"^\| (M?\d+) \|([^|]*)\|([^|]*)\|([^|]*)\|$", re.MULTILINE)
 ROWS = {number: tests for number, _, tests, _ in ROW.findall(PAGE)}
 
