@@ -13,7 +13,7 @@ from typing import Any, Protocol
 import msgspec
 
 from faunadb.errors import Contended, DeadlineExceeded, FaunaError, InvalidRequest, TooManyPending
-from faunadb.model.codec import Answer, RequestId
+from faunadb.model.codec import QueryResponse, RequestId
 from faunadb.node.query.request import Outcome, Query
 from faunadb.raft.entries import MemberId
 from faunadb_sim import history
@@ -56,7 +56,7 @@ class Asked(msgspec.Struct):
 
 
 class Done(Protocol):
-    def __call__(self, outcome: history.Outcome, answer: Answer | None) -> None: ...
+    def __call__(self, outcome: history.Outcome, answer: QueryResponse | None) -> None: ...
 
 
 class Call:
@@ -69,7 +69,7 @@ class Call:
         query: Query,
         *,
         done: Done,
-        answered: Callable[[Answer], None],
+        answered: Callable[[QueryResponse], None],
     ) -> None:
         self._world, self._hosts, self._query = world, hosts, query
         self._done, self._answered = done, answered
@@ -91,7 +91,7 @@ class Call:
         def came(outcome: Outcome) -> None:
             if host.life != life:
                 raise Violation(f"member {host.id} answers after its end")
-            if isinstance(outcome, Answer):
+            if isinstance(outcome, QueryResponse):
                 self._answered(outcome)
             self._world.after(
                 self._world.between(50, 500), "answer", lambda: self._came(attempt, outcome)
@@ -126,7 +126,7 @@ class Call:
             self._world.mention("", f"attempt {attempt}: {type(outcome).__name__}: {outcome}")
         if isinstance(outcome, InvalidRequest):
             raise Violation(f"a query that is as it should be was refused: {outcome}")
-        if isinstance(outcome, Answer):
+        if isinstance(outcome, QueryResponse):
             self._end(history.Outcome.OK, outcome)
         elif isinstance(outcome, _NEVER_APPLIED) and not self._may_be_applied:
             self._end(history.Outcome.FAILED, None)
@@ -151,7 +151,7 @@ class Call:
         unknown = self._may_be_applied
         self._end(history.Outcome.UNKNOWN if unknown else history.Outcome.FAILED, None)
 
-    def _end(self, outcome: history.Outcome, answer: Answer | None) -> None:
+    def _end(self, outcome: history.Outcome, answer: QueryResponse | None) -> None:
         self._is_over = True
         self._done(outcome, answer)
 
@@ -192,11 +192,11 @@ class Client:
         start_us = self._world.now_us
         query = self._query(asked)
 
-        def done(outcome: history.Outcome, answer: Answer | None) -> None:
+        def done(outcome: history.Outcome, answer: QueryResponse | None) -> None:
             self._note(asked, start_us, outcome, answer)
             self._rest()
 
-        def answered(answer: Answer) -> None:
+        def answered(answer: QueryResponse) -> None:
             self._tell(answer.txn_ts, _has_written(asked, answer))
 
         Call(self._world, self._hosts, query, done=done, answered=answered)
@@ -240,8 +240,8 @@ class Client:
     def _query(self, asked: Asked) -> Query:
         request = None
         if asked.kind != "read" and not self._world.chosen(self._options.anonymous):
-            born_us = EPOCH_US + self._world.now_us
-            request = RequestId(born_us, self._world.chance.randbytes(16))
+            created_us = EPOCH_US + self._world.now_us
+            request = RequestId(created_us, self._world.chance.randbytes(16))
         return query_of(
             asked.text,
             asked.arguments,
@@ -251,7 +251,7 @@ class Client:
         )
 
     def _note(
-        self, asked: Asked, start_us: int, outcome: history.Outcome, answer: Answer | None
+        self, asked: Asked, start_us: int, outcome: history.Outcome, answer: QueryResponse | None
     ) -> None:
         result, ts = None, 0
         if answer is not None and asked.text == READ_BY_INDEX and _lacks_index(answer):
@@ -291,17 +291,17 @@ def query_of(
     return Query(body, "simple", timeout_ms=timeout_ms, last_txn_ts=last_txn_ts, request=request)
 
 
-def _has_written(asked: Asked, answer: Answer) -> bool:
+def _has_written(asked: Asked, answer: QueryResponse) -> bool:
     if asked.kind == "read" or answer.http_status != 200:
         return False
     return asked.kind != "cas" or answer.data == b"true"
 
 
-def _lacks_index(answer: Answer) -> bool:
+def _lacks_index(answer: QueryResponse) -> bool:
     return answer.http_status != 200 and any(code in answer.data for code in NO_INDEX)
 
 
-def _result_of(asked: Asked, answer: Answer) -> Any:
+def _result_of(asked: Asked, answer: QueryResponse) -> Any:
     if answer.http_status != 200:
         if asked.kind == "insert" and b'"constraint_failure"' in answer.data:
             return False

@@ -16,8 +16,8 @@ from typing import NamedTuple
 import msgspec
 
 from faunadb.backup.manifest import Manifest
-from faunadb.backup.parts import Pair, PartWriter, examine, pairs_of_copy, read_part
-from faunadb.backup.restore import Order, Restored, Restoring
+from faunadb.backup.parts import Pair, PartWriter, iter_copy_pairs, read_copy, read_part
+from faunadb.backup.restore import RestoreOptions, Restorer, RestoreResult
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.state_machine import describe as describe_state
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
@@ -74,13 +74,13 @@ class Backup:
 
     def __init__(self, host: Host) -> None:
         assert host.process is not None
-        host.member.state.settle()  # a backup reads first, and reading puts all into the store
+        host.member.state.flush()  # a backup reads first, and reading puts all into the store
         directory, engines = host.process.directory, SimEngines(host.disk)
         snapshot = directory.snapshots.take(directory.engine) or directory.snapshots.newest()
         assert snapshot is not None
-        record = examine(engines, snapshot.path, describe_state)
+        record = read_copy(engines, snapshot.path, describe_state)
         writer = PartWriter(1, "0" * 8)
-        for pairs in pairs_of_copy(engines, snapshot.path):
+        for pairs in iter_copy_pairs(engines, snapshot.path):
             writer.add(pairs)
         self._part, self._block = writer.finish()
         self.at = EntryId(Term(record.applied[0]), Index(record.applied[1]))
@@ -106,7 +106,7 @@ class Backup:
     def restore(self, world: World, member: MemberId, incarnation: int) -> SimDisk:
         """Return a disk with the restored directory of `member`."""
         disk = SimDisk(world.chance)
-        order = Order(CLUSTER.hex(), "backup", CLUSTER, incarnation, member, f"m{member}")
+        order = RestoreOptions(CLUSTER.hex(), "backup", CLUSTER, incarnation, member, f"m{member}")
         for _ in range(ATTEMPTS_MAX):
             _lose_power_soon(world, disk)
             try:
@@ -120,17 +120,17 @@ class Backup:
             return disk
         raise Violation("a backup cannot be restored")
 
-    def _attempt(self, world: World, disk: SimDisk, order: Order) -> Restored:
-        restoring = Restoring(
+    def _attempt(self, world: World, disk: SimDisk, order: RestoreOptions) -> RestoreResult:
+        restoring = Restorer(
             disk,
             SimEngines(disk),
             order,
-            draw=world.chance.randbytes,
+            random_bytes=world.chance.randbytes,
             created_us=0,
             pause=lambda: None,
             limits=LIMITS,
         )
-        return restoring.find_done() or restoring.run(self._manifest, self._pairs())
+        return restoring.find_completed() or restoring.run(self._manifest, self._pairs())
 
     def _pairs(self) -> Iterator[list[Pair]]:
         return read_part(self._part, memoryview(self._block), "backup")

@@ -138,7 +138,7 @@ class SimFile:
     def write_out(self, length: int, offset: int) -> None:
         """Promise nothing."""
 
-    def forget(self, length: int, offset: int) -> None:
+    def drop_cache(self, length: int, offset: int) -> None:
         """There is no cache to make room in."""
 
     def allocate(self, length: int) -> None:
@@ -501,9 +501,9 @@ class SimEngine:
         """Return 0: no reader is of another process."""
         return 0
 
-    def copy_to(self, path: str, go_on: Callable[[], None]) -> None:
+    def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
         assert not self._writing
-        go_on()
+        check_cancelled()
         block = msgspec.msgpack.encode(sorted(self._state.pairs.values.items()))
         file = self._disk.open(path, create=True)
         file.truncate(0)
@@ -552,8 +552,8 @@ class SimEngines:
         with SimEngine(self._disk, path, SimState(self._load(path))).read() as reader:
             return describe(reader)
 
-    def check(self, path: str, go_on: Callable[[], None]) -> int:
-        go_on()
+    def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
+        check_cancelled()
         return len(self._load(path).keys)
 
     def _load(self, path: str) -> _Pairs:

@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable, Iterable
 
 from faunadb.raft.entries import Configuration, MemberId, Peer
-from faunadb.raft.events import ChangeAnswer, ChangeAsked, ChangeOp, Role
+from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult, Role
 from faunadb_sim.clients import query_of
 from faunadb_sim.disk import DISK_BYTES, PowerLoss
 from faunadb_sim.host import Host
@@ -265,7 +265,7 @@ class Faults:
         host = self._some()
         if host.is_up:
             self._world.fault("clean stop", f"m{host.id}")
-            host.do(host.member.transfer)
+            host.do(host.member.transfer_leadership)
             host.later(300 * US_PER_MS, "stop", lambda: self._stopped(host))
 
     def _stopped(self, host: Host) -> None:
@@ -295,7 +295,7 @@ class Faults:
         host = self._some()
         if host.is_up:
             self._world.fault("transfer", f"from m{host.id}")
-            host.do(host.member.transfer)
+            host.do(host.member.transfer_leadership)
 
     def _change(self) -> None:
         """Ask the leader, if one is known, for a change that makes sense to it or does not."""
@@ -315,12 +315,12 @@ class Faults:
         outgoing = voters[self._world.chance.randrange(len(voters))].id
         self._world.fault(f"change {op.value}", f"m{peer.id}")
 
-        def told(answer: ChangeAnswer) -> None:
-            self._world.say(f"change {op.value} m{peer.id}: {answer.refused or 'done'}")
+        def told(answer: ChangeResult) -> None:
+            self._world.say(f"change {op.value} m{peer.id}: {answer.error or 'done'}")
 
         leader.do(
-            lambda: leader.member.change(
-                lambda token: ChangeAsked(token, op, peer, at, outgoing), told
+            lambda: leader.member.change_membership(
+                lambda token: ChangeRequested(token, op, peer, at, outgoing), told
             )
         )
 

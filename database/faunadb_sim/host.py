@@ -16,17 +16,22 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from faunadb.disk.directory import DataDirectory, Expected, open_data_directory, recover_single
+from faunadb.disk.directory import (
+    DataDirectory,
+    ExpectedIdentity,
+    open_data_directory,
+    recover_single,
+)
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
-from faunadb.model.codec import CloseForClients, RaiseCeiling, encode_payload
+from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
 from faunadb.node.applied_state import AppliedState
 from faunadb.node.member import TICK_S, Member
-from faunadb.node.query.engine import Language
+from faunadb.node.query.engine import QueryEngine
 from faunadb.ports import Identity
-from faunadb.raft.core import Core, recovered_cluster, restore
+from faunadb.raft.core import Core, force_new_cluster, restore
 from faunadb.raft.entries import (
     Configuration,
     Entry,
@@ -93,17 +98,17 @@ class WatchedState(AppliedState):
         self.told(self.applied, entries)
         super().apply(entries)
 
-    def settle(self) -> None:
-        if not self._waiting:
+    def flush(self) -> None:
+        if not self._unflushed:
             return
         before = self._machine.record
-        AppliedState.settle(self)
+        AppliedState.flush(self)
         if self._machine.record is not before:
             self.settled(self.applied, self._machine.record.state_hash)
 
     @property
     def state_hash(self) -> bytes:
-        self.settle()
+        self.flush()
         return self._machine.record.state_hash
 
 
@@ -160,7 +165,7 @@ class Life:
             peers=SimPeers(host.network, member_id, nonce, host.watch.sent),
             snapshots=self.snapshots,
             clock=host.clock,
-            chance=SimChance(world),
+            random=SimChance(world),
             process=process,
         )
 
@@ -181,7 +186,7 @@ class Life:
             workers,
             host.clock,
             process,
-            understands=host.options.understands(host.world.now_us),
+            supported_feature_level=host.options.understands(host.world.now_us),
         )
         state.told = partial(host.watch.applied, host.id)
         state.settled = partial(host.watch.state_at, host.id)
@@ -229,7 +234,7 @@ class Host:
         options: Options,
         network: Network,
         watch: Watch,
-        language: Language,
+        language: QueryEngine,
         target: Callable[[MemberId], Target | None],
         incarnation: Incarnation,
     ) -> None:
@@ -264,7 +269,7 @@ class Host:
             incarnation=self.incarnation.number,
             incarnation_salt=self.incarnation.salt,
             created_us=0,
-            draw=self.world.chance.randbytes,
+            random_bytes=self.world.chance.randbytes,
         )
 
     def use(self, disk: SimDisk) -> None:
@@ -340,10 +345,10 @@ class Host:
         number = self.incarnation.number
         recover_single(
             self.disk,
-            Expected(CLUSTER, self.id, number),
+            ExpectedIdentity(CLUSTER, self.id, number),
             number - 1,
             open_as=self._open_as,
-            draw=self.world.chance.randbytes,
+            random_bytes=self.world.chance.randbytes,
             created_us=0,
         )
         self._know_itself()
@@ -376,7 +381,7 @@ class Host:
         for note in directory.notes:
             self.world.say(f"m{self.id} {note}")
         self.process = Life(self, directory)
-        version = self.process.state.understands
+        version = self.process.state.supported_feature_level
         if self._version not in {None, version}:
             self.world.fault("version change", f"m{self.id} from {self._version} to {version}")
         self._version = version
@@ -385,18 +390,18 @@ class Host:
         self.later(self.world.between(0, SYNC_EVERY_US), "state sync", self._sync_state)
 
     def _open(self) -> DataDirectory:
-        directory = self._open_as(Expected(CLUSTER, self.id, self.incarnation.number))
+        directory = self._open_as(ExpectedIdentity(CLUSTER, self.id, self.incarnation.number))
         assert directory is not None, "IDENTITY was written"
         return directory
 
-    def _open_as(self, expected: Expected) -> DataDirectory | None:
+    def _open_as(self, expected: ExpectedIdentity) -> DataDirectory | None:
         return open_data_directory(
             self.disk,
             SimEngines(self.disk),
             expected,
             boot=self.disk.boot,
             describe=describe,
-            draw=self.world.chance.randbytes,
+            random_bytes=self.world.chance.randbytes,
             pause=lambda: None,
             limits=LIMITS,
             begin=self._begin_incarnation,
@@ -405,8 +410,8 @@ class Host:
     def _begin_incarnation(
         self, hard_state: HardState, last: Index, highest: MemberId
     ) -> tuple[HardState, tuple[Entry, ...]]:
-        payloads = [encode_payload(CloseForClients()), encode_payload(RaiseCeiling(self._floor_us))]
-        return recovered_cluster(self.peer, hard_state, last, highest, payloads)
+        payloads = [encode_payload(DisableWrites()), encode_payload(RaiseCeiling(self._floor_us))]
+        return force_new_cluster(self.peer, hard_state, last, highest, payloads)
 
     def kill(self) -> None:
         """End the process; the page cache stays."""
@@ -427,7 +432,7 @@ class Host:
 
     def _close(self) -> None:
         assert self.process is not None
-        self.process.member.end_of_turn()
+        self.process.member.flush_batch()
         self.process.log.close()
         self.process.directory.close_cleanly()
 
@@ -500,7 +505,7 @@ class Host:
     def _end_turn(self) -> None:
         assert self.process is not None
         self._turn_is_open = False
-        self.process.member.end_of_turn()
+        self.process.member.flush_batch()
 
     def _tick(self) -> None:
         assert self.process is not None
@@ -531,7 +536,7 @@ class Host:
             process = self.process
             if process is not None and process.core.has_moved:
                 process.core.has_moved = False
-                self.watch.look(self.id, process.core, process.member.gateway.pending_count)
+                self.watch.look(self.id, process.core, process.member.router.pending_count)
 
     # ------------------------------------------------------------ the disk
 
@@ -548,7 +553,7 @@ class Host:
         try:
             self.process.directory.engine.force_sync()
         except OSError:
-            self.process.directory.disown_state()
+            self.process.directory.invalidate_state()
             raise
         self.later(SYNC_EVERY_US, "state sync", self._sync_state)
 

@@ -104,7 +104,7 @@ class Watch:
             if books.hard_state.term == message.term and books.hard_state.vote != to:
                 raise Violation(f"the vote of {sender} for {to} is not on its disk")
             self._voted(message.term, sender, to)
-        if type(message) is AppendResponse and not message.refused:
+        if type(message) is AppendResponse and not message.rejected:
             self._acknowledged(books, message)
 
     def _voted(self, term: int, voter: MemberId, candidate: MemberId) -> None:

@@ -67,7 +67,7 @@ class SimLog:
             self._is_busy = True
             self._later(self._world.between(0, 200), "log write", self._write)
 
-    def cut(self, through: Index) -> None:
+    def compact(self, through: Index) -> None:
         if through > self._cut_through:
             self._cut_through = through
             self._later(self._world.between(0, 50 * US_PER_MS), "log cut", self._keep_house)
@@ -98,7 +98,7 @@ class SimLog:
         tokens = self._sync_batch()
         self._sync_started_us = 0
         self._later(self._world.between(0, 100), "log said", lambda: self._persisted(tokens))
-        if self._wal.needs_spare():
+        if self._wal.needs_preallocation():
             self._later(self._world.between(0, 5 * US_PER_MS), "log spare", self._keep_house)
         self._is_busy = bool(self._queue)
         if self._queue:
@@ -121,8 +121,8 @@ class SimLog:
         return tuple(write.token for write in batch)
 
     def _keep_house(self) -> None:
-        self._wal.cut(self._cut_through)
-        self._wal.prepare_spare()
+        self._wal.compact(self._cut_through)
+        self._wal.preallocate_segment()
 
 
 class SimStoredLog:

@@ -165,7 +165,7 @@ class SimPeers:
         self._network, self._own, self._nonce, self._sent = network, own, nonce, sent
 
     def set_peers(self, configuration: Configuration) -> None:
-        self._network.calls(self._own, frozenset(peer.id for peer in configuration.everyone()))
+        self._network.calls(self._own, frozenset(peer.id for peer in configuration.all_peers()))
 
     def send(self, to: MemberId, message: Message) -> None:
         self._sent(self._own, to, message)

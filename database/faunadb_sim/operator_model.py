@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from faunadb.raft.entries import Configuration, MemberId, Peer
-from faunadb.raft.events import ChangeAnswer, ChangeAsked, ChangeOp, Role
+from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult, Role
 from faunadb_sim.host import Host
 from faunadb_sim.scheduler import US_PER_MS, World
 
@@ -76,7 +76,7 @@ class Caretaker:
         op, peer, outgoing = change
         peer = peer or self._unused(configuration)
         self._world.fault(f"repair {op.value}", f"m{peer.id} for m{outgoing}")
-        self._ask(leader, lambda token: ChangeAsked(token, op, peer, at, outgoing))
+        self._ask(leader, lambda token: ChangeRequested(token, op, peer, at, outgoing))
 
     def _unused(self, configuration: Configuration) -> Peer:
         """Return a member that never was one of the cluster: one that waits, or a new one.
@@ -91,8 +91,8 @@ class Caretaker:
                 return host.peer
         return self._add().peer
 
-    def _ask(self, leader: Host, asked: Callable[[int], ChangeAsked]) -> None:
-        def told(answer: ChangeAnswer) -> None:
-            self._world.say(f"repair: {answer.refused or 'done'}")
+    def _ask(self, leader: Host, asked: Callable[[int], ChangeRequested]) -> None:
+        def told(answer: ChangeResult) -> None:
+            self._world.say(f"repair: {answer.error or 'done'}")
 
-        leader.do(lambda: leader.member.change(asked, told))
+        leader.do(lambda: leader.member.change_membership(asked, told))

@@ -21,10 +21,10 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.model.codec import Answer
-from faunadb.node.query.engine import Language
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.request import Outcome
-from faunadb.raft.entries import NOTHING, Configuration, Index, MemberId
+from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
 from faunadb.raft.events import Role
 from faunadb_sim import disaster_recovery, history
 from faunadb_sim.clients import REGISTERS, SETUP, UNIQUE_PERIOD_US, Client, query_of
@@ -81,11 +81,11 @@ class Simulation:
         self.network = Network(self.world, self.options)
         self.hosts: dict[MemberId, Host] = {}
         self.operations: list[Operation] = []
-        self._language = Language(b"k" * 32, b"i" * 24, self.world.chance.randbytes, _end)
+        self._language = QueryEngine(b"k" * 32, b"i" * 24, self.world.chance.randbytes, _end)
         self._clients: list[Client] = []
         self._healed_us = 0
         self._incarnation = Incarnation()
-        self._founded = NOTHING  # the last entry of the calm beginning
+        self._founded = NO_ENTRY  # the last entry of the calm beginning
         self._loss: disaster_recovery.Loss | None = None
         self._members = 0  # ids that were given out
         self._caretaker = Caretaker(self.world, self.hosts, self.add, self.options.voters)
@@ -131,7 +131,7 @@ class Simulation:
         for text in SETUP:
             self._ask_until_answered(text)
         leader = self._leader()
-        self._founded = leader.member.core.last if leader is not None else NOTHING
+        self._founded = leader.member.core.last if leader is not None else NO_ENTRY
         self._caretaker.begin()
 
     def _storm(self) -> None:
@@ -314,7 +314,7 @@ class Simulation:
         if leader is None:
             return False
         if not leader.member.state.is_open:
-            leader.do(leader.member.open)
+            leader.do(leader.member.enable_writes)
         return leader.member.state.is_open
 
     def _is_grown(self) -> bool:
@@ -341,7 +341,7 @@ class Simulation:
         return all(
             self.hosts[peer.id].process is not None
             and self.hosts[peer.id].member.state.applied == core.last.index
-            for peer in configuration.everyone()
+            for peer in configuration.all_peers()
         )
 
     def _is_led_in_time(self) -> bool:
@@ -360,13 +360,13 @@ class Simulation:
                 raise Violation(f"{complaint} within {within_s} s")
             self.world.run(self.world.now_us + POLL_US)
 
-    def _ask_until_answered(self, text: str) -> Answer:
+    def _ask_until_answered(self, text: str) -> QueryResponse:
         """Let an administrator write something, as often as it takes."""
         answer = None
         end_us = self.world.now_us + int(HEAL_S * US_PER_S)
         while self.world.now_us < end_us:
             answer = self._ask_leader(text)
-            if isinstance(answer, Answer):
+            if isinstance(answer, QueryResponse):
                 if answer.http_status != 200:
                     raise Violation(f"{text} was answered with {answer.data!r}")
                 return answer

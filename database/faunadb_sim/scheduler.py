@@ -132,7 +132,7 @@ class SimClock:
 
 
 class SimChance:
-    """`ports.Chance` over the chance of the run."""
+    """`ports.Random` over the chance of the run."""
 
     def __init__(self, world: World) -> None:
         self._chance = world.chance

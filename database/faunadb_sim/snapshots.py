@@ -12,14 +12,14 @@ from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
-from faunadb.disk.directory import Built, DataDirectory
+from faunadb.disk.directory import BuiltState, DataDirectory
 from faunadb.disk.ports import CopyAborted
-from faunadb.disk.snapshot_transfer import Receiver, Source
+from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import Snapshot
 from faunadb.disk.space import Admission, Space, admit
 from faunadb.disk.wal.writer import SEGMENT_BYTES
 from faunadb.errors import Corrupt, Malformed
-from faunadb.node.cluster.snapshot_scheduler import Stage
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, LogRestart
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
@@ -107,7 +107,7 @@ class SimSnapshots:
             delay_us = self._world.between(0, 20 * US_PER_MS)
             self._later(delay_us, "snapshot swap", lambda: self._act(lambda: swap(built)))
 
-        def swap(built: Built) -> None:
+        def swap(built: BuiltState) -> None:
             self._world.say(f"m{self._own} installs a snapshot")
             self._swapped(self._directory.swap_state(built))
             done()
@@ -116,24 +116,28 @@ class SimSnapshots:
         self._later(self._world.between(0, 100 * US_PER_MS), "snapshot build", build)
 
     @property
-    def stage(self) -> Stage:
+    def stage(self) -> SnapshotStage:
         if self._is_taking:
-            return Stage.TAKING
+            return SnapshotStage.TAKING
         written = self._directory.engine.written_bytes() - self._copied_bytes
-        return Stage.DUE if self._options.snapshots and written >= DUE_BYTES else Stage.IDLE
+        return (
+            SnapshotStage.DUE
+            if self._options.snapshots and written >= DUE_BYTES
+            else SnapshotStage.IDLE
+        )
 
-    def tick(self, applied: Index, *, has_turn: bool) -> Index:
+    def tick(self, applied: Index, *, may_start: bool) -> Index:
         written = self._directory.engine.written_bytes() - self._copied_bytes
         self._admission = self._admit(written)
         if self._admission.drop_older_snapshot:
             self._later(0, "snapshot drop", self._drop_older)
-        if self.stage is Stage.DUE and (has_turn or written >= 2 * DUE_BYTES):
+        if self.stage is SnapshotStage.DUE and (may_start or written >= 2 * DUE_BYTES):
             self._is_taking = True
             delay_us = self._world.between(0, 300 * US_PER_MS)
             self._later(delay_us, "snapshot take", self._take_due)
-        cut = self._directory.snapshots.cut_index()
+        cut = self._directory.snapshots.compaction_index()
         if cut:
-            self._log.cut(cut)
+            self._log.compact(cut)
         return Index(max(0, applied - self._options.log_entries_kept))
 
     def _drop_older(self) -> None:
@@ -148,7 +152,7 @@ class SimSnapshots:
                 older_snapshot=self._directory.snapshots.older_bytes(),
                 log_since_snapshot=written,
                 segment=SEGMENT_BYTES,
-                spare_ready=not self._directory.wal.needs_spare(),
+                has_preallocated=not self._directory.wal.needs_preallocation(),
             )
         )
 
@@ -194,7 +198,7 @@ class SimSnapshots:
         if snapshot is None or target is None or not self._connected(wanted.to):
             self._finished(done, ok=False)
             return
-        source = Source(self._files, snapshot)
+        source = ChunkReader(self._files, snapshot)
         transfer = _Transfer(self._own, self._directory.identity.nonce, snapshot, source, target)
         self._carry(transfer, done)
 
@@ -204,7 +208,7 @@ class SimSnapshots:
         if transfer.verdict is not None or not self._connected(target.id) or transfer.is_stale:
             transfer.source.close()
             if transfer.has_rotted:
-                self._directory.snapshots.give_up(transfer.snapshot)
+                self._directory.snapshots.discard(transfer.snapshot)
             self._finished(done, ok=transfer.verdict is True)
             return
         target.later(self._world.between(200, 3_000), "snapshot step", transfer.step)
@@ -229,7 +233,7 @@ class _Transfer:
         sender: MemberId,
         nonce: bytes,
         snapshot: Snapshot,
-        source: Source,
+        source: ChunkReader,
         target: Target,
     ) -> None:
         self.snapshot, self.source, self.target = snapshot, source, target

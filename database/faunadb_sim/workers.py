@@ -10,10 +10,11 @@ from functools import partial
 from faunadb.disk.ports import Engine
 from faunadb.errors import DeadlineExceeded, FaunaError
 from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import Evaluated
-from faunadb.node.query.engine import At, Language, fill
+from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.request import Query
+from faunadb.node.query.responses import fill_txn_time
 from faunadb.ports import Clock
 from faunadb.store.effects import Effects
 from faunadb.store.keyspace.ids import IdSource
@@ -21,7 +22,7 @@ from faunadb.store.schema import SchemaCache
 from faunadb_sim.log import Later
 from faunadb_sim.scheduler import US_PER_MS, World
 
-_Came = Callable[[tuple[Answer, Effects] | FaunaError], None]
+_Came = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
 
 
 class SimWorkers:
@@ -30,7 +31,7 @@ class SimWorkers:
     def __init__(
         self,
         world: World,
-        language: Language,
+        language: QueryEngine,
         *,
         engine: Callable[[], Engine],
         clock: Clock,
@@ -50,7 +51,7 @@ class SimWorkers:
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[Answer, Effects] | FaunaError) -> None:
+        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
             done(outcome if isinstance(outcome, FaunaError) else Evaluated(*outcome))
 
         self._queue(query, ts, term, deadline_s, came)
@@ -60,15 +61,15 @@ class SimWorkers:
         query: Query,
         ts: int,
         deadline_s: float,
-        done: Callable[[Answer | FaunaError], None],
+        done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[Answer, Effects] | FaunaError) -> None:
-            done(outcome if isinstance(outcome, FaunaError) else fill(outcome[0], ts))
+        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
+            done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
 
         self._queue(query, ts, 0, deadline_s, came)
 
     def _queue(self, query: Query, ts: int, term: int, deadline_s: float, came: _Came) -> None:
-        evaluated: list[tuple[Answer, Effects]] = []
+        evaluated: list[tuple[QueryResponse, Effects]] = []
 
         def evaluate() -> None:
             evaluated.append(self._evaluate(query, ts, term))
@@ -81,13 +82,13 @@ class SimWorkers:
 
         self._later(self._world.between(0, 20 * US_PER_MS), "worker begin", evaluate)
 
-    def _evaluate(self, query: Query, ts: int, term: int) -> tuple[Answer, Effects]:
+    def _evaluate(self, query: Query, ts: int, term: int) -> tuple[QueryResponse, Effects]:
         number = self._worker_number()
         ids = self._ids.setdefault(number, IdSource(number, 1))
         with self._engine().read() as reader:
             schemas, budget = SchemaCache(), Budget(STEPS_IN_WORKER)
             if term:
-                at = At(ts, budget, lambda: False, ids.draw)
-                return self._language.write_on_state(query, schemas, reader, at, term)
-            root = self._language.view(reader, partial(schemas.at, reader, ts=ts), ts, ids.draw)
-            return self._language.answer_and_effects(query, root, budget, (0, 0), term)
+                at = EvaluationParams(ts, budget, lambda: False, ids.generate)
+                return self._language.evaluate_write_on_state(query, schemas, reader, at, term)
+            root = self._language.view(reader, partial(schemas.at, reader, ts=ts), ts, ids.generate)
+            return self._language.execute_with_effects(query, root, budget, (0, 0), term)
