@@ -1,37 +1,37 @@
-"""Copies of the state, taken, sent and installed in virtual time, by the product's own disk code.
+"""The simulator's driver for the shipped `SnapshotPolicy`.
 
-    take      copy, sync, verify, prune: one event of a thread that nobody waits for
-    send      manifest, chunks, verdict: events of both ends; a cut or a crash ends it
-    install   the log records a restart, then the state is swapped, then the core is told
+The policy makes every decision. This module plays the part of the server's `SnapshotManager` in
+virtual time: it queues the blocking steps on a simulated snapshot thread, where they run one at a
+time, and it carries transfers over the simulated network with the product's own reader and
+receiver. A partition or a crash of either process ends a transfer.
 
-Trap: whatever ends a transfer, the core that asked for it is answered once.
+Note: however a transfer ends, the `done` callback of its request is called exactly once, unless the
+sending process itself has ended.
 """
 
-import errno
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from functools import partial
+from typing import NamedTuple, Protocol
 
 from faunadb.disk.directory import BuiltState, DataDirectory
-from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.space import Admission, Space, admit
-from faunadb.disk.wal.writer import SEGMENT_BYTES
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files, LogRestart
+from faunadb.ports import Files
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
+from faunadb.server.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
 from faunadb_sim.scheduler import US_PER_MS, World
 
-DUE_BYTES = 10_000  # written since the last copy: some seconds of our clients
-SENDS_WAITING_MAX = 64
+DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
+NEVER_DUE_BYTES = 2**60
 
 
 class Target(Protocol):
@@ -69,135 +69,111 @@ class SimSnapshots:
         act: Callable[[Callable[[], None]], None],
         swapped: Callable[[KeyValue], None],
     ) -> None:
-        self._world, self._options, self._network = world, options, network
-        self._directory, self._files, self._log = directory, files, log
+        self._world, self._network = world, network
+        self._directory, self._files = directory, files
         self._own, self._target, self._later = own, target, later
         self._act, self._swapped = act, swapped
-        self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
-        self._restarts = 0
-        self._copied_bytes = 0
-        self._is_taking = False
-        self._admission: Admission | None = None
+        self._policy = SnapshotPolicy(
+            directory,
+            files,
+            log,
+            entries_kept=options.log_entries_kept,
+            log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
+        )
+        self._thread = _SnapshotThread(later)
+        self._has_planned_work = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
         self._is_sending = False
 
-    # ------------------------------------------------------------ what the member asks
+    # ------------------------------------------------------------ SnapshotService
 
-    def send(self, wanted: SendSnapshot, done: Callable[[bool], None]) -> None:
-        if len(self._sends) >= SENDS_WAITING_MAX:
-            done(False)  # noqa: FBT003 - the shape of the port
+    def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        if len(self._sends) >= SENDS_QUEUED_MAX:
+            done(False)  # noqa: FBT003 - the callback takes a positional flag
             return
-        self._sends.append((wanted, done))
+        self._sends.append((request, done))
         if not self._is_sending:
             self._is_sending = True
             self._later(US_PER_MS, "snapshot send", self._send_next)
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        self._restarts += 1
-        token = Token(meta.id.term, -self._restarts)
-        self._installs[token.sequence] = (meta, done)
-        self._log.submit(LogRestart(token, meta.id))
-
-    def restart_recorded(self, token: Token) -> None:
-        """The log recorded the restart that `install` asked for: build and swap, on a thread."""
-        meta, done = self._installs.pop(token.sequence)
-
-        def build() -> None:
-            built = self._directory.build_state(meta.id)
-            delay_us = self._world.between(0, 20 * US_PER_MS)
-            self._later(delay_us, "snapshot swap", lambda: self._act(lambda: swap(built)))
-
-        def swap(built: BuiltState) -> None:
-            self._world.say(f"m{self._own} installs a snapshot")
-            self._swapped(self._directory.swap_state(built))
-            done()
-            self._later(US_PER_MS, "snapshot old", self._directory.remove_old)
-
-        self._later(self._world.between(0, 100 * US_PER_MS), "snapshot build", build)
+        self._policy.begin_install(meta, done)
 
     @property
     def stage(self) -> SnapshotStage:
-        if self._is_taking:
-            return SnapshotStage.TAKING
-        written = self._directory.engine.written_bytes() - self._copied_bytes
-        return (
-            SnapshotStage.DUE
-            if self._options.snapshots and written >= DUE_BYTES
-            else SnapshotStage.IDLE
-        )
+        return self._policy.stage
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
-        written = self._directory.engine.written_bytes() - self._copied_bytes
-        self._admission = self._admit(written)
-        if self._admission.drop_older_snapshot:
-            self._later(0, "snapshot drop", self._drop_older)
-        if self.stage is SnapshotStage.DUE and (may_start or written >= 2 * DUE_BYTES):
-            self._is_taking = True
-            delay_us = self._world.between(0, 300 * US_PER_MS)
-            self._later(delay_us, "snapshot take", self._take_due)
-        cut = self._directory.snapshots.compaction_index()
-        if cut:
-            self._log.compact(cut)
-        return Index(max(0, applied - self._options.log_entries_kept))
-
-    def _drop_older(self) -> None:
-        self._directory.snapshots.drop_older()
-
-    def _admit(self, written: int) -> Admission:
-        """Ask the product's arithmetic, as `server/snapshot_manager.py` does."""
-        return admit(
-            Space(
-                free=self._files.free_bytes(),
-                state=self._directory.engine.data_bytes(),
-                older_snapshot=self._directory.snapshots.older_bytes(),
-                log_since_snapshot=written,
-                segment=SEGMENT_BYTES,
-                has_preallocated=not self._directory.wal.needs_preallocation(),
-            )
-        )
+        result = self._policy.tick(applied, may_start=may_start)
+        if result.has_work and not self._has_planned_work:
+            self._has_planned_work = True
+            plan = self._policy.plan_work()
+            if plan.drop_older:
+                self._thread.submit("snapshot drop", 0, self._policy.drop_older)
+            if plan.take:
+                self._submit_take()
+            self._thread.submit("snapshot work done", 0, self._end_planned_work)
+        return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
-        admission = self._admission
-        if admission is None:
-            return True
-        return admission.reserved_writes if only_deletes else admission.ordinary_writes
+        return self._policy.may_write(only_deletes=only_deletes)
 
-    # ------------------------------------------------------------ taking and sending
+    # ------------------------------------------------------------ taking
 
-    def _take_due(self) -> None:
-        self._is_taking = False
-        self._take()
+    def _end_planned_work(self) -> None:
+        self._has_planned_work = False
 
-    def _take(self) -> None:
-        snapshots, engine = self._directory.snapshots, self._directory.engine
-        written = engine.written_bytes()
-        try:
-            taken = snapshots.take(engine)
-        except CopyAborted:
-            snapshots.discard_partial()
+    def _submit_take(self) -> None:
+        duration_us = self._world.between(0, 300 * US_PER_MS)
+        self._thread.submit(
+            "snapshot take", duration_us, self._finish_take, begin=self._policy.begin_take
+        )
+
+    def _finish_take(self) -> None:
+        result = self._policy.finish_take()
+        if result is None:
             return
-        except OSError as problem:
-            if problem.errno != errno.ENOSPC:
-                raise
-            snapshots.discard_partial()
-            return
-        self._copied_bytes = written
-        self._world.reached["snapshot taken"] += taken is not None
-        self._world.say(f"m{self._own} took {taken.path if taken else 'nothing'}")
-        for broken in snapshots.verify_all():
-            self._world.say(f"m{self._own} {broken}")
-        snapshots.prune()
+        snapshot = result.snapshot
+        self._world.reached["snapshot taken"] += snapshot is not None
+        self._world.say(f"m{self._own} took {snapshot.path if snapshot else 'nothing'}")
+        for message in result.corrupt:
+            self._world.say(f"m{self._own} {message}")
+
+    # ------------------------------------------------------------ installing
+
+    def restart_recorded(self, token: Token) -> None:
+        """Continue an install after the WAL has persisted its restart record."""
+
+        def build() -> None:
+            built = self._policy.build_state(token)
+            self._later(
+                self._world.between(0, 20 * US_PER_MS), "snapshot swap", partial(swap, built)
+            )
+
+        def swap(built: BuiltState) -> None:
+            self._world.say(f"m{self._own} installs a snapshot")
+            self._act(partial(self._policy.swap_state, token, built, self._swapped))
+            self._policy.end_install(token)
+            self._thread.submit("snapshot old", US_PER_MS, self._directory.remove_old)
+
+        self._thread.submit("snapshot build", self._world.between(0, 100 * US_PER_MS), build)
+
+    # ------------------------------------------------------------ sending
 
     def _send_next(self) -> None:
-        wanted, done = self._sends.popleft()
-        snapshot = self._directory.snapshots.find(wanted.index_min)
-        if snapshot is None:
-            self._take()
-            snapshot = self._directory.snapshots.find(wanted.index_min)
-        target = self._target(wanted.to)
-        if snapshot is None or target is None or not self._connected(wanted.to):
+        request, done = self._sends.popleft()
+        if self._policy.find(request) is None:
+            self._submit_take()
+            self._thread.submit("snapshot find", 0, partial(self._begin_transfer, request, done))
+        else:
+            self._begin_transfer(request, done)
+
+    def _begin_transfer(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        snapshot, target = self._policy.find(request), self._target(request.to)
+        if snapshot is None or target is None or not self._connected(request.to):
             self._finished(done, ok=False)
             return
+        self._policy.begin_send(request.to, snapshot)
         source = ChunkReader(self._files, snapshot)
         transfer = _Transfer(self._own, self._directory.identity.nonce, snapshot, source, target)
         self._carry(transfer, done)
@@ -207,6 +183,7 @@ class SimSnapshots:
         target = transfer.target
         if transfer.verdict is not None or not self._connected(target.id) or transfer.is_stale:
             transfer.source.close()
+            self._policy.end_send()
             if transfer.has_rotted:
                 self._directory.snapshots.discard(transfer.snapshot)
             self._finished(done, ok=transfer.verdict is True)
@@ -223,6 +200,49 @@ class SimSnapshots:
         self._is_sending = bool(self._sends)
         if self._sends:
             self._later(US_PER_MS, "snapshot send", self._send_next)
+
+
+class _Job(NamedTuple):
+    label: str
+    duration_us: int
+    finish: Callable[[], None]
+    begin: Callable[[], bool]
+
+
+class _SnapshotThread:
+    """The snapshot thread in virtual time: runs blocking steps one at a time, in order."""
+
+    def __init__(self, later: Later) -> None:
+        self._later = later
+        self._jobs = deque[_Job]()
+        self._is_busy = False
+
+    def submit(
+        self,
+        label: str,
+        duration_us: int,
+        finish: Callable[[], None],
+        *,
+        begin: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Queue a step that calls `begin` when it starts and `finish` after `duration_us`.
+
+        The step is skipped if `begin` returns False.
+        """
+        self._jobs.append(_Job(label, duration_us, finish, begin))
+        self._start_next()
+
+    def _start_next(self) -> None:
+        while self._jobs and not self._is_busy:
+            job = self._jobs.popleft()
+            if job.begin():
+                self._is_busy = True
+                self._later(job.duration_us, job.label, partial(self._finish, job))
+
+    def _finish(self, job: _Job) -> None:
+        job.finish()
+        self._is_busy = False
+        self._start_next()
 
 
 class _Transfer:
