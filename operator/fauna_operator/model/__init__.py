@@ -1,7 +1,7 @@
-"""The words in which the operator thinks: what is wanted, what was seen, what to do.
+"""The operator's data model: desired state, observed state and actions.
 
-Frozen values without behaviour beyond arithmetic on themselves. Nothing here performs I/O, and
-"we do not know" is always a value of its own (`None` with a sentence that says so at the field).
+All types are immutable values, and nothing here performs I/O. Unknown state is represented
+explicitly, as `None` on the fields that document it.
 """
 
 from fauna_operator.model.actions import (
@@ -11,74 +11,74 @@ from fauna_operator.model.actions import (
     Blocked,
     ChangeMembership,
     Create,
+    CreateCa,
+    CreateRootSecret,
     Delete,
-    Grow,
-    Initialize,
+    EnableWrites,
+    InitializeCluster,
     IssueCertificate,
-    MakeAuthority,
-    MakeRootSecret,
-    Open,
+    PersistIdentity,
     Plan,
-    Remember,
-    Report,
-    Transfer,
-    WriteLatch,
+    RecordTemplate,
+    ResizePvc,
+    TransferLeadership,
+    UpdateRestoreStatus,
 )
 from fauna_operator.model.desired import Desired, Spec
-from fauna_operator.model.identity import Latch, Origin
+from fauna_operator.model.identity import ClusterIdentity, RestoreOrigin
 from fauna_operator.model.observed import (
-    Answer,
     Certificate,
-    Claim,
     Configuration,
     ConfigurationId,
-    Lists,
+    Inventory,
+    MemberResponse,
     Node,
     Observed,
     Peer,
     Pod,
     Progress,
-    Seen,
-    Templates,
+    Pvc,
+    TemplateHistory,
+    Watermark,
 )
-from fauna_operator.model.restores import Job, Request
+from fauna_operator.model.restores import Job, RestoreRequest
 
 __all__ = [
     "Action",
     "Annotate",
-    "Answer",
     "Apply",
     "Blocked",
     "Certificate",
     "ChangeMembership",
-    "Claim",
+    "ClusterIdentity",
     "Configuration",
     "ConfigurationId",
     "Create",
+    "CreateCa",
+    "CreateRootSecret",
     "Delete",
     "Desired",
-    "Grow",
-    "Initialize",
+    "EnableWrites",
+    "InitializeCluster",
+    "Inventory",
     "IssueCertificate",
     "Job",
-    "Latch",
-    "Lists",
-    "MakeAuthority",
-    "MakeRootSecret",
+    "MemberResponse",
     "Node",
     "Observed",
-    "Open",
-    "Origin",
     "Peer",
+    "PersistIdentity",
     "Plan",
     "Pod",
     "Progress",
-    "Remember",
-    "Report",
-    "Request",
-    "Seen",
+    "Pvc",
+    "RecordTemplate",
+    "ResizePvc",
+    "RestoreOrigin",
+    "RestoreRequest",
     "Spec",
-    "Templates",
-    "Transfer",
-    "WriteLatch",
+    "TemplateHistory",
+    "TransferLeadership",
+    "UpdateRestoreStatus",
+    "Watermark",
 ]

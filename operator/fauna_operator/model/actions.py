@@ -1,34 +1,41 @@
-"""What can be done? One frozen value per thing that the operator ever does to the world.
+"""The actions that the cluster planner can return, and the plan that contains them.
 
-`str(action)` is the line that people read in `plan --explain`, in logs and in the tables of
-cases. Every action carries the precondition under which it is right: a resourceVersion, a uid,
-or the id of the committed configuration; `act.py` sends it along.
+An action is an immutable value that `controllers/cluster/act.py` executes. Where needed, it carries
+the precondition under which it is valid: a resourceVersion, a UID or the ID of the committed Raft
+configuration.
+
+`str(action)` is the text that appears in logs, conditions, `plan --explain` and the planner's test
+cases. The `why` fields are only for display.
 """
 
 from typing import Literal
 
 import msgspec
 
-from fauna_operator.model.identity import Latch
+from fauna_operator.model.identity import ClusterIdentity
 from fauna_operator.model.observed import ConfigurationId, Manifest
-from fauna_operator.model.restores import Request, RestoreStatus
+from fauna_operator.model.restores import RestoreRequest, RestoreStatus
 
 
-class WriteLatch(msgspec.Struct, frozen=True, tag=True):
-    """Store the identity in status; compare-and-set on the resource as it was observed."""
+class PersistIdentity(msgspec.Struct, frozen=True, tag=True):
+    """Write the cluster identity to the status, if the FaunaCluster is unchanged."""
 
-    latch: Latch
+    identity: ClusterIdentity
 
     def __str__(self) -> str:
-        latch = self.latch
-        state = "bootstrapped" if latch.bootstrapped else f"seed {latch.seed}"
-        return f"latch {state}, next serial {latch.next_member_serial}"
+        identity = self.identity
+        state = (
+            "bootstrapped"
+            if identity.bootstrapped
+            else f"bootstrap member {identity.bootstrap_member_id}"
+        )
+        return f"persist identity ({state}, next member ID {identity.next_member_id})"
 
 
-class Report(msgspec.Struct, frozen=True, tag=True):
-    """Write the status of a FaunaRestore; compare-and-set on it as it was observed."""
+class UpdateRestoreStatus(msgspec.Struct, frozen=True, tag=True):
+    """Write the status of a FaunaRestore, if it is unchanged since it was observed."""
 
-    request: Request
+    request: RestoreRequest
     status: RestoreStatus
 
     def __str__(self) -> str:
@@ -36,7 +43,7 @@ class Report(msgspec.Struct, frozen=True, tag=True):
 
 
 class Create(msgspec.Struct, frozen=True, tag=True):
-    """Create an object that was not there. Somebody else's is left alone."""
+    """Create an object. An existing object of that name is not modified."""
 
     manifest: Manifest
 
@@ -45,7 +52,7 @@ class Create(msgspec.Struct, frozen=True, tag=True):
 
 
 class Apply(msgspec.Struct, frozen=True, tag=True):
-    """Make our fields of an object so (server-side apply)."""
+    """Set the operator's fields of an object with server-side apply."""
 
     manifest: Manifest
 
@@ -54,7 +61,7 @@ class Apply(msgspec.Struct, frozen=True, tag=True):
 
 
 class Annotate(msgspec.Struct, frozen=True, tag=True):
-    """Set annotations and labels of the very object that was observed."""
+    """Set annotations and labels on an object if it is unchanged. A None value removes the key."""
 
     kind: str
     name: str
@@ -68,8 +75,8 @@ class Annotate(msgspec.Struct, frozen=True, tag=True):
         return f"annotate {self.kind} {self.name} ({self.why})"
 
 
-class Grow(msgspec.Struct, frozen=True, tag=True):
-    """Ask for a larger volume; the claim is marked when its storage class cannot."""
+class ResizePvc(msgspec.Struct, frozen=True, tag=True):
+    """Request a larger size for a PVC. A rejection is recorded in an annotation."""
 
     name: str
     uid: str
@@ -77,150 +84,151 @@ class Grow(msgspec.Struct, frozen=True, tag=True):
     size: str
 
     def __str__(self) -> str:
-        return f"grow {self.name} to {self.size}"
+        return f"resize {self.name} to {self.size}"
 
 
 class Delete(msgspec.Struct, frozen=True, tag=True):
-    """Delete the very object that was observed, and only as it was observed."""
+    """Delete an object, if its UID and resourceVersion are unchanged."""
 
     kind: str
     name: str
     uid: str
     resource_version: str
     why: str
-    force: bool = False  # its node is gone: do not wait for a kubelet's word
+    force: bool = False  # skip graceful termination, because the pod's node no longer exists
 
     def __str__(self) -> str:
         return f"delete {self.kind} {self.name} ({self.why})"
 
 
-class MakeAuthority(msgspec.Struct, frozen=True, tag=True):
-    """Make the cluster's CA and store it under `name`."""
+class CreateCa(msgspec.Struct, frozen=True, tag=True):
+    """Generate the cluster's CA and store it in the Secret `name`."""
 
     name: str
 
     def __str__(self) -> str:
-        return f"make authority {self.name}"
+        return f"create CA {self.name}"
 
 
-class MakeRootSecret(msgspec.Struct, frozen=True, tag=True):
-    """Draw the root secret and store it under `name`, for ever."""
+class CreateRootSecret(msgspec.Struct, frozen=True, tag=True):
+    """Generate the root secret and store it in the Secret `name`, which outlives the cluster."""
 
     name: str
     key: str
 
     def __str__(self) -> str:
-        return f"make root secret {self.name}"
+        return f"create root secret {self.name}"
 
 
 class IssueCertificate(msgspec.Struct, frozen=True, tag=True):
-    """Issue a member's leaf and store it under `name`."""
+    """Issue a member certificate and store it in the Secret `name`."""
 
     name: str
-    hosts: tuple[str, ...]  # DNS names, the member's own first
+    hosts: tuple[str, ...]  # DNS names, starting with the member's own
     cluster_id: str
 
     def __str__(self) -> str:
         return f"issue certificate {self.name}"
 
 
-class Initialize(msgspec.Struct, frozen=True, tag=True):
-    """Tell one empty member to form the cluster; preceded by compare-and-set on the resource."""
+class InitializeCluster(msgspec.Struct, frozen=True, tag=True):
+    """Form a new cluster on one empty member, if the FaunaCluster is unchanged."""
 
-    serial: int
+    member_id: int
     cluster_id: str
     incarnation: int
 
     def __str__(self) -> str:
-        return f"init {self.serial}"
+        return f"initialize cluster on member {self.member_id}"
 
 
-class Open(msgspec.Struct, frozen=True, tag=True):
-    """Let clients write, once there are `voters`."""
+class EnableWrites(msgspec.Struct, frozen=True, tag=True):
+    """Allow client writes, provided that the cluster has `voters` voters."""
 
     leader: int
     voters: int
 
     def __str__(self) -> str:
-        return f"open with {self.voters} voters"
+        return f"enable writes with {self.voters} voters"
 
 
-class Remember(msgspec.Struct, frozen=True, tag=True):
-    """Store what is known of templates, so that a bad one can be undone."""
+class RecordTemplate(msgspec.Struct, frozen=True, tag=True):
+    """Write the template history, which is needed to roll back a failed rollout."""
 
     manifest: Manifest
     why: str
     failed: bool = False  # True if it records a failed template, False for a good one
 
     def __str__(self) -> str:
-        return f"remember that {self.why}" if self.failed else f"remember {self.why}"
+        return f"record {'failed' if self.failed else 'good'} template ({self.why})"
 
 
-Change = Literal["add_learner", "promote", "remove", "swap"]
+MembershipOp = Literal["add_learner", "promote", "remove", "swap"]
 
 
 class ChangeMembership(msgspec.Struct, frozen=True, tag=True):
-    """One change of the configuration that was seen, and of no other."""
+    """Make one membership change, if the committed configuration is still `expected_config`."""
 
-    op: Change
-    leader: int  # the serial that is asked
-    serial: int
-    seen: ConfigurationId
-    host: str = ""  # add_learner
-    nonce: str = ""  # promote, swap
-    outgoing: int = 0  # swap
+    op: MembershipOp
+    leader: int  # ID of the member that receives the request
+    member_id: int
+    expected_config: ConfigurationId
+    host: str = ""  # for add_learner
+    nonce: str = ""  # for promote and swap
+    outgoing: int = 0  # for swap: the voter to remove
 
     def __str__(self) -> str:
-        out = f" for {self.outgoing}" if self.op == "swap" else ""
-        return f"{self.op} {self.serial}{out} if {self.seen}"
+        out = f" for member {self.outgoing}" if self.op == "swap" else ""
+        change = f"{self.op} member {self.member_id}{out}"
+        return f"{change} (if configuration is {self.expected_config})"
 
 
-class Transfer(msgspec.Struct, frozen=True, tag=True):
-    """Ask the leader to hand over to `to`."""
+class TransferLeadership(msgspec.Struct, frozen=True, tag=True):
+    """Transfer leadership from member `leader` to member `to`."""
 
     leader: int
     to: int
     why: str
 
     def __str__(self) -> str:
-        return f"transfer from {self.leader} to {self.to} ({self.why})"
+        return f"transfer leadership from member {self.leader} to {self.to} ({self.why})"
 
 
 Action = (
-    WriteLatch
-    | Report
+    PersistIdentity
+    | UpdateRestoreStatus
     | Create
     | Apply
     | Annotate
-    | Grow
+    | ResizePvc
     | Delete
-    | Remember
-    | MakeAuthority
-    | MakeRootSecret
+    | RecordTemplate
+    | CreateCa
+    | CreateRootSecret
     | IssueCertificate
-    | Initialize
-    | Open
+    | InitializeCluster
+    | EnableWrites
     | ChangeMembership
-    | Transfer
+    | TransferLeadership
 )
 
 
 class Blocked(msgspec.Struct, frozen=True):
-    """Something that should happen and may not; `reason` becomes a condition's."""
+    """The reason that a rule cannot make progress. It is reported in the conditions."""
 
     reason: str
     message: str
-    final: bool = False  # nothing after this rule may run
+    final: bool = False  # ends planning: no later rule runs
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.message}"
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """The decision of one pass: what to do, by which rule, and what could not be done."""
+    """The result of planning: the actions to perform, their rule, and any blockers."""
 
     actions: tuple[Action, ...] = ()
-    rule: str = ""  # the rule that decided; "" when all is as it should be
+    rule: str = ""  # name of the rule that ended planning; "" if none did
     blocked: tuple[Blocked, ...] = ()
     operation_type: str = ""  # the `status.operation.type` that the actions belong to, if any
     progress_reason: str = ""  # the Progressing reason for the actions; "" for routine maintenance

@@ -1,33 +1,50 @@
-"""What does a resource say of itself in one word each? Conditions, with the date of their truth."""
+"""Reading and building the `status.conditions` list of a Kubernetes resource."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fauna_operator.model.dates import iso
 
-Verdict = tuple[str, str, str]  # "True" | "False" | "Unknown", reason, message
+ConditionState = tuple[str, str, str]  # status ("True", "False" or "Unknown"), reason, message
 
 
 def conditions(
-    verdicts: Mapping[str, Verdict],
-    before: Iterable[Mapping[str, Any]],
+    states: Mapping[str, ConditionState],
+    previous: Iterable[Mapping[str, Any]],
     generation: int,
     now: float,
 ) -> list[dict[str, Any]]:
-    """Return conditions; one is dated anew only when its truth changed."""
-    known = {old.get("type"): old for old in before}
-    found = []
-    for kind, (truth, reason, message) in verdicts.items():
-        old = known.get(kind, {})
-        since = old.get("lastTransitionTime") if old.get("status") == truth else None
-        found.append(
+    """Build the condition list from `states`, which is keyed by condition type.
+
+    A condition keeps its previous `lastTransitionTime` unless its status has changed.
+    """
+    previous_by_type = {entry.get("type"): entry for entry in previous}
+    entries = []
+    for condition_type, (status, reason, message) in states.items():
+        old = previous_by_type.get(condition_type, {})
+        since = old.get("lastTransitionTime") if old.get("status") == status else None
+        entries.append(
             {
-                "type": kind,
-                "status": truth,
+                "type": condition_type,
+                "status": status,
                 "reason": reason,
                 "message": message[:1000],
                 "observedGeneration": generation,
                 "lastTransitionTime": since or iso(now),
             }
         )
-    return found
+    return entries
+
+
+def find_condition(
+    status: Mapping[str, Any], condition_type: str, value: str | None = None
+) -> Mapping[str, Any]:
+    """Return the condition of this type from a resource's status, or {} if there is none.
+
+    If `value` is given, the condition must also have that status, such as "True".
+    """
+    for entry in status.get("conditions") or ():
+        if entry.get("type") == condition_type and value in (None, entry.get("status")):
+            condition: Mapping[str, Any] = entry
+            return condition
+    return {}

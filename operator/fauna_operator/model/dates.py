@@ -1,12 +1,12 @@
-"""How does Kubernetes write a moment? Seconds since 1970 here, RFC 3339 there."""
+"""Conversion between Unix seconds and the RFC 3339 timestamps that Kubernetes uses."""
 
 from datetime import UTC, datetime
 
-LAST_S = 253_402_300_799.0  # the end of the year 9999: what is kept for longer is kept for ever
+LAST_S = 253_402_300_799.0  # the end of year 9999; later times are clamped to it
 
 
 def epoch(text: str) -> float:
-    """Return a time of Kubernetes in seconds since 1970.
+    """Convert an RFC 3339 timestamp to Unix seconds.
 
     >>> epoch("1970-01-01T00:01:00Z")
     60.0
@@ -15,7 +15,7 @@ def epoch(text: str) -> float:
 
 
 def iso(seconds: float) -> str:
-    """Undo `epoch`; parts of a second are cut off.
+    """Convert Unix seconds to an RFC 3339 timestamp, dropping fractions of a second.
 
     >>> iso(60.9)
     '1970-01-01T00:01:00Z'

@@ -1,7 +1,8 @@
-"""What does the person want? The spec of a FaunaCluster, with every default filled in.
+"""The desired state of a cluster: the FaunaCluster spec with all defaults applied.
 
-The defaults stand here and in `crds/faunaclusters.yaml`; a test holds the two together.
-Trap: a field is added here only together with the code that honours it.
+The defaults are duplicated in `crds/faunaclusters.yaml`, and a test keeps the two in sync.
+
+Note: add a field only together with the code that implements it.
 """
 
 import re
@@ -15,7 +16,7 @@ from fauna_operator.model.stores import Backups, BackupStore
 
 
 def seconds(text: str) -> float:
-    """Return what a duration such as `1h30m` is in seconds; "" is 0.
+    """Convert a duration such as `1h30m` to seconds. An empty string yields 0.
 
     >>> seconds("1h30m"), seconds("15s")
     (5400.0, 15.0)
@@ -25,17 +26,17 @@ def seconds(text: str) -> float:
 
 
 def quantity(text: str) -> Fraction:
-    """Return the number that a quantity of Kubernetes such as `20Gi` stands for, exactly.
+    """Return the exact value of a Kubernetes quantity such as `20Gi`, or 0 if it is malformed.
 
-    The API server writes them in its own way: 1.07T becomes 1070G.
+    Quantities must be compared by value, because the API server rewrites 1.07T as 1070G.
 
     >>> quantity("20Gi") == 20 * 2**30, quantity("1.07T") == quantity("1070G"), quantity("2e3")
     (True, True, Fraction(2000, 1))
     """
-    found = re.fullmatch(r"([0-9.]+(?:[eE][0-9]+)?)([KkMGTPE]?)(i?)|([0-9]+)m", text)
-    if found is None:
+    match = re.fullmatch(r"([0-9.]+(?:[eE][0-9]+)?)([KkMGTPE]?)(i?)|([0-9]+)m", text)
+    if match is None:
         return Fraction(0)
-    number, unit, binary, thousandths = found.groups()
+    number, unit, binary, thousandths = match.groups()
     if thousandths:
         return Fraction(int(thousandths), 1000)
     power = " KMGTPE".index(unit.upper() or " ")
@@ -43,7 +44,7 @@ def quantity(text: str) -> Fraction:
 
 
 class Image(msgspec.Struct, frozen=True, rename="camel"):
-    """Which image the members run; `digest` wins over `tag`."""
+    """The container image of the members. `digest` takes precedence over `tag`."""
 
     repository: str = "faunadb"
     tag: str = "latest"
@@ -53,27 +54,27 @@ class Image(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def reference(self) -> str:
-        """Return what a container's `image` holds."""
+        """Return the value for a container's `image` field."""
         suffix = f"@{self.digest}" if self.digest else f":{self.tag}"
         return self.repository + suffix
 
 
 class VolumePolicy(msgspec.Struct, frozen=True, rename="camel"):
-    """What becomes of volumes that nobody needs any more."""
+    """The retention policy for the volumes of removed members."""
 
-    quarantine_for: str = "168h"  # no volume goes at the moment of a decision
+    quarantine_for: str = "168h"  # how long such a volume is kept before it is deleted
 
 
 class Storage(msgspec.Struct, frozen=True, rename="camel"):
-    """The volume of each member. There is no ephemeral mode."""
+    """The persistent volume of each member. Ephemeral storage is not supported."""
 
     size: str
-    storage_class_name: str | None = None  # None is the cluster's default class
+    storage_class_name: str | None = None  # None selects the default StorageClass
     volume_policy: VolumePolicy = VolumePolicy()
 
 
 class Resources(msgspec.Struct, frozen=True, rename="camel"):
-    """Requests and limits of a member, as Kubernetes writes them."""
+    """The resource requests and limits of a member's container."""
 
     requests: dict[str, str | int] = msgspec.field(
         default_factory=lambda: {"cpu": "500m", "memory": "1Gi"}
@@ -82,10 +83,10 @@ class Resources(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Scheduling(msgspec.Struct, frozen=True, rename="camel"):
-    """Where members may run."""
+    """The scheduling constraints of member pods."""
 
-    node_anti_affinity: str = "Required"  # | Preferred: two members on one node die together
-    zone_spread: str = "Preferred"  # | Required | None
+    node_anti_affinity: str = "Required"  # or "Preferred", which lets members share a node
+    zone_spread: str = "Preferred"  # or "Required" or "None"
     zone_key: str = "topology.kubernetes.io/zone"
     node_selector: dict[str, str] = {}
     tolerations: tuple[dict[str, Any], ...] = ()
@@ -93,52 +94,53 @@ class Scheduling(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class SecretKey(msgspec.Struct, frozen=True, rename="camel"):
-    """A key in a Secret; an empty `name` means the Secret that the operator makes."""
+    """A reference to a key in a Secret. An empty `name` selects the Secret the operator creates."""
 
     name: str = ""
     key: str = "secret"
 
 
 class Auth(msgspec.Struct, frozen=True, rename="camel"):
-    """The secret with which the first client gets in."""
+    """The root secret, which clients use before any other key exists."""
 
     root_secret: SecretKey = SecretKey()
 
 
 class ServerSecret(msgspec.Struct, frozen=True, rename="camel"):
-    """A Secret of type kubernetes.io/tls, as cert-manager writes it."""
+    """A reference to a Secret of type kubernetes.io/tls, such as one from cert-manager."""
 
     server_secret_name: str = ""
 
 
 class Tls(msgspec.Struct, frozen=True, rename="camel"):
-    """How clients reach the members. Between members it is mutual TLS in any case."""
+    """TLS for client connections. Connections between members always use mutual TLS."""
 
-    mode: str = "Disabled"  # | SelfSigned | Secret; the first one is plain HTTP
-    secret: ServerSecret = ServerSecret()  # for mode Secret
+    mode: str = "Disabled"  # plain HTTP; or "SelfSigned" or "Secret"
+    secret: ServerSecret = ServerSecret()  # used in mode "Secret"
     extra_dns_names: tuple[str, ...] = msgspec.field(name="extraDNSNames", default=())
 
 
 class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):
-    """What the operator may do about a lost member without asking."""
+    """The limits on the automatic replacement of lost members."""
 
     enabled: bool = True
     max_replacements_per_hour: int = 2
-    unreachable_after: str = ""  # a member with its volume; "": never
+    unreachable_after: str = ""  # replace a member that is unreachable this long; "" means never
 
 
 class UpdateStrategy(msgspec.Struct, frozen=True, rename="camel"):
-    """How pods are taken one after the other when what they run changes."""
+    """The timing of rolling updates."""
 
-    member_ready_timeout: str = "15m"  # a member that takes longer stops the rollout
-    min_ready_seconds: int = 15  # Ready for so long before the next one is taken
+    member_ready_timeout: str = "15m"  # the rollout fails if a member takes longer
+    min_ready_seconds: int = 15  # how long a member must be Ready before the next restarts
 
 
 class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
-    """The backup with which a new cluster begins; "" as `backup_id` is none."""
+    """The backup from which to create the cluster. An empty `backup_id` means none."""
 
     storage: BackupStore = BackupStore()
-    cluster_id: str = msgspec.field(name="clusterID", default="")  # that the backup is of
+    # ID of the cluster that was backed up.
+    cluster_id: str = msgspec.field(name="clusterID", default="")
     backup_id: str = msgspec.field(name="backupID", default="")
     target_time: str = ""
     target_index: int | None = None
@@ -146,13 +148,13 @@ class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
-    """How a cluster begins. Read once."""
+    """The initial data of a cluster. It has no effect once the cluster is bootstrapped."""
 
     restore: BootstrapRestore = BootstrapRestore()
 
 
 class Spec(msgspec.Struct, frozen=True, rename="camel"):
-    """The whole spec; unknown fields are ignored, the API server has pruned them."""
+    """The spec of a FaunaCluster. Unknown fields are ignored, since the API server prunes them."""
 
     storage: Storage
     replicas: int = 3
@@ -167,22 +169,23 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     bootstrap: Bootstrap = Bootstrap()
     backup: Backups = Backups()
     paused: bool = False
-    deletion_protection: bool = False  # kept by the chart's policy, not by the operator
+    # Enforced by the chart's admission policy, not by the operator.
+    deletion_protection: bool = False
 
     @property
     def voters(self) -> int:
-        """Return how many members vote: odd, because an even one more survives no more."""
-        most = min(self.replicas, self.max_voters)
-        return most if most % 2 else most - 1
+        """Return the number of voters. It is odd, because an even count adds no fault tolerance."""
+        limit = min(self.replicas, self.max_voters)
+        return limit if limit % 2 else limit - 1
 
     @property
     def read_replicas(self) -> int:
-        """Return how many members get the log and never count."""
+        """Return the number of members that replicate the log but do not vote."""
         return self.replicas - self.voters
 
 
 class Desired(msgspec.Struct, frozen=True):
-    """One FaunaCluster as its owner wrote it."""
+    """The metadata and spec of one FaunaCluster, and the object names derived from them."""
 
     name: str
     namespace: str
@@ -192,8 +195,8 @@ class Desired(msgspec.Struct, frozen=True):
     deleting: bool = False
 
     @classmethod
-    def of(cls, resource: Mapping[str, Any]) -> "Desired":
-        """Read a FaunaCluster. Raises `msgspec.ValidationError` for a spec that no CRD let in."""
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Desired":
+        """Parse a FaunaCluster. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
         return cls(
             name=metadata["name"],
@@ -204,39 +207,42 @@ class Desired(msgspec.Struct, frozen=True):
             deleting="deletionTimestamp" in metadata,
         )
 
-    def member(self, serial: int) -> str:
-        """Return a member's name, which is also its pod's."""
-        return f"{self.name}-{serial}"
+    def member(self, member_id: int) -> str:
+        """Return the name of a member and of its pod."""
+        return f"{self.name}-{member_id}"
 
-    def claim(self, serial: int) -> str:
-        """Return the name of a member's volume claim."""
-        return f"data-{self.name}-{serial}"
+    def pvc_name(self, member_id: int) -> str:
+        """Return the name of a member's PVC."""
+        return f"data-{self.name}-{member_id}"
 
-    def host(self, serial: int) -> str:
-        """Return the DNS name by which the Raft configuration knows a member."""
-        return f"{self.member(serial)}.{self.name}-members.{self.namespace}.svc"
+    def host(self, member_id: int) -> str:
+        """Return a member's DNS name, which is its address in the Raft configuration."""
+        return f"{self.member(member_id)}.{self.name}-members.{self.namespace}.svc"
 
-    def leaf_names(self, serial: int) -> tuple[str, ...]:
-        """Return the DNS names in a member's certificate: its own, and what clients call it."""
-        host = self.host(serial)
-        own = (host, f"{host}.cluster.local", self.member(serial))
+    def certificate_dns_names(self, member_id: int) -> tuple[str, ...]:
+        """Return the DNS names for a member's certificate.
+
+        In TLS mode SelfSigned, these include the Service names that clients connect to.
+        """
+        host = self.host(member_id)
+        own = (host, f"{host}.cluster.local", self.member(member_id))
         if self.spec.tls.mode != "SelfSigned":
             return own
         scopes = ("", f".{self.namespace}", f".{self.namespace}.svc")
         services = (self.name, f"{self.name}-read", f"{self.name}-leader")
-        called = tuple(
+        service_names = tuple(
             service + scope
             for service in services
             for scope in (*scopes, f"{scopes[-1]}.cluster.local")
         )
-        return (*own, *called, "localhost", *self.spec.tls.extra_dns_names)
+        return (*own, *service_names, "localhost", *self.spec.tls.extra_dns_names)
 
     @property
     def root_secret(self) -> str:
-        """Return the name of the Secret with the root secret."""
+        """Return the name of the Secret that holds the root secret."""
         return self.spec.auth.root_secret.name or f"{self.name}-root"
 
 
 def quorum(voters: int) -> int:
-    """Return how many of `voters` are a majority."""
+    """Return the size of a majority of `voters`."""
     return voters // 2 + 1

@@ -1,9 +1,13 @@
-"""Who is this cluster? The few facts that must never be forgotten or drawn twice.
+"""The cluster identity: the values that must never be lost or generated twice.
 
-Stored three times: in status, in the ConfigMap `{cluster}-identity`, on every volume claim.
-Trap: a fact is used only after it was stored, and `bootstrapped` never becomes false again. The
-incarnation rises only together with the `Origin` that says which FaunaRestore raised it, and by
-whom it begins: a place that still holds an earlier one is behind, not in disagreement.
+The identity is stored in the FaunaCluster status, in the ConfigMap `{cluster}-identity` and on
+every PVC, so that it survives the loss of any one of them.
+
+Invariants:
+- A value is persisted before it is used.
+- `bootstrapped` never changes from true to false.
+- The incarnation increases only together with a `RestoreOrigin`. A copy with an earlier incarnation
+  is then outdated, not in conflict.
 """
 
 from collections.abc import Iterable
@@ -11,85 +15,106 @@ from collections.abc import Iterable
 import msgspec
 
 
-class Origin(msgspec.Struct, frozen=True, rename="camel"):
-    """How the present incarnation begins: one member, before any other.
+class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
+    """The restore that created the current incarnation, and the member that starts it.
 
-    It stays after it is `done`, because the volumes of the earlier incarnation do.
+    It is kept after completion because the PVCs of the earlier incarnation still exist.
     """
 
-    restore: str  # the FaunaRestore
+    restore: str  # name of the FaunaRestore
     uid: str
-    member: int  # the serial that begins alone
+    member: int  # ID of the member that starts the incarnation alone
     from_incarnation: int
-    recovers: bool  # it has its data from that incarnation; else a Job filled its volume
-    floor_ts: int = 0  # µs; its timestamps start above it
-    done: bool = False  # a leader of this incarnation showed its configuration
+    from_survivor: bool  # True if the member keeps its data; False if a Job restored a backup
+    min_timestamp_micros: int = 0  # the new incarnation issues only later timestamps
+    completed: bool = False  # a leader of the new incarnation has reported its configuration
 
 
-class Latch(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The identity of a cluster. Serials below `next_member_serial` are taken for ever."""
+class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """The identity of a cluster. Member IDs below `next_member_id` are never allocated again."""
 
     cluster_id: str = msgspec.field(name="clusterID")  # 32 hex digits
     incarnation: int
-    seed: int  # the serial that alone is told to form the cluster
-    next_member_serial: int
+    # The only member that may be instructed to initialize the cluster.
+    bootstrap_member_id: int = msgspec.field(name="bootstrapMemberID")
+    next_member_id: int = msgspec.field(name="nextMemberID")
     bootstrapped: bool
-    origin: Origin | None = None
+    restore_origin: RestoreOrigin | None = None
 
     @property
-    def first_members(self) -> range:
-        """Return the serials that exist before there is a configuration that names members."""
-        return range(self.seed, self.next_member_serial)
+    def initial_member_ids(self) -> range:
+        """Return the IDs of the members that are created before the cluster is bootstrapped."""
+        return range(self.bootstrap_member_id, self.next_member_id)
 
     @property
-    def beginning(self) -> Origin | None:
-        """Return the origin of an incarnation that has not begun yet."""
-        return self.origin if self.origin is not None and not self.origin.done else None
+    def pending_restore(self) -> RestoreOrigin | None:
+        """Return the restore origin until its incarnation has had a leader, otherwise None."""
+        return (
+            self.restore_origin
+            if self.restore_origin is not None and not self.restore_origin.completed
+            else None
+        )
 
 
-class Disagreement(msgspec.Struct, frozen=True):
-    """Two places name different identities; a person must look."""
+class IdentityMismatch(msgspec.Struct, frozen=True):
+    """A conflict between two copies of the identity, which an administrator must resolve."""
 
     message: str
 
 
-def merge(sources: Iterable[tuple[str, Latch]]) -> Latch | Disagreement | None:
-    """Return what all sources together know; `None` when there is none.
+def merge(
+    sources: Iterable[tuple[str, ClusterIdentity]],
+) -> ClusterIdentity | IdentityMismatch | None:
+    """Merge copies of the identity, given as (location, identity). Returns None without any.
 
-    Identity must be equal everywhere; what only ever grows is taken at its highest, because a
-    crash between two of the three writes leaves the others behind.
+    The immutable fields must agree. The monotonic fields take their highest value, because a crash
+    between two writes leaves some copies outdated.
     """
-    known = list(sources)
-    if not known:
+    copies = list(sources)
+    if not copies:
         return None
-    where, last = max(known, key=lambda source: source[1].incarnation)
-    for other_where, other in known:
-        if not _agree(last, other):
-            return Disagreement(
-                f"{where} says cluster {last.cluster_id}, incarnation {last.incarnation}, seed "
-                f"{last.seed}; {other_where} says {other.cluster_id}, {other.incarnation}, "
-                f"{other.seed}"
+    where, newest = max(copies, key=lambda source: source[1].incarnation)
+    for other_source, other in copies:
+        if not _compatible(newest, other):
+            return IdentityMismatch(
+                f"{where} has cluster ID {newest.cluster_id}, incarnation {newest.incarnation} and "
+                f"bootstrap member {newest.bootstrap_member_id}, but {other_source} has cluster ID "
+                f"{other.cluster_id}, incarnation {other.incarnation} and bootstrap member "
+                f"{other.bootstrap_member_id}"
             )
-    same = [latch for _, latch in known if latch.incarnation == last.incarnation]
-    origin = next((latch.origin for latch in same if latch.origin and latch.origin.done), None)
-    return Latch(
-        cluster_id=last.cluster_id,
-        incarnation=last.incarnation,
-        seed=last.seed,
-        next_member_serial=max(latch.next_member_serial for _, latch in known),
-        bootstrapped=any(latch.bootstrapped for _, latch in known),
-        origin=origin or last.origin,
+    current = [identity for _, identity in copies if identity.incarnation == newest.incarnation]
+    restore_origin = next(
+        (
+            identity.restore_origin
+            for identity in current
+            if identity.restore_origin and identity.restore_origin.completed
+        ),
+        None,
+    )
+    return ClusterIdentity(
+        cluster_id=newest.cluster_id,
+        incarnation=newest.incarnation,
+        bootstrap_member_id=newest.bootstrap_member_id,
+        next_member_id=max(identity.next_member_id for _, identity in copies),
+        bootstrapped=any(identity.bootstrapped for _, identity in copies),
+        restore_origin=restore_origin or newest.restore_origin,
     )
 
 
-def _agree(last: Latch, other: Latch) -> bool:
-    """Tell whether `other` is the same cluster, now or before the restore that `last` knows."""
-    if (last.cluster_id, last.seed) != (other.cluster_id, other.seed):
+def _compatible(newest: ClusterIdentity, other: ClusterIdentity) -> bool:
+    """Return whether `other` is the same cluster as `newest`, possibly from before its restore."""
+    if (newest.cluster_id, newest.bootstrap_member_id) != (
+        other.cluster_id,
+        other.bootstrap_member_id,
+    ):
         return False
-    if other.incarnation != last.incarnation:
-        return last.origin is not None and other.incarnation <= last.origin.from_incarnation
-    return _begun_by(last.origin) == _begun_by(other.origin)
+    if other.incarnation != newest.incarnation:
+        return (
+            newest.restore_origin is not None
+            and other.incarnation <= newest.restore_origin.from_incarnation
+        )
+    return _origin_key(newest.restore_origin) == _origin_key(other.restore_origin)
 
 
-def _begun_by(origin: Origin | None) -> tuple[str, int] | None:
-    return (origin.uid, origin.member) if origin is not None else None
+def _origin_key(restore_origin: RestoreOrigin | None) -> tuple[str, int] | None:
+    return (restore_origin.uid, restore_origin.member) if restore_origin is not None else None

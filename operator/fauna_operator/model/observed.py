@@ -1,8 +1,10 @@
-"""What was seen? Kubernetes objects and the members' own answers, reduced to what rules ask.
+"""The observed state of a cluster: its Kubernetes objects and its members' status.
 
-`None` means unknown where a field says so: "the leader did not answer" is not "there is no
-leader". Durations are seconds on the monotonic clock of this operator process, so that they
-start again with it; dates are seconds since 1970.
+The types hold only the fields that planning and status reporting need. Where documented, `None`
+means unknown: an unresponsive leader does not imply that there is no leader.
+
+Durations are in seconds on the operator's monotonic clock, so they restart with the process. Points
+in time are in Unix seconds unless noted otherwise.
 """
 
 from collections.abc import Mapping
@@ -11,17 +13,18 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model.desired import Spec
-from fauna_operator.model.identity import Latch
-from fauna_operator.model.restores import Job, Request
+from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.restores import Job, RestoreRequest
 
 Manifest = dict[str, Any]
-CONTACT_MS_MAX = 2_000  # what the leader heard longer ago says nothing about now
+CONTACT_MS_MAX = 2_000  # a member with an older last contact counts as unreachable
+RENEW_BEFORE_S = 30 * 86_400.0  # certificates last 90 days and are renewed 30 days before expiry
 
 
 class Pod(msgspec.Struct, frozen=True):
     """A member's pod."""
 
-    serial: int
+    member_id: int
     name: str
     uid: str
     resource_version: str
@@ -29,43 +32,44 @@ class Pod(msgspec.Struct, frozen=True):
     ready: bool = False
     deleting: bool = False
     ip: str = ""
-    incarnation: int = 1  # of its command line; 0: it has none
+    incarnation: int = 1  # from its `--incarnation` argument; 0 if it has none
     node: str = ""
-    role: str = ""  # the label
+    role: str = ""  # value of the role label
     template_hash: str = ""
-    unschedulable: str = ""  # the scheduler's sentence, "" when it has a node
+    unschedulable: str = ""  # the scheduler's message; "" unless the pod is unschedulable
     restarts: int = 0
-    waiting: str = ""  # the kubelet's reason: CrashLoopBackOff, ImagePullBackOff, …
-    exit_code: int | None = None  # of the last container that ended; None when none did
-    exit_reason: str = ""  # `reason` of the one line of JSON that exit 78 leaves
+    waiting: str = ""  # the container's waiting reason, such as CrashLoopBackOff
+    exit_code: int | None = None  # of the last termination; None if there was none
+    exit_reason: str = ""  # `reason` in the JSON termination message that accompanies exit code 78
     exit_detail: str = ""
 
 
-class Claim(msgspec.Struct, frozen=True):
-    """A member's volume claim."""
+class Pvc(msgspec.Struct, frozen=True):
+    """A member's PersistentVolumeClaim."""
 
-    serial: int
+    member_id: int
     name: str
     uid: str
     resource_version: str
-    cluster_uid: str = ""  # of the FaunaCluster that made it
-    latch: Latch | None = None
+    cluster_uid: str = ""  # UID of the FaunaCluster that created it
+    identity: ClusterIdentity | None = None
     phase: str = "Bound"
     deleting: bool = False
-    size: str = ""  # that is asked for
-    capacity: str = ""  # that it has; "" while it has none
-    not_grown: str = ""  # the size that its storage class refused, and its words
-    nonce: str = ""  # of the directory on it, as first heard
-    restore: str = ""  # uid of the FaunaRestore that fills it, until that is done
-    replaces: int = 0  # the serial of the lost member, 0 when it replaces nobody
+    size: str = ""  # requested size
+    capacity: str = ""  # actual size; "" until the PVC is bound
+    resize_error: str = ""  # "<size>: <error>" of the last rejected resize
+    nonce: str = ""  # nonce of its data directory, recorded when the member joined
+    restore: str = ""  # UID of the FaunaRestore that writes to it; "" once that has completed
+    replaces: int = 0  # ID of the lost member that this member replaces; 0 if none
     created: float = 0.0
     quarantined: bool = False
-    delete_after: float = 0.0
-    nodes: tuple[str, ...] | None = None  # that its volume is bound to; None: to none, or unknown
+    delete_after: float = 0.0  # end of the quarantine; 0 keeps the PVC indefinitely
+    # Hostnames that its volume is pinned to; None if not pinned, or unknown.
+    nodes: tuple[str, ...] | None = None
 
 
 class ConfigurationId(msgspec.Struct, frozen=True):
-    """Names one committed configuration: what compare-and-set compares."""
+    """The ID of a committed configuration, used as the precondition of a membership change."""
 
     incarnation: int
     term: int
@@ -77,7 +81,7 @@ class ConfigurationId(msgspec.Struct, frozen=True):
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """A member as the committed configuration names it; `nonce` is None only for a learner."""
+    """A member's entry in the committed configuration. Only a learner can lack a nonce."""
 
     id: int
     name: str
@@ -85,7 +89,7 @@ class Peer(msgspec.Struct, frozen=True):
 
 
 class Configuration(msgspec.Struct, frozen=True):
-    """The committed configuration, as the leader showed it after a confirmed read round."""
+    """The committed Raft configuration, reported by a leader that a majority has confirmed."""
 
     id: ConfigurationId
     voters: tuple[Peer, ...]
@@ -96,28 +100,28 @@ class Configuration(msgspec.Struct, frozen=True):
 
     @property
     def members(self) -> tuple[Peer, ...]:
-        """Return everybody in it, once, in order of ids."""
-        found = {p.id: p for p in (*self.learners, *self.voters_outgoing, *self.voters)}
-        return tuple(found[serial] for serial in sorted(found))
+        """Return all voters and learners without duplicates, ordered by member ID."""
+        peers = {p.id: p for p in (*self.learners, *self.voters_outgoing, *self.voters)}
+        return tuple(peers[member_id] for member_id in sorted(peers))
 
 
 class Progress(msgspec.Struct, frozen=True):
-    """What the leader knows of one member."""
+    """The leader's view of one member's replication progress."""
 
     id: int
     nonce: str | None = None
     match: int = 0
-    lag: int = 0  # entries
-    last_contact_ms: int | None = None  # None: never in this term
+    lag: int = 0  # in log entries
+    last_contact_ms: int | None = None  # time since the last contact; None if none in this term
     version: str | None = None
     caught_up: bool = False
     receiving_snapshot: bool = False
 
 
-class Answer(msgspec.Struct, frozen=True):
-    """`GET /cluster` of one member; the fields of docs/admin-api.md that rules ask for."""
+class MemberResponse(msgspec.Struct, frozen=True):
+    """The fields that the operator uses from a member's response to `GET /cluster`."""
 
-    state: str  # waiting | member | removed
+    state: str  # "waiting" (empty data directory), "member" or "removed"
     cluster_id: str
     incarnation: int
     member_id: int
@@ -127,140 +131,161 @@ class Answer(msgspec.Struct, frozen=True):
     term: int = 0
     applied: int = 0
     commit: int = 0
-    last: int = 0
+    last: int = 0  # index of the last log entry
     last_term: int = 0
-    leader: Peer | None = None  # whom it follows
-    leader_silent_ms: int | None = None  # since it heard a leader; None: it does not say
-    ts_ceiling: int = 0  # µs
-    open: bool = False
+    leader: Peer | None = None  # the leader that this member follows
+    leader_silent_ms: int | None = None  # time since contact with a leader; None if not reported
+    ts_ceiling: int = 0  # upper bound of the timestamps issued, in microseconds
+    open: bool = False  # whether the cluster accepts client writes
     version: str = ""
-    cluster_feature_level: int = 1  # that all members understand
+    cluster_feature_level: int = 1  # the feature level that all members support
     configuration: Configuration | None = None
     members: tuple[Progress, ...] | None = None
 
 
-class Seen(msgspec.Struct, frozen=True, rename="camel"):
-    """The most that a member was ever seen to have, for the day on which it is gone."""
+class Watermark(msgspec.Struct, frozen=True, rename="camel"):
+    """The highest log index and timestamp ceiling observed on a member.
+
+    A recovery uses them to estimate data loss and to keep timestamps increasing.
+    """
 
     index: int
-    ts_ceiling: int  # µs
-    at: float  # seconds since 1970
+    ts_ceiling: int  # timestamp ceiling in microseconds
+    at: float  # when it was observed, in Unix seconds
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """Return the key by which watermarks are compared."""
+        return self.index, self.ts_ceiling
 
 
 class Certificate(msgspec.Struct, frozen=True):
-    """A leaf in a Secret."""
+    """The properties of a TLS certificate that is stored in a Secret."""
 
     cluster_id: str
-    hosts: tuple[str, ...]  # DNS names, as they were asked for
+    hosts: tuple[str, ...]  # DNS names, in the order in which they were requested
     not_after: float
-    authority: str  # fingerprint of the CA that signed it
+    ca_fingerprint: str  # identifies the CA that signed it
 
 
 class Node(msgspec.Struct, frozen=True):
-    """A node of the Kubernetes cluster."""
+    """A Kubernetes node."""
 
     name: str
     ready: bool
-    hostname: str = ""  # its label: what local volumes are bound to
-    zone: str = ""  # by spec.scheduling.zoneKey
-    out_of_service: bool = False  # a person says that it is off for good
+    hostname: str = ""  # the hostname label, to which local volumes are pinned
+    zone: str = ""  # value of the label named by spec.scheduling.zoneKey
+    out_of_service: bool = False  # has the taint by which an administrator declares it shut down
 
 
-class Templates(msgspec.Struct, frozen=True):
-    """What the ConfigMap `{cluster}-template` remembers of rollouts."""
+class TemplateHistory(msgspec.Struct, frozen=True):
+    """The outcome of past rollouts, stored in the ConfigMap `{cluster}-template`."""
 
     good: str = ""  # hash of the last template with which all members were Ready
-    spec: Spec | None = None  # that rendered it
-    failed: str = ""  # hash of the template with which a member did not become Ready
-    feature_level: int = 1  # of the cluster when all were Ready: beyond it there is no way back
+    spec: Spec | None = None  # the spec that rendered the good template
+    failed: str = ""  # hash of a template with which a member did not become Ready
+    # The cluster's feature level when `good` was recorded. A rollback is impossible once the level
+    # has risen above it.
+    feature_level: int = 1
 
 
-class Lists(msgspec.Struct, frozen=True):
-    """What one look at the Kubernetes API found, by name where it is a mapping."""
+class Inventory(msgspec.Struct, frozen=True):
+    """The Kubernetes objects that are relevant to one cluster."""
 
     pods: tuple[Pod, ...] = ()
-    claims: tuple[Claim, ...] = ()
-    objects: Mapping[str, Manifest] = {}  # "Kind/name": Services, ConfigMaps, budgets
-    certificates: Mapping[int, Certificate] = {}  # by serial
-    authority: str | None = None  # fingerprint of the CA; None: there is none
-    authority_pem: str = ""  # its certificate, for clients to check members with
-    root_secret: bool = False
-    server_secret_fault: str = ""  # why the Secret of spec.tls cannot be used; "" when it can
-    nodes: tuple[Node, ...] | None = None  # None: we may not list nodes
-    templates: Templates = Templates()
+    pvcs: tuple[Pvc, ...] = ()
+    # Services, ConfigMaps and PodDisruptionBudgets by "Kind/name".
+    objects: Mapping[str, Manifest] = {}
+    certificates: Mapping[int, Certificate] = {}  # by member ID
+    ca_fingerprint: str | None = None  # None if the CA Secret is missing
+    ca_pem: str = ""  # the CA certificate, with which clients verify members
+    root_secret: bool = False  # whether the Secret with the root secret exists and has its key
+    server_secret_error: str = ""  # why the Secret in spec.tls is unusable; "" if it is usable
+    nodes: tuple[Node, ...] | None = None  # None if RBAC denies listing nodes
+    templates: TemplateHistory = TemplateHistory()
 
 
 class Observed(msgspec.Struct, frozen=True):
-    """Everything that one pass knows."""
+    """Everything that one reconcile knows about a cluster."""
 
     resource_version: str
-    lists: Lists
+    inventory: Inventory
     status: Mapping[str, Any] = {}
-    status_latch: Latch | None = None
-    map_latch: Latch | None = None  # of the ConfigMap, if it is this resource's
-    map_serial: int = 1  # next free serial by a ConfigMap of whatever owner
-    map_version: str = ""  # resourceVersion of the ConfigMap, "" when there is none
-    answers: Mapping[int, Answer] = {}  # by serial; who is missing did not answer
-    silences: Mapping[int, str] = {}  # why not, by serial
-    silent_s: Mapping[int, float] = {}  # for how long this process has not heard a member
-    idle_s: Mapping[int, float] = {}  # for how long a learner's match has not moved
-    unheard_s: Mapping[int, float] = {}  # for how long no leader has heard a member
-    node_gone_s: Mapping[int, float] = {}  # for how long the node of a volume is not there
-    ready_s: Mapping[str, float] = {}  # for how long a pod has been Ready, by uid
-    unready_s: Mapping[str, float] = {}  # for how long it has not been
-    leader_silent_s: float | None = None  # since a leader was seen; None: never by this process
-    answered_s: float | None = None  # when the leader answered, on the monotonic clock
-    leaderless_s: float = 0.0  # for how long this process has looked without seeing a leader
-    seen: Mapping[int, Seen] = {}  # by serial, also of members that are gone
-    requests: tuple[Request, ...] = ()  # FaunaRestores that were handed over to this cluster
-    jobs: tuple[Job, ...] = ()  # that fill volumes of this cluster
-    refused: Mapping[
-        str, str
-    ] = {}  # templates with which the API server took no pod, and its words
-    fresh_id: str = ""  # 32 hex digits drawn for this pass, used by nobody yet
+    status_identity: ClusterIdentity | None = None
+    # The identity in the ConfigMap; None unless the ConfigMap belongs to this FaunaCluster.
+    config_map_identity: ClusterIdentity | None = None
+    config_map_next_member_id: int = 1  # also set if the ConfigMap belongs to a predecessor
+    config_map_version: str = ""  # its resourceVersion; "" if it does not exist
+    responses: Mapping[int, MemberResponse] = {}  # by member ID; only members that responded
+    query_errors: Mapping[int, str] = {}  # why each of the other pods did not respond
+    unresponsive_s: Mapping[int, float] = {}  # time since a member last responded to the operator
+    learner_stalled_s: Mapping[int, float] = {}  # time since a learner last made progress
+    no_contact_s: Mapping[int, float] = {}  # how long the leader has been unable to reach a member
+    node_gone_s: Mapping[int, float] = {}  # how long the node of a member's volume has been missing
+    ready_s: Mapping[str, float] = {}  # how long a pod has been Ready, by pod UID
+    unready_s: Mapping[str, float] = {}  # how long a pod has not been Ready, by pod UID
+    since_leader_s: float | None = None  # time since a leader responded; None if none has yet
+    leader_queried_at_s: float | None = None  # on the monotonic clock
+    leaderless_s: float = 0.0  # how long this process has continuously observed no leader
+    watermarks: Mapping[int, Watermark] = {}  # by member ID, including unreachable members
+    restore_requests: tuple[RestoreRequest, ...] = ()  # the accepted FaunaRestores of this cluster
+    jobs: tuple[Job, ...] = ()  # the restore Jobs that write to volumes of this cluster
+    # Recent errors from the API server, by the name or template hash of the rejected object.
+    rejections: Mapping[str, str] = {}
+    new_cluster_id: str = ""  # 32 random hex digits, used only if the cluster has no ID yet
 
     @property
-    def leader(self) -> Answer | None:
-        """Return the answer that shows a committed configuration; `None` is "not known"."""
+    def leader(self) -> MemberResponse | None:
+        """Return the response of the confirmed leader with the highest term, or None if unknown."""
         leaders = [
-            answer
-            for answer in self.answers.values()
-            if answer.role == "leader" and answer.configuration is not None
+            response
+            for response in self.responses.values()
+            if response.role == "leader" and response.configuration is not None
         ]
-        return max(leaders, key=lambda answer: answer.term, default=None)
+        return max(leaders, key=lambda response: response.term, default=None)
 
     @property
     def configuration(self) -> Configuration | None:
-        """Return the committed configuration; `None` is "not known"."""
+        """Return the committed configuration, or None if it is unknown."""
         return self.leader.configuration if self.leader else None
 
-    def pod(self, serial: int) -> Pod | None:
-        """Return a member's pod."""
-        return next((pod for pod in self.lists.pods if pod.serial == serial), None)
+    def pod(self, member_id: int) -> Pod | None:
+        """Return a member's pod, or None if it has none."""
+        return next((pod for pod in self.inventory.pods if pod.member_id == member_id), None)
 
-    def claim(self, serial: int) -> Claim | None:
-        """Return a member's volume claim."""
-        return next((claim for claim in self.lists.claims if claim.serial == serial), None)
+    def pvc(self, member_id: int) -> Pvc | None:
+        """Return a member's PVC, or None if it has none."""
+        return next((pvc for pvc in self.inventory.pvcs if pvc.member_id == member_id), None)
 
-    def progress(self, serial: int) -> Progress | None:
-        """Return what the leader knows of a member; `None` is "not known"."""
+    def progress(self, member_id: int) -> Progress | None:
+        """Return the leader's view of a member, or None if it is unknown."""
         members = (self.leader.members or ()) if self.leader else ()
-        return next((member for member in members if member.id == serial), None)
+        return next((member for member in members if member.id == member_id), None)
 
-    def believed(self) -> "Observed":
-        """Return the same without answers of incarnations that have ended.
+    def without_stale_incarnations(self) -> "Observed":
+        """Return a copy in which members of superseded incarnations count as unresponsive.
 
-        A former member that comes back says what was true once; it may even lead others like it.
+        An old member that reappears after a restore reports obsolete state, and may even be the
+        leader of other old members.
         """
-        stored = (self.status_latch, self.map_latch, *(claim.latch for claim in self.lists.claims))
-        now = max((latch.incarnation for latch in stored if latch and latch.origin), default=0)
-        ended = {
-            serial: f"it is of incarnation {answer.incarnation}, which has ended"
-            for serial, answer in self.answers.items()
-            if answer.incarnation < now
+        stored = (
+            self.status_identity,
+            self.config_map_identity,
+            *(pvc.identity for pvc in self.inventory.pvcs),
+        )
+        current = max(
+            (identity.incarnation for identity in stored if identity and identity.restore_origin),
+            default=0,
+        )
+        stale = {
+            member_id: f"it belongs to superseded incarnation {response.incarnation}"
+            for member_id, response in self.responses.items()
+            if response.incarnation < current
         }
-        if not ended:
+        if not stale:
             return self
-        answers = {serial: a for serial, a in self.answers.items() if serial not in ended}
-        silences = dict(sorted({**self.silences, **ended}.items()))
-        return msgspec.structs.replace(self, answers=answers, silences=silences)
+        responses = {
+            member_id: a for member_id, a in self.responses.items() if member_id not in stale
+        }
+        query_errors = dict(sorted({**self.query_errors, **stale}.items()))
+        return msgspec.structs.replace(self, responses=responses, query_errors=query_errors)

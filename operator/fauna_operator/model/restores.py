@@ -1,8 +1,9 @@
-"""What does a FaunaRestore ask for, and how far is it?
+"""The spec, status and phases of a FaunaRestore.
 
-The defaults stand here and in `crds/faunarestores.yaml`; a test holds the two together.
-Trap: up to `Accepted` only the loop of the FaunaRestore writes its status, from then on only the
-loop of the FaunaCluster: nobody else makes or stops pods of the cluster.
+The defaults are duplicated in `crds/faunarestores.yaml`, and a test keeps the two in sync.
+
+Note: the restore controller writes the status up to the phase Accepted. From then on the cluster
+controller writes it, because only that controller creates and deletes member pods.
 """
 
 from collections.abc import Mapping
@@ -14,17 +15,17 @@ from fauna_operator.model.stores import BackupStore
 
 Manifest = dict[str, Any]
 
-# in this order; what is not among them has ended
-PENDING, TRYING, SAVING, CREATING = "Pending", "Trying", "SafetyBackup", "Creating"
+# The phases, in the order in which they can occur.
+PENDING, VALIDATING, SAFETY_BACKUP, CREATING = "Pending", "Validating", "SafetyBackup", "Creating"
 ACCEPTED, FENCING, RESTORING = "Accepted", "Fencing", "Restoring"
-STARTING, REGROWING = "Starting", "Regrowing"
+STARTING, SCALING_UP = "Starting", "ScalingUp"
 COMPLETED, FAILED = "Completed", "Failed"
-ENDED = frozenset({COMPLETED, FAILED})
-HANDED_OVER = frozenset({ACCEPTED, FENCING, RESTORING, STARTING, REGROWING})
+TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
+CLUSTER_OWNED_PHASES = frozenset({ACCEPTED, FENCING, RESTORING, STARTING, SCALING_UP})
 
 
-class External(msgspec.Struct, frozen=True, rename="camel"):
-    """A backup in an object store or on a volume, known without any object in Kubernetes."""
+class ExternalBackup(msgspec.Struct, frozen=True, rename="camel"):
+    """The location and ID of a backup, independent of any FaunaBackup object."""
 
     storage: BackupStore = BackupStore()
     cluster_id: str = msgspec.field(name="clusterID", default="")
@@ -32,52 +33,52 @@ class External(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class SurvivingMember(msgspec.Struct, frozen=True, rename="camel"):
-    """The member that keeps its data; `auto` takes whichever has most."""
+    """The member to recover from. `auto` selects the one with the most up-to-date log."""
 
     name: str = ""
     auto: bool = False
 
 
 class RestoreSource(msgspec.Struct, frozen=True, rename="camel"):
-    """Where the data come from: exactly one of the first three."""
+    """The source of the data. Exactly one of the first three fields is set."""
 
     backup_name: str = ""
-    external: External | None = None
+    external: ExternalBackup | None = None
     surviving_member: SurvivingMember | None = None
     target_time: str = ""
     target_index: int | None = None
 
 
 class InPlace(msgspec.Struct, frozen=True, rename="camel"):
-    """An existing cluster goes on under the same id with other data."""
+    """An existing cluster whose data is replaced. It keeps its cluster ID."""
 
     cluster_name: str
     safety_backup: bool = True
 
 
 class NewCluster(msgspec.Struct, frozen=True, rename="camel"):
-    """A FaunaCluster that is made for the data."""
+    """A FaunaCluster to create from the restored data."""
 
     name: str
     spec: Mapping[str, Any] = {}
 
 
 class RestoreTarget(msgspec.Struct, frozen=True, rename="camel"):
-    """Where the data go: exactly one."""
+    """The destination of the data. Exactly one field is set."""
 
     in_place: InPlace | None = None
     new_cluster: NewCluster | None = None
 
 
 class Confirm(msgspec.Struct, frozen=True, rename="camel"):
-    """What a person must say before anything of a cluster is given up."""
+    """The confirmation that is required before an existing cluster's data is replaced."""
 
     cluster_uid: str = msgspec.field(name="clusterUID", default="")
     accept_data_loss: bool = False
 
 
 class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The whole spec; it never changes."""
+    """The spec of a FaunaRestore, which is immutable."""
 
     source: RestoreSource
     target: RestoreTarget
@@ -86,44 +87,44 @@ class RestoreSpec(msgspec.Struct, frozen=True, rename="camel"):
     dry_run: bool = False
 
 
-class Loss(msgspec.Struct, frozen=True, rename="camel"):
-    """What is at least lost: entries that another voter was once seen to have, and when."""
+class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
+    """A lower bound on the log entries that a restore discards, and when they were observed."""
 
     entries: int
     observed_at: str
 
 
 class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """How far a FaunaRestore is. Written whole."""
+    """The status of a FaunaRestore. It is always written in full."""
 
     phase: str = PENDING
     message: str = ""
     started_at: str = ""
     completed_at: str = ""
-    source: External | None = None  # resolved: a FaunaBackup may be deleted meanwhile
-    survivor: str = ""  # the member that alone begins the new incarnation
-    member: int = 0  # its serial
+    source: ExternalBackup | None = None  # copied here because the FaunaBackup may be deleted
+    survivor: str = ""  # name of the member that starts the new incarnation alone
+    member: int = 0  # ID of that member
     old_cluster_id: str = msgspec.field(name="oldClusterID", default="")
     new_cluster_id: str = msgspec.field(name="newClusterID", default="")
     old_incarnation: int = 0
     new_incarnation: int = 0
-    floor_ts: int = 0  # µs; timestamps of the new incarnation start above it
+    min_timestamp_micros: int = 0  # the new incarnation issues only later timestamps
     restored_index: int = 0
     restored_time: str = ""
     state_hash: str = ""
     lost_from_index: int = 0
-    lost_at_least: Loss | None = None
+    minimum_data_loss: DataLoss | None = None
     safety_backup_name: str = ""
     conditions: tuple[Mapping[str, Any], ...] = ()
 
     @property
-    def plain(self) -> Manifest:
-        """Return it as Kubernetes writes it; the phase is there from the first word on."""
+    def as_dict(self) -> Manifest:
+        """Return the status in its Kubernetes form. The phase is included even if it is Pending."""
         return {"phase": self.phase, **msgspec.to_builtins(self)}
 
 
-class Request(msgspec.Struct, frozen=True):
-    """One FaunaRestore as it was read."""
+class RestoreRequest(msgspec.Struct, frozen=True):
+    """A parsed FaunaRestore, together with the raw `resource`."""
 
     name: str
     namespace: str
@@ -134,8 +135,8 @@ class Request(msgspec.Struct, frozen=True):
     resource: Manifest
 
     @classmethod
-    def of(cls, resource: Manifest) -> "Request":
-        """Read a FaunaRestore. Raises `msgspec.ValidationError` for what no CRD let in."""
+    def from_resource(cls, resource: Manifest) -> "RestoreRequest":
+        """Parse a FaunaRestore. Raises `msgspec.ValidationError` if it violates the CRD schema."""
         metadata = resource["metadata"]
         return cls(
             name=metadata["name"],
@@ -148,26 +149,26 @@ class Request(msgspec.Struct, frozen=True):
         )
 
     @property
-    def recovers(self) -> bool:
-        """Tell whether the data come from a member of the cluster itself."""
+    def from_survivor(self) -> bool:
+        """Return whether the source is a surviving member rather than a backup."""
         return self.spec.source.surviving_member is not None
 
     @property
     def cluster(self) -> str:
-        """Return the name of the FaunaCluster that it is about."""
+        """Return the name of the target FaunaCluster."""
         if self.spec.target.in_place is not None:
             return self.spec.target.in_place.cluster_name
-        assert self.spec.target.new_cluster is not None, "the CRD asks for exactly one"
+        assert self.spec.target.new_cluster is not None, "the CRD requires exactly one"
         return self.spec.target.new_cluster.name
 
 
 class Job(msgspec.Struct, frozen=True):
-    """A Job that we made, and what its last pod said."""
+    """The state and result of a restore Job."""
 
     name: str
     uid: str
     resource_version: str
-    claim_uid: str = ""  # of the volume that it fills
-    state: str = "Running"  # | Complete | Failed
+    pvc_uid: str = ""  # UID of the PVC that it restores to; "" if it is not a restore Job
+    state: str = "Running"  # "Running", "Complete" or "Failed"
     message: str = ""
-    result: Mapping[str, Any] = {}  # the last line of standard output
+    result: Mapping[str, Any] = {}  # the JSON result of a completed Job

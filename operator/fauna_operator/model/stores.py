@@ -1,6 +1,6 @@
-"""Where do backups lie? The block `storage` of several kinds, with its defaults filled in.
+"""The backup storage location, which is the `storage` block shared by several CRDs.
 
-The API server lets in only what names exactly one store; `location` is the word for people.
+CRD validation guarantees that a block specifies exactly one of S3 and a PVC.
 """
 
 from typing import Any
@@ -9,13 +9,13 @@ import msgspec
 
 
 class StoreCredentials(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The Secret with `access-key-id`, `secret-access-key`, [`session-token`], [`ca.crt`]."""
+    """A Secret with `access-key-id`, `secret-access-key` and optional `session-token`, `ca.crt`."""
 
-    secret_name: str = ""  # "": the identity that the pod's surroundings give it
+    secret_name: str = ""  # "" uses the credentials of the pod's environment
 
 
 class S3Store(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A bucket of a server that speaks S3."""
+    """A bucket in an S3-compatible object store."""
 
     bucket: str
     prefix: str = ""
@@ -26,27 +26,27 @@ class S3Store(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 class VolumeStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A volume claim that is there already, and can be mounted where Jobs run."""
+    """An existing PVC that can be mounted on the nodes where Jobs run."""
 
     claim_name: str
     sub_path: str = ""
 
 
 class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """Exactly one of the two is there."""
+    """A backup location. Exactly one field is set."""
 
     s3: S3Store | None = None
     pvc: VolumeStore | None = None
 
     @property
-    def plain(self) -> dict[str, Any]:
-        """Return it as Kubernetes writes it, without what is as by default."""
-        found: dict[str, Any] = msgspec.to_builtins(self)
-        return found
+    def as_dict(self) -> dict[str, Any]:
+        """Return the block in its Kubernetes form, omitting default values."""
+        fields: dict[str, Any] = msgspec.to_builtins(self)
+        return fields
 
     @property
     def location(self) -> str:
-        """Return where that is, for people.
+        """Return the location as a URL for display.
 
         >>> BackupStore(s3=S3Store("b", prefix="/orders/")).location
         's3://b/orders'
@@ -55,30 +55,30 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         """
         if self.pvc is not None:
             return _joined(f"pvc://{self.pvc.claim_name}", self.pvc.sub_path)
-        assert self.s3 is not None, "the CRD asks for exactly one"
+        assert self.s3 is not None, "the CRD requires exactly one"
         return _joined(f"s3://{self.s3.bucket}", self.s3.prefix)
 
     @property
-    def secret(self) -> str:
-        """Return the name of the Secret that a Job needs, "" when it needs none."""
+    def secret_name(self) -> str:
+        """Return the name of the credentials Secret that a Job must mount, or "" if none."""
         return self.s3.credentials.secret_name if self.s3 is not None else ""
 
     @property
-    def claim(self) -> str:
-        """Return the name of the volume claim that a Job needs, "" when it needs none."""
+    def pvc_name(self) -> str:
+        """Return the name of the PVC that a Job must mount, or "" if none."""
         return self.pvc.claim_name if self.pvc is not None else ""
 
 
 class Archive(msgspec.Struct, frozen=True, rename="camel"):
-    """Whether committed entries are stored beside the backups, as they come."""
+    """The settings for continuous log archiving, which enables point-in-time recovery."""
 
     enabled: bool = False
 
 
 class Backups(msgspec.Struct, frozen=True, rename="camel"):
-    """`spec.backup` of a FaunaCluster."""
+    """The `spec.backup` block of a FaunaCluster."""
 
-    storage: BackupStore | None = None  # for every backup that names none
+    storage: BackupStore | None = None  # the default for backups that specify no storage
     archive: Archive = Archive()
 
 

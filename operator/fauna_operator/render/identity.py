@@ -1,34 +1,34 @@
-"""The latch as it is stored outside status, and the volume claims that carry it.
+"""The identity ConfigMap and the member PVCs, which both carry the cluster identity.
 
-Neither the ConfigMap nor the claims have an owner: they outlive the resource on purpose, so that
-deleting a FaunaCluster by mistake deletes no data.
+Neither has an owner reference. They outlive the FaunaCluster, so that deleting it by mistake does
+not delete any data.
 """
 
 from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Desired, Latch
+from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.render import names
 
 Manifest = dict[str, Any]
 
 
-def latch_text(latch: Latch) -> str:
-    """Return the one line in which a latch is stored.
+def encode_identity(identity: ClusterIdentity) -> str:
+    """Encode an identity as one line of JSON.
 
-    >>> latch_of(latch_text(Latch("ab", 1, 1, 4, True))).next_member_serial
+    >>> decode_identity(encode_identity(ClusterIdentity("ab", 1, 1, 4, True))).next_member_id
     4
     """
-    return msgspec.json.encode(latch).decode()
+    return msgspec.json.encode(identity).decode()
 
 
-def latch_of(text: str) -> Latch:
-    """Undo `latch_text`. Raises `msgspec.DecodeError` for text that is not ours."""
-    return msgspec.json.decode(text, type=Latch)
+def decode_identity(text: str) -> ClusterIdentity:
+    """Decode the output of `encode_identity`. Raises `msgspec.DecodeError` if it is malformed."""
+    return msgspec.json.decode(text, type=ClusterIdentity)
 
 
-def identity_map(desired: Desired, latch: Latch) -> Manifest:
+def identity_config_map(desired: Desired, identity: ClusterIdentity) -> Manifest:
     """Return the ConfigMap `{cluster}-identity`."""
     return {
         "apiVersion": "v1",
@@ -39,33 +39,35 @@ def identity_map(desired: Desired, latch: Latch) -> Manifest:
             "labels": names.labels(desired, component="identity"),
             "annotations": {names.CLUSTER_UID: desired.uid},
         },
-        "data": {"latch": latch_text(latch)},
+        "data": {"identity": encode_identity(identity)},
     }
 
 
-def claim_annotations(desired: Desired, latch: Latch) -> dict[str, str]:
-    """Return what every volume claim says about the cluster that it belongs to."""
-    return {names.CLUSTER_UID: desired.uid, names.LATCH: latch_text(latch)}
+def pvc_annotations(desired: Desired, identity: ClusterIdentity) -> dict[str, str]:
+    """Return the annotations that tie a PVC to its cluster."""
+    return {names.CLUSTER_UID: desired.uid, names.IDENTITY: encode_identity(identity)}
 
 
-def claim(desired: Desired, latch: Latch, serial: int, *, replaces: int = 0) -> Manifest:
-    """Return a member's volume claim."""
+def member_pvc(
+    desired: Desired, identity: ClusterIdentity, member_id: int, *, replaces: int = 0
+) -> Manifest:
+    """Return the manifest of a member's PVC. `replaces` is the ID of a lost member, or 0."""
     spec: Manifest = {
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": desired.spec.storage.size}},
     }
     if desired.spec.storage.storage_class_name is not None:
         spec["storageClassName"] = desired.spec.storage.storage_class_name
-    annotations = claim_annotations(desired, latch)
+    annotations = pvc_annotations(desired, identity)
     if replaces:
         annotations[names.REPLACES] = str(replaces)
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {
-            "name": desired.claim(serial),
+            "name": desired.pvc_name(member_id),
             "namespace": desired.namespace,
-            "labels": names.labels(desired, component="member", serial=str(serial)),
+            "labels": names.labels(desired, component="member", member_id=member_id),
             "annotations": annotations,
         },
         "spec": spec,

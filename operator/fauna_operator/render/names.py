@@ -1,4 +1,4 @@
-"""Labels, annotations and constants that several manifests share."""
+"""The label keys, annotation keys, ports and owner references that manifests share."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ API_VERSION = f"{GROUP}/v1alpha1"
 KIND = "FaunaCluster"
 
 CLUSTER = f"{GROUP}/cluster"
-SERIAL = f"{GROUP}/serial"
+MEMBER_ID = f"{GROUP}/member-id"
 ROLE = f"{GROUP}/role"
 COMPONENT = f"{GROUP}/component"
 QUARANTINED = f"{GROUP}/quarantined"
@@ -18,12 +18,12 @@ SCHEDULE = f"{GROUP}/schedule"
 MANAGED_BY = "app.kubernetes.io/managed-by"
 
 CLUSTER_UID = f"{GROUP}/cluster-uid"
-LATCH = f"{GROUP}/latch"
+IDENTITY = f"{GROUP}/identity"
 NONCE = f"{GROUP}/nonce"
 REPLACES = f"{GROUP}/replaces"
-RESTORE = f"{GROUP}/restore"  # uid of the FaunaRestore that a volume is filled for
-CLAIM_UID = f"{GROUP}/claim-uid"  # of the volume that a Job fills
-NOT_GROWN = f"{GROUP}/not-grown"
+RESTORE = f"{GROUP}/restore"  # on a PVC: the UID of the FaunaRestore that writes to it
+PVC_UID = f"{GROUP}/pvc-uid"  # on a restore Job: the UID of its target PVC
+RESIZE_ERROR = f"{GROUP}/resize-error"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
 
@@ -32,16 +32,22 @@ ADMIN_PORT = 8444
 PEER_PORT = 7500
 
 
-def labels(desired: Desired, **more: str) -> dict[str, str]:
-    """Return the labels of everything that belongs to a cluster."""
-    named = {f"{GROUP}/{key}": value for key, value in more.items()}
-    return {CLUSTER: desired.name, MANAGED_BY: "fauna-operator", **named}
+def labels(
+    desired: Desired, *, component: str = "", member_id: int | None = None
+) -> dict[str, str]:
+    """Return the labels for an object of a cluster, with its component and member ID if given."""
+    result = {CLUSTER: desired.name, MANAGED_BY: "fauna-operator"}
+    if component:
+        result[COMPONENT] = component
+    if member_id is not None:
+        result[MEMBER_ID] = str(member_id)
+    return result
 
 
 def owner(desired: Desired, *, controller: bool = False) -> dict[str, Any]:
-    """Return the reference that lets the garbage collector delete a child with its cluster.
+    """Return the owner reference by which an object is garbage-collected with its FaunaCluster.
 
-    Never `blockOwnerDeletion`: a foreground deletion must not hang on us.
+    `blockOwnerDeletion` is never set, so that a foreground deletion cannot hang on these objects.
     """
     reference: dict[str, Any] = {
         "apiVersion": API_VERSION,

@@ -1,4 +1,4 @@
-"""How is a cluster reached? Services, the authority that clients trust, the disruption budget."""
+"""The Services, the CA ConfigMap and the PodDisruptionBudget of a cluster."""
 
 from typing import Any
 
@@ -10,10 +10,10 @@ Manifest = dict[str, Any]
 
 
 def services(desired: Desired) -> tuple[Manifest, ...]:
-    """Return the Services: for clients, for reads, for the leader, and for names (headless)."""
+    """Return the client, read, leader and headless Services."""
     members = {names.CLUSTER: desired.name, names.COMPONENT: "member"}
     client = [_port("client", names.CLIENT_PORT)]
-    every = [*client, _port("admin", names.ADMIN_PORT), _port("peer", names.PEER_PORT)]
+    all_ports = [*client, _port("admin", names.ADMIN_PORT), _port("peer", names.PEER_PORT)]
     return (
         _service(desired, desired.name, members, client),
         _service(desired, f"{desired.name}-read", members, client),
@@ -22,15 +22,16 @@ def services(desired: Desired) -> tuple[Manifest, ...]:
             desired,
             f"{desired.name}-members",
             members,
-            every,
-            # a member must be found before it is ready: it becomes ready by being found
+            all_ports,
+            # A member must be resolvable before it is Ready, because it needs its peers to become
+            # Ready.
             {"clusterIP": "None", "publishNotReadyAddresses": True},
         ),
     )
 
 
-def authority_map(desired: Desired, certificate: str) -> Manifest:
-    """Return the ConfigMap `{cluster}-ca`: the authority (PEM), without its key, for clients."""
+def ca_config_map(desired: Desired, certificate: str) -> Manifest:
+    """Return the ConfigMap `{cluster}-ca`, which publishes the PEM CA certificate for clients."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -39,10 +40,11 @@ def authority_map(desired: Desired, certificate: str) -> Manifest:
     }
 
 
-def budget(desired: Desired, voters: int) -> Manifest:
-    """Return the budget: a drain may never leave less than a majority of voters.
+def disruption_budget(desired: Desired, voters: int) -> Manifest:
+    """Return the PodDisruptionBudget, which keeps a majority of voters running during drains.
 
-    `minAvailable` and not `maxUnavailable`, whose base shrinks with the number of pods.
+    It uses `minAvailable` because `maxUnavailable` is relative to the number of existing pods,
+    which shrinks when pods are lost.
     """
     return {
         "apiVersion": "policy/v1",
@@ -60,25 +62,28 @@ def budget(desired: Desired, voters: int) -> Manifest:
     }
 
 
-def holds(live: object, wanted: object) -> bool:
-    """Tell whether `live` already has everything that `wanted` says; more in `live` is fine.
+def is_up_to_date(live: object, manifest: object) -> bool:
+    """Return whether `live` contains everything in `manifest`. Extra keys in `live` are ignored.
 
-    >>> holds({"a": 1, "b": [{"c": 2, "d": 3}]}, {"b": [{"c": 2}]})
+    >>> is_up_to_date({"a": 1, "b": [{"c": 2, "d": 3}]}, {"b": [{"c": 2}]})
     True
-    >>> holds({"b": [1, 2]}, {"b": [1]})
+    >>> is_up_to_date({"b": [1, 2]}, {"b": [1]})
     False
     """
-    if isinstance(wanted, dict):
+    if isinstance(manifest, dict):
         return isinstance(live, dict) and all(
-            key in live and holds(live[key], value) for key, value in wanted.items()
+            key in live and is_up_to_date(live[key], value) for key, value in manifest.items()
         )
-    if isinstance(wanted, list):
+    if isinstance(manifest, list):
         return (
             isinstance(live, list)
-            and len(live) == len(wanted)
-            and all(holds(mine, theirs) for mine, theirs in zip(live, wanted, strict=True))
+            and len(live) == len(manifest)
+            and all(
+                is_up_to_date(live_item, manifest_item)
+                for live_item, manifest_item in zip(live, manifest, strict=True)
+            )
         )
-    return live == wanted
+    return live == manifest
 
 
 def _service(
@@ -86,13 +91,13 @@ def _service(
     name: str,
     selector: dict[str, str],
     ports: list[Manifest],
-    more: Manifest | None = None,
+    extra_spec: Manifest | None = None,
 ) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": _metadata(desired, name),
-        "spec": {"selector": selector, "ports": ports, "type": "ClusterIP", **(more or {})},
+        "spec": {"selector": selector, "ports": ports, "type": "ClusterIP", **(extra_spec or {})},
     }
 
 

@@ -1,8 +1,9 @@
-"""A member's pod, and the hash that says whether a running one is still as it should be.
+"""The manifest of a member pod, and the template hash that detects outdated pods.
 
-The hash covers the rendered member fields only, with the member's own name taken out, and is
-fixed by a golden test: a new release of the operator restarts nobody by accident.
-Pods fit the *restricted* Pod Security Standard and hold no token for the Kubernetes API.
+The hash covers the pod spec without any member-specific values. A golden test pins it, so that an
+operator upgrade cannot restart members by accident.
+
+Pods satisfy the "restricted" Pod Security Standard and have no service account token.
 """
 
 import hashlib
@@ -10,77 +11,76 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Desired, Latch
+from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.render import names
+from fauna_operator.render.security import container_security_context, pod_security_context
 
 Manifest = dict[str, Any]
 
-USER = 65532  # the image's; also the group that owns the volume
-DATA = "/var/lib/faunadb"
-TLS = "/etc/faunadb/tls"
-CLIENT_TLS = "/etc/faunadb/client-tls"
-ROOT = "/etc/faunadb/root"
-GRACE_S = 30  # SIGTERM hands leadership over, drains, syncs
-NOBODY = 0  # a serial that no member ever has: stands for "any" in the template
+DATA_DIR = "/var/lib/faunadb"
+TLS_DIR = "/etc/faunadb/tls"
+CLIENT_TLS_DIR = "/etc/faunadb/client-tls"
+ROOT_KEY_DIR = "/etc/faunadb/root"
+TERMINATION_GRACE_S = 30  # time to transfer leadership, drain requests and sync
+PLACEHOLDER_MEMBER_ID = 0  # never allocated; stands for any member in the template hash
 
 
-def pod(desired: Desired, latch: Latch, serial: int) -> Manifest:
-    """Return the pod of member `serial`."""
+def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> Manifest:
+    """Return the manifest of a member's pod."""
     return {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
-            "name": desired.member(serial),
+            "name": desired.member(member_id),
             "namespace": desired.namespace,
-            "labels": names.labels(desired, component="member", serial=str(serial)),
+            "labels": names.labels(desired, component="member", member_id=member_id),
             "annotations": {names.TEMPLATE_HASH: template_hash(desired)},
             "ownerReferences": [names.owner(desired, controller=True)],
         },
-        "spec": _with_flags(
-            _spec(desired, serial, latch.cluster_id, latch.incarnation), latch, serial
+        "spec": _with_recovery_flags(
+            _spec(desired, member_id, identity.cluster_id, identity.incarnation),
+            identity,
+            member_id,
         ),
     }
 
 
-def _with_flags(spec: Manifest, latch: Latch, serial: int) -> Manifest:
-    """Tell the survivor of a lost majority, and nobody else, that it begins the incarnation."""
-    origin = latch.beginning
-    if origin is not None and origin.recovers and origin.member == serial:
+def _with_recovery_flags(spec: Manifest, identity: ClusterIdentity, member_id: int) -> Manifest:
+    """Add the flags that start a new incarnation, but only for the survivor of a recovery."""
+    restore_origin = identity.pending_restore
+    if (
+        restore_origin is not None
+        and restore_origin.from_survivor
+        and restore_origin.member == member_id
+    ):
         spec["containers"][0]["args"] += [
             "--recover-single",
-            f"--from-incarnation={origin.from_incarnation}",
-            f"--to-incarnation={latch.incarnation}",
-            f"--floor-ts={origin.floor_ts}",
+            f"--from-incarnation={restore_origin.from_incarnation}",
+            f"--to-incarnation={identity.incarnation}",
+            f"--min-timestamp={restore_origin.min_timestamp_micros}",
         ]
     return spec
 
 
 def template_hash(desired: Desired) -> str:
-    """Return 12 hex digits that change exactly when a member would be rendered differently."""
-    spec = _spec(desired, NOBODY, "", 0)
+    """Return a 12-digit hex hash that changes whenever the rendered pod spec changes."""
+    spec = _spec(desired, PLACEHOLDER_MEMBER_ID, "", 0)
     return hashlib.sha256(msgspec.json.encode(spec, order="deterministic")).hexdigest()[:12]
 
 
-def _spec(desired: Desired, serial: int, cluster_id: str, incarnation: int) -> Manifest:
+def _spec(desired: Desired, member_id: int, cluster_id: str, incarnation: int) -> Manifest:
     scheduling = desired.spec.scheduling
     spec: Manifest = {
-        "hostname": desired.member(serial),
+        "hostname": desired.member(member_id),
         "subdomain": f"{desired.name}-members",
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "restartPolicy": "Always",
-        "terminationGracePeriodSeconds": GRACE_S,
-        "securityContext": {
-            "runAsNonRoot": True,
-            "runAsUser": USER,
-            "runAsGroup": USER,
-            "fsGroup": USER,
-            "fsGroupChangePolicy": "OnRootMismatch",
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "terminationGracePeriodSeconds": TERMINATION_GRACE_S,
+        "securityContext": pod_security_context(),
         "affinity": _affinity(desired),
-        "containers": [_container(desired, serial, cluster_id, incarnation)],
-        "volumes": _volumes(desired, serial),
+        "containers": [_container(desired, member_id, cluster_id, incarnation)],
+        "volumes": _volumes(desired, member_id),
     }
     if desired.spec.image.pull_secrets:
         spec["imagePullSecrets"] = [{"name": name} for name in desired.spec.image.pull_secrets]
@@ -91,27 +91,27 @@ def _spec(desired: Desired, serial: int, cluster_id: str, incarnation: int) -> M
     if scheduling.priority_class_name:
         spec["priorityClassName"] = scheduling.priority_class_name
     if scheduling.zone_spread != "None":
-        spec["topologySpreadConstraints"] = [_spread(desired)]
+        spec["topologySpreadConstraints"] = [_topology_spread(desired)]
     return spec
 
 
-def _container(desired: Desired, serial: int, cluster_id: str, incarnation: int) -> Manifest:
-    headless = f"{desired.name}-members.{desired.namespace}.svc"
+def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: int) -> Manifest:
     arguments = {
-        "--data-dir": DATA,
+        "--data-dir": DATA_DIR,
         "--cluster-id": cluster_id,
         "--incarnation": str(incarnation),
-        "--member-id": str(serial),
-        "--name": desired.host(serial),
-        "--seeds": headless,
-        "--tls-dir": TLS,
-        "--root-secret-file": f"{ROOT}/secret",
+        "--member-id": str(member_id),
+        "--name": desired.host(member_id),
+        "--tls-dir": TLS_DIR,
+        "--root-secret-file": f"{ROOT_KEY_DIR}/secret",
         "--api-listen": f"0.0.0.0:{names.CLIENT_PORT}",
         "--admin-listen": f"0.0.0.0:{names.ADMIN_PORT}",
         "--peer-listen": f"0.0.0.0:{names.PEER_PORT}",
     }
     if desired.spec.tls.mode != "Disabled":
-        arguments["--client-tls-dir"] = TLS if desired.spec.tls.mode == "SelfSigned" else CLIENT_TLS
+        arguments["--client-tls-dir"] = (
+            TLS_DIR if desired.spec.tls.mode == "SelfSigned" else CLIENT_TLS_DIR
+        )
     resources = desired.spec.resources
     return {
         "name": "faunadb",
@@ -126,39 +126,39 @@ def _container(desired: Desired, serial: int, cluster_id: str, incarnation: int)
             {"name": "admin", "containerPort": names.ADMIN_PORT},
             {"name": "peer", "containerPort": names.PEER_PORT},
         ],
-        # without a request for local disk the kubelet evicts us first when a node runs short
+        # Without an ephemeral-storage request, the kubelet evicts this pod first under disk
+        # pressure.
         "resources": {
             "requests": {"ephemeral-storage": "64Mi", **resources.requests},
             "limits": dict(resources.limits),
         },
-        "securityContext": {
-            "allowPrivilegeEscalation": False,
-            "readOnlyRootFilesystem": True,
-            "capabilities": {"drop": ["ALL"]},
-        },
+        "securityContext": container_security_context(),
         "terminationMessagePolicy": "FallbackToLogsOnError",
-        "startupProbe": _probe("/livez", every_s=1, failures=120),
-        "livenessProbe": _probe("/livez", every_s=5, failures=3),
-        "readinessProbe": _probe("/readyz", every_s=1, failures=2),
+        "startupProbe": _probe("/livez", period_s=1, failures=120),
+        "livenessProbe": _probe("/livez", period_s=5, failures=3),
+        "readinessProbe": _probe("/readyz", period_s=1, failures=2),
         "volumeMounts": [
-            {"name": "data", "mountPath": DATA},
-            {"name": "tls", "mountPath": TLS, "readOnly": True},
-            {"name": "root", "mountPath": ROOT, "readOnly": True},
-            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 a mount of the pod, not of ours
+            {"name": "data", "mountPath": DATA_DIR},
+            {"name": "tls", "mountPath": TLS_DIR, "readOnly": True},
+            {"name": "root", "mountPath": ROOT_KEY_DIR, "readOnly": True},
+            {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
             *(
-                {"name": volume["name"], "mountPath": CLIENT_TLS, "readOnly": True}
-                for volume in _server_secret(desired)
+                {"name": volume["name"], "mountPath": CLIENT_TLS_DIR, "readOnly": True}
+                for volume in _server_secret_volumes(desired)
             ),
         ],
     }
 
 
-def _volumes(desired: Desired, serial: int) -> list[Manifest]:
+def _volumes(desired: Desired, member_id: int) -> list[Manifest]:
     return [
-        {"name": "data", "persistentVolumeClaim": {"claimName": desired.claim(serial)}},
+        {"name": "data", "persistentVolumeClaim": {"claimName": desired.pvc_name(member_id)}},
         {
             "name": "tls",
-            "secret": {"secretName": f"{desired.name}-member-tls-{serial}", "defaultMode": 0o440},
+            "secret": {
+                "secretName": f"{desired.name}-member-tls-{member_id}",
+                "defaultMode": 0o440,
+            },
         },
         {
             "name": "root",
@@ -169,12 +169,12 @@ def _volumes(desired: Desired, serial: int) -> list[Manifest]:
             },
         },
         {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}},
-        *_server_secret(desired),
+        *_server_secret_volumes(desired),
     ]
 
 
-def _server_secret(desired: Desired) -> list[Manifest]:
-    """Return the volume with the certificate that clients see, when its owner brings one."""
+def _server_secret_volumes(desired: Desired) -> list[Manifest]:
+    """Return the volume for the user's server certificate in TLS mode Secret, otherwise none."""
     if desired.spec.tls.mode != "Secret":
         return []
     secret = {"secretName": desired.spec.tls.secret.server_secret_name, "defaultMode": 0o440}
@@ -192,7 +192,7 @@ def _affinity(desired: Desired) -> Manifest:
     return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}
 
 
-def _spread(desired: Desired) -> Manifest:
+def _topology_spread(desired: Desired) -> Manifest:
     scheduling = desired.spec.scheduling
     required = scheduling.zone_spread == "Required"
     return {
@@ -203,10 +203,10 @@ def _spread(desired: Desired) -> Manifest:
     }
 
 
-def _probe(path: str, *, every_s: int, failures: int) -> Manifest:
+def _probe(path: str, *, period_s: int, failures: int) -> Manifest:
     return {
         "httpGet": {"path": path, "port": names.ADMIN_PORT, "scheme": "HTTPS"},
-        "periodSeconds": every_s,
+        "periodSeconds": period_s,
         "timeoutSeconds": 5,
         "failureThreshold": failures,
     }

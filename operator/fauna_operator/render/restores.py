@@ -1,98 +1,103 @@
-"""The Job that fills one fresh volume from a backup, and that volume.
+"""The manifests of the restore Job and of the new PVC that it writes to.
 
-The Job refuses a directory that is something already, and its rename of IDENTITY is the commit
-point; so it may be tried again whatever happened to it. It runs where a member could run, has no
-token for the Kubernetes API, and is no member: Services and budgets do not select it.
+The Job is safe to retry. It refuses a data directory that is already initialized, and its commit
+point is the atomic rename of the IDENTITY file.
+
+The Job uses the members' node selector and tolerations and has no service account token. Its labels
+differ from a member's, so Services and the PodDisruptionBudget do not select it.
 """
 
 from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Desired, Latch
+from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.model.desired import seconds
-from fauna_operator.model.restores import External, Request
+from fauna_operator.model.restores import ExternalBackup, RestoreRequest
 from fauna_operator.render import names
-from fauna_operator.render.identity import claim
-from fauna_operator.render.pods import DATA, USER
-from fauna_operator.render.stores import store
+from fauna_operator.render.identity import member_pvc
+from fauna_operator.render.pods import DATA_DIR
+from fauna_operator.render.security import container_security_context, pod_security_context
+from fauna_operator.render.stores import store_access
 
 Manifest = dict[str, Any]
 
-TRIES_AGAIN = 3
-# exit codes that no second try can change: a wrong call, and bytes that are not what was written
-HOPELESS = (64, 78)
+BACKOFF_LIMIT = 3
+# Exit codes that a retry cannot fix: invalid arguments (64) and corrupt backup data (78).
+PERMANENT_EXIT_CODES = (64, 78)
 
 
-class Filling(msgspec.Struct, frozen=True):
-    """Which volume is filled, with what, and as whose."""
+class RestoreJobSpec(msgspec.Struct, frozen=True):
+    """The parameters of a restore Job: its source, its target PVC and the new member's identity."""
 
-    name: str  # of the Job
-    claim_uid: str
-    serial: int
+    name: str  # name of the Job
+    pvc_uid: str
+    member_id: int
     cluster_id: str
     incarnation: int
-    source: External
+    source: ExternalBackup
     target_index: int | None
     target_time: str
-    floor_ts: int  # µs
+    min_timestamp_micros: int
     timeout: str
-    owner: Request | None  # None: the FaunaCluster itself
+    owner: RestoreRequest | None  # None if the FaunaCluster owns the Job
 
 
-def restored_claim(desired: Desired, latch: Latch, serial: int, *, restore: str) -> Manifest:
-    """Return a claim that belongs to a restore until its incarnation has begun."""
-    manifest = claim(desired, latch, serial)
+def restore_pvc(
+    desired: Desired, identity: ClusterIdentity, member_id: int, *, restore: str
+) -> Manifest:
+    """Return a member PVC that is annotated with `restore`, the UID of its FaunaRestore."""
+    manifest = member_pvc(desired, identity, member_id)
     manifest["metadata"]["annotations"][names.RESTORE] = restore
     return manifest
 
 
-def restore_job(desired: Desired, filling: Filling) -> Manifest:
-    """Return the Job that fills a volume."""
+def restore_job(desired: Desired, job_spec: RestoreJobSpec) -> Manifest:
+    """Return the Job that restores a backup to a member's PVC."""
     arguments = {
-        "--data-dir": DATA,
-        "--cluster-id": filling.cluster_id,
-        "--incarnation": str(filling.incarnation),
-        "--member-id": str(filling.serial),
-        "--name": desired.host(filling.serial),
+        "--data-dir": DATA_DIR,
+        "--cluster-id": job_spec.cluster_id,
+        "--incarnation": str(job_spec.incarnation),
+        "--member-id": str(job_spec.member_id),
+        "--name": desired.host(job_spec.member_id),
     }
-    if filling.floor_ts:
-        arguments["--floor-ts"] = str(filling.floor_ts)
+    if job_spec.min_timestamp_micros:
+        arguments["--min-timestamp"] = str(job_spec.min_timestamp_micros)
     volume: Manifest = {
         "name": "data",
-        "persistentVolumeClaim": {"claimName": desired.claim(filling.serial)},
+        "persistentVolumeClaim": {"claimName": desired.pvc_name(job_spec.member_id)},
     }
-    return _job(desired, filling, arguments, volume)
+    return _job(desired, job_spec, arguments, volume)
 
 
-def trial_job(desired: Desired, filling: Filling) -> Manifest:
-    """Return the Job that only says what a restore would do."""
+def trial_job(desired: Desired, job_spec: RestoreJobSpec) -> Manifest:
+    """Return a dry-run Job, which reads the backup and reports what it would restore."""
     arguments = {
-        "--data-dir": DATA,
-        "--cluster-id": filling.cluster_id,
-        "--incarnation": str(filling.incarnation),
+        "--data-dir": DATA_DIR,
+        "--cluster-id": job_spec.cluster_id,
+        "--incarnation": str(job_spec.incarnation),
         "--member-id": "1",
         "--name": desired.host(1),
         "--dry-run": "",
     }
     volume: Manifest = {"name": "data", "emptyDir": {"sizeLimit": "64Mi"}}
-    return _job(desired, filling, arguments, volume)
+    return _job(desired, job_spec, arguments, volume)
 
 
 def _job(
-    desired: Desired, filling: Filling, arguments: dict[str, str], volume: Manifest
+    desired: Desired, job_spec: RestoreJobSpec, arguments: dict[str, str], volume: Manifest
 ) -> Manifest:
-    if filling.target_index is not None:
-        arguments["--target-index"] = str(filling.target_index)
-    if filling.target_time:
-        arguments["--target-time"] = filling.target_time
+    if job_spec.target_index is not None:
+        arguments["--target-index"] = str(job_spec.target_index)
+    if job_spec.target_time:
+        arguments["--target-time"] = job_spec.target_time
     owner = names.owner(desired, controller=True)
-    if filling.owner is not None:
+    if job_spec.owner is not None:
         owner = {
             "apiVersion": names.API_VERSION,
             "kind": "FaunaRestore",
-            "name": filling.owner.name,
-            "uid": filling.owner.uid,
+            "name": job_spec.owner.name,
+            "uid": job_spec.owner.uid,
             "controller": True,
         }
     labels = names.labels(desired, component="restore")
@@ -100,15 +105,15 @@ def _job(
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {
-            "name": filling.name,
+            "name": job_spec.name,
             "namespace": desired.namespace,
             "labels": labels,
-            "annotations": {names.CLAIM_UID: filling.claim_uid},
+            "annotations": {names.PVC_UID: job_spec.pvc_uid},
             "ownerReferences": [owner],
         },
         "spec": {
-            "backoffLimit": TRIES_AGAIN,
-            "activeDeadlineSeconds": int(seconds(filling.timeout)),
+            "backoffLimit": BACKOFF_LIMIT,
+            "activeDeadlineSeconds": int(seconds(job_spec.timeout)),
             "podFailurePolicy": {
                 "rules": [
                     {
@@ -116,37 +121,30 @@ def _job(
                         "onExitCodes": {
                             "containerName": "restore",
                             "operator": "In",
-                            "values": list(HOPELESS),
+                            "values": list(PERMANENT_EXIT_CODES),
                         },
                     }
                 ]
             },
             "template": {
                 "metadata": {"labels": labels},
-                "spec": _pod(desired, filling, arguments, volume),
+                "spec": _pod(desired, job_spec, arguments, volume),
             },
         },
     }
 
 
 def _pod(
-    desired: Desired, filling: Filling, arguments: dict[str, str], volume: Manifest
+    desired: Desired, job_spec: RestoreJobSpec, arguments: dict[str, str], volume: Manifest
 ) -> Manifest:
-    image, scheduling, source = desired.spec.image, desired.spec.scheduling, filling.source
-    reached = store(source.storage.plain, writes=False)
-    words = [f"{flag}={value}" if value else flag for flag, value in arguments.items()]
+    image, scheduling, source = desired.spec.image, desired.spec.scheduling, job_spec.source
+    access = store_access(source.storage.as_dict, writes=False)
+    flags = [f"{flag}={value}" if value else flag for flag, value in arguments.items()]
     spec: Manifest = {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "restartPolicy": "Never",
-        "securityContext": {
-            "runAsNonRoot": True,
-            "runAsUser": USER,
-            "runAsGroup": USER,
-            "fsGroup": USER,
-            "fsGroupChangePolicy": "OnRootMismatch",
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": pod_security_context(),
         "containers": [
             {
                 "name": "restore",
@@ -154,32 +152,28 @@ def _pod(
                 "imagePullPolicy": image.pull_policy,
                 "args": [
                     "restore",
-                    *reached.arguments,
+                    *access.arguments,
                     f"--from-cluster-id={source.cluster_id}",
                     f"--backup-id={source.backup_id}",
-                    *words,
+                    *flags,
                 ],
                 "resources": {
                     "requests": {"ephemeral-storage": "64Mi", **desired.spec.resources.requests},
                     "limits": dict(desired.spec.resources.limits),
                 },
-                "securityContext": {
-                    "allowPrivilegeEscalation": False,
-                    "readOnlyRootFilesystem": True,
-                    "capabilities": {"drop": ["ALL"]},
-                },
+                "securityContext": container_security_context(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": [
-                    {"name": "data", "mountPath": DATA},
-                    {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 a mount of the pod
-                    *reached.mounts,
+                    {"name": "data", "mountPath": DATA_DIR},
+                    {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - a path inside the pod
+                    *access.mounts,
                 ],
             }
         ],
         "volumes": [
             volume,
             {"name": "tmp", "emptyDir": {"sizeLimit": "256Mi"}},
-            *reached.volumes,
+            *access.volumes,
         ],
     }
     if image.pull_secrets:

@@ -1,7 +1,8 @@
-"""Where do backups lie, as a Job sees it? The block `storage` of the API as URL, volumes, mounts.
+"""Translation of a `storage` block into the arguments, volumes and mounts of a Job.
 
-Credentials are files of a Secret, never arguments or environment. The claim of a `pvc` is mounted
-whole, so that its `subPath` is part of the URL, and need not exist yet.
+Credentials are mounted as files from a Secret, never passed as arguments or environment variables.
+A PVC is mounted at its root and `subPath` becomes part of the URL, so that directory need not exist
+yet.
 """
 
 from collections.abc import Mapping
@@ -10,24 +11,24 @@ from urllib.parse import urlencode
 
 Manifest = dict[str, Any]
 
-CREDENTIALS = "/etc/faunadb/store"
-BACKUPS = "/backups"
+CREDENTIALS_DIR = "/etc/faunadb/store"
+BACKUPS_DIR = "/backups"
 
 
-class Store(NamedTuple):
-    """What a Job needs to reach an object store."""
+class StoreAccess(NamedTuple):
+    """The arguments, volumes and mounts that a Job needs to access a backup store."""
 
     arguments: tuple[str, ...]
     volumes: tuple[Manifest, ...]
     mounts: tuple[Manifest, ...]
 
 
-def store(storage: Mapping[str, Any], *, writes: bool) -> Store:
-    """Return how a Job reaches `storage`, which the CRD has found to be exactly one of s3, pvc.
+def store_access(storage: Mapping[str, Any], *, writes: bool) -> StoreAccess:
+    """Return the access settings for `storage`. A PVC is mounted read-only unless `writes`.
 
-    >>> store({"pvc": {"claimName": "nas", "subPath": "a"}}, writes=False).arguments
+    >>> store_access({"pvc": {"claimName": "nas", "subPath": "a"}}, writes=False).arguments
     ('--store=file:///backups/a',)
-    >>> store({"s3": {"bucket": "b", "endpoint": "http://h:9000"}}, writes=False).arguments
+    >>> store_access({"s3": {"bucket": "b", "endpoint": "http://h:9000"}}, writes=False).arguments
     ('--store=s3://b?endpoint=http%3A%2F%2Fh%3A9000',)
     """
     if "pvc" in storage:
@@ -35,17 +36,17 @@ def store(storage: Mapping[str, Any], *, writes: bool) -> Store:
     return _s3(storage["s3"])
 
 
-def _volume(pvc: Mapping[str, Any], *, writes: bool) -> Store:
+def _volume(pvc: Mapping[str, Any], *, writes: bool) -> StoreAccess:
     path = pvc.get("subPath", "").strip("/")
-    url = f"file://{BACKUPS}" + (f"/{path}" if path else "")
+    url = f"file://{BACKUPS_DIR}" + (f"/{path}" if path else "")
     volume = {"name": "backups", "persistentVolumeClaim": {"claimName": pvc["claimName"]}}
-    mount: Manifest = {"name": "backups", "mountPath": BACKUPS}
+    mount: Manifest = {"name": "backups", "mountPath": BACKUPS_DIR}
     if not writes:
         mount["readOnly"] = True
-    return Store((f"--store={url}",), (volume,), (mount,))
+    return StoreAccess((f"--store={url}",), (volume,), (mount,))
 
 
-def _s3(s3: Mapping[str, Any]) -> Store:
+def _s3(s3: Mapping[str, Any]) -> StoreAccess:
     options = {key: s3[key] for key in ("region", "endpoint") if s3.get(key)}
     if s3.get("forcePathStyle"):
         options["path_style"] = "true"
@@ -54,7 +55,9 @@ def _s3(s3: Mapping[str, Any]) -> Store:
     url += f"?{urlencode(options)}" if options else ""
     name = s3.get("credentials", {}).get("secretName", "")
     if not name:
-        return Store((f"--store={url}",), (), ())
+        return StoreAccess((f"--store={url}",), (), ())
     secret = {"name": "store", "secret": {"secretName": name, "defaultMode": 0o440}}
-    mount = {"name": "store", "mountPath": CREDENTIALS, "readOnly": True}
-    return Store((f"--store={url}", f"--credentials-dir={CREDENTIALS}"), (secret,), (mount,))
+    mount = {"name": "store", "mountPath": CREDENTIALS_DIR, "readOnly": True}
+    return StoreAccess(
+        (f"--store={url}", f"--credentials-dir={CREDENTIALS_DIR}"), (secret,), (mount,)
+    )

@@ -1,28 +1,29 @@
-"""What is remembered of rollouts, as it is stored: the ConfigMap `{cluster}-template`.
+"""The ConfigMap `{cluster}-template`, which stores the last good and the failed pod template.
 
-It goes with the resource: a new FaunaCluster has no last good template.
-Trap: a text that cannot be read counts as nothing remembered, never as a failure.
+It is owned by the FaunaCluster, so a recreated cluster starts without a history.
+
+Note: unparsable content is treated as an empty history, never as a failed rollout.
 """
 
 from typing import Any
 
 import msgspec
 
-from fauna_operator.model import Desired, Spec, Templates
+from fauna_operator.model import Desired, Spec, TemplateHistory
 from fauna_operator.render import names
 
 Manifest = dict[str, Any]
 
 
-def template_map(desired: Desired, known: Templates) -> Manifest:
-    """Return the ConfigMap; applying it takes away what it does not say."""
+def template_config_map(desired: Desired, history: TemplateHistory) -> Manifest:
+    """Return the ConfigMap. Applying it removes the key `failed` if no template has failed."""
     data = {
-        "good": known.good,
-        "spec": msgspec.json.encode(known.spec).decode(),
-        "featureLevel": str(known.feature_level),
+        "good": history.good,
+        "spec": msgspec.json.encode(history.spec).decode(),
+        "featureLevel": str(history.feature_level),
     }
-    if known.failed:
-        data["failed"] = known.failed
+    if history.failed:
+        data["failed"] = history.failed
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -36,15 +37,15 @@ def template_map(desired: Desired, known: Templates) -> Manifest:
     }
 
 
-def templates_of(stored: Manifest | None) -> Templates:
-    """Undo `template_map`."""
-    data = (stored or {}).get("data") or {}
+def parse_template_history(config_map: Manifest | None) -> TemplateHistory:
+    """Parse the ConfigMap. Returns an empty history if it is missing or malformed."""
+    data = (config_map or {}).get("data") or {}
     try:
         spec = msgspec.json.decode(data.get("spec", ""), type=Spec)
     except msgspec.DecodeError:
-        return Templates()
+        return TemplateHistory()
     level = str(data.get("featureLevel", "1"))
-    return Templates(
+    return TemplateHistory(
         str(data.get("good", "")),
         spec,
         str(data.get("failed", "")),

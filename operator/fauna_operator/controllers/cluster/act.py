@@ -1,7 +1,10 @@
-"""How is an action done? The only module that changes anything.
+"""Execution of planned actions against the Kubernetes API and the members' admin API.
 
-Each action takes effect only if the world is still as it was observed: by resourceVersion, uid,
-or the id of the committed configuration. A lost answer is not repeated here; the next pass looks.
+All of the cluster controller's writes, except Events, go through this module. An action takes
+effect only if its target is unchanged since it was observed. The precondition is a resourceVersion,
+a UID or the ID of the committed Raft configuration.
+
+A request with an unknown outcome is not retried here. The next reconcile observes the result.
 """
 
 import secrets
@@ -14,7 +17,7 @@ from typing import Any, assert_never
 import msgspec
 
 from fauna_operator import pki
-from fauna_operator.clients.admin_api import Address, Members
+from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import (
@@ -23,163 +26,176 @@ from fauna_operator.model import (
     Apply,
     ChangeMembership,
     Create,
+    CreateCa,
+    CreateRootSecret,
     Delete,
     Desired,
-    Grow,
-    Initialize,
+    EnableWrites,
+    InitializeCluster,
     IssueCertificate,
-    MakeAuthority,
-    MakeRootSecret,
     Observed,
-    Open,
-    Remember,
-    Report,
-    Transfer,
-    WriteLatch,
+    PersistIdentity,
+    RecordTemplate,
+    ResizePvc,
+    TransferLeadership,
+    UpdateRestoreStatus,
 )
 from fauna_operator.render import names
 
 ROOT_SECRET_BYTES = 32
-FRESH_S_MAX = 2.0  # what takes a member away stands on a word of the leader that is no older
+LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recent
+
+
+async def write_status(kube: Kubernetes, resource: Object, status: Object) -> Object:
+    """Replace the status and return the stored resource. Raises `Stale` on a conflict."""
+    return await kube.replace_status({**resource, "status": status})
 
 
 @dataclass
 class Actor:
-    """Carries out the plan of one pass; `resource` follows our own writes of it."""
+    """Performs the actions of one plan. `resource` is updated after each status write."""
 
     kube: Kubernetes
-    members: Members
+    members: AdminApi
     desired: Desired
     observed: Observed
     resource: Object
     now: float
 
     async def perform(self, action: Action) -> None:
-        """Do one action. Raises `Stale`, `Refused`, or `Unreachable`."""
-        self._insist_on_fresh(action)
+        """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
+        self._require_recent_leader_status(action)
         match action:
-            case WriteLatch():
-                await self._store(msgspec.to_builtins(action.latch))
-            case Report():
-                told = {**action.request.resource, "status": action.status.plain}
-                await self.kube.replace_status(told)
+            case PersistIdentity():
+                await self._write_status_fields(msgspec.to_builtins(action.identity))
+            case UpdateRestoreStatus():
+                resource = {**action.request.resource, "status": action.status.as_dict}
+                await self.kube.replace_status(resource)
             case Create():
                 await self._create(action.manifest)
-            case Apply() | Remember():
-                await self._insist_on_own(action.manifest)
+            case Apply() | RecordTemplate():
+                await self._require_ownership(action.manifest)
                 await self.kube.patch(action.manifest, apply=True)
-            case Annotate() | Grow():
-                await self._alter(action)
+            case Annotate() | ResizePvc():
+                await self._patch(action)
             case Delete():
-                seen = {"uid": action.uid, "resourceVersion": action.resource_version}
-                where = (action.kind, self.desired.namespace, action.name)
-                await self.kube.delete(*where, seen, force=action.force)
-            case MakeAuthority() | MakeRootSecret() | IssueCertificate():
-                await self._make(action)
-            case Initialize():
+                preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
+                target = (action.kind, self.desired.namespace, action.name)
+                await self.kube.delete(*target, preconditions, force=action.force)
+            case CreateCa() | CreateRootSecret() | IssueCertificate():
+                await self._create_secret(action)
+            case InitializeCluster():
                 await self._initialize(action)
-            case Open() | ChangeMembership() | Transfer():
-                path, body = _request(action)
-                await self._tell(action.leader, path, body)
+            case EnableWrites() | ChangeMembership() | TransferLeadership():
+                path, body = _admin_request(action)
+                await self._post(action.leader, path, body)
             case _:
                 assert_never(action)
 
-    def _insist_on_fresh(self, action: Action) -> None:
-        """Refuse to take anything away on an old answer. Raises `Stale`."""
-        answered_s = self.observed.answered_s
-        if answered_s is None or not isinstance(action, Delete | ChangeMembership | Transfer):
+    def _require_recent_leader_status(self, action: Action) -> None:
+        """Raise `Stale` if a destructive action is based on an outdated leader status."""
+        leader_queried_at_s = self.observed.leader_queried_at_s
+        if leader_queried_at_s is None or not isinstance(
+            action, Delete | ChangeMembership | TransferLeadership
+        ):
             return
-        if time.monotonic() - answered_s > FRESH_S_MAX:
-            raise Stale(f"the leader's word is too old for: {action}")
+        if time.monotonic() - leader_queried_at_s > LEADER_STATUS_AGE_S_MAX:
+            raise Stale(
+                f"cannot {action}: the leader's status is older than "
+                f"{LEADER_STATUS_AGE_S_MAX:.0f} s; will observe again and retry"
+            )
 
-    async def _insist_on_own(self, manifest: Object) -> None:
-        """Leave an object of an application alone that has a name of ours. Raises `Refused`."""
+    async def _require_ownership(self, manifest: Object) -> None:
+        """Raise `Refused` if an unrelated object already has the manifest's name."""
         kind, name = manifest["kind"], manifest["metadata"]["name"]
         if (
             name == f"{self.desired.name}-identity"
-            or f"{kind}/{name}" in self.observed.lists.objects
+            or f"{kind}/{name}" in self.observed.inventory.objects
         ):
             return
-        found = await self.kube.get(kind, self.desired.namespace, name)
-        metadata = found["metadata"] if found is not None else {}
-        ours = metadata.get("labels", {}).get(names.CLUSTER) == self.desired.name
+        existing = await self.kube.get(kind, self.desired.namespace, name)
+        metadata = existing["metadata"] if existing is not None else {}
+        labelled = metadata.get("labels", {}).get(names.CLUSTER) == self.desired.name
         owners = metadata.get("ownerReferences", ())
-        if found and not ours and all(owner["uid"] != self.desired.uid for owner in owners):
+        if existing and not labelled and all(owner["uid"] != self.desired.uid for owner in owners):
             raise Refused(
-                f"{kind} {name} exists and is not of FaunaCluster {self.desired.name}: one of them "
-                "needs another name"
+                f"{kind} {name} already exists and does not belong to FaunaCluster "
+                f"{self.desired.name}; rename one of them"
             )
 
-    async def _store(self, fields: Mapping[str, Any]) -> None:
-        """Write fields of status, if the resource is still the one that was read."""
+    async def _write_status_fields(self, fields: Mapping[str, Any]) -> None:
+        """Merge `fields` into the status, provided that the resource is unchanged."""
         status = {**(self.resource.get("status") or {}), **fields}
         self.resource = await self.kube.replace_status({**self.resource, "status": status})
 
     async def _create(self, manifest: Object) -> None:
-        """Create an object; a pod only if nobody wrote status since it was read.
+        """Create an object. A pod is created only if the FaunaCluster is unchanged.
 
-        A recovery says in status that it stops everybody before it does. Who read the resource
-        earlier and comes late must not start a member again; a write that changes nothing tells.
+        A restore records itself in the status before it stops the members. A delayed reconcile that
+        read the resource earlier must not restart one of them. The no-op status write fails in that
+        case.
         """
         if manifest["kind"] == "Pod":
             self.resource = await self.kube.replace_status(self.resource)
         await self.kube.create(manifest)
 
-    async def _alter(self, action: Annotate | Grow) -> None:
-        """Patch the very object that was seen; a claim that may not grow is marked."""
+    async def _patch(self, action: Annotate | ResizePvc) -> None:
+        """Patch the observed object. A rejected resize is recorded in an annotation on the PVC."""
         if isinstance(action, Annotate):
-            await self.kube.patch(_annotation(self.desired, action), apply=False)
+            await self.kube.patch(_metadata_patch(self.desired, action), apply=False)
             return
-        seen = ("PersistentVolumeClaim", action.name, action.uid, action.resource_version)
-        larger = {"resources": {"requests": {"storage": action.size}}}
+        target = ("PersistentVolumeClaim", action.name, action.uid, action.resource_version)
+        spec = {"resources": {"requests": {"storage": action.size}}}
         try:
-            manifest = _annotation(self.desired, Annotate(*seen))
-            await self.kube.patch({**manifest, "spec": larger}, apply=False)
+            manifest = _metadata_patch(self.desired, Annotate(*target))
+            await self.kube.patch({**manifest, "spec": spec}, apply=False)
         except Refused as refused:
-            marks: dict[str, str | None] = {names.NOT_GROWN: f"{action.size}: {refused}"}
-            manifest = _annotation(self.desired, Annotate(*seen, annotations=marks))
+            annotations: dict[str, str | None] = {names.RESIZE_ERROR: f"{action.size}: {refused}"}
+            manifest = _metadata_patch(self.desired, Annotate(*target, annotations=annotations))
             await self.kube.patch(manifest, apply=False)
 
-    async def _initialize(self, action: Initialize) -> None:
-        """Tell the seed to form the cluster, only if nobody wrote status since it was read.
+    async def _initialize(self, action: InitializeCluster) -> None:
+        """Initialize the cluster on the bootstrap member, if the FaunaCluster is unchanged.
 
-        The write before the word makes a stale reader of status fail before it can speak.
+        The status is written first, so that a stale reconcile fails before it sends the request.
         """
-        tried = int((self.resource.get("status") or {}).get("initAttempts", 0))
-        await self._store({"initAttempts": tried + 1})
+        attempts = int((self.resource.get("status") or {}).get("initAttempts", 0))
+        await self._write_status_fields({"initAttempts": attempts + 1})
         body = {"cluster_id": action.cluster_id, "incarnation": action.incarnation}
-        await self._tell(action.serial, "/cluster/init", body)
+        await self._post(action.member_id, "/cluster/init", body)
 
-    async def _tell(self, serial: int, path: str, body: Mapping[str, Any]) -> None:
-        pod = self.observed.pod(serial)
+    async def _post(self, member_id: int, path: str, body: Mapping[str, Any]) -> None:
+        pod = self.observed.pod(member_id)
         if pod is None or not pod.ip:
-            raise Stale(f"member {serial} has no address any more")
-        address = Address(serial, pod.ip, self.desired.host(serial))
-        await self.members.tell(address, path, body)
+            raise Stale(f"member {member_id} no longer has a pod IP address")
+        address = Address(member_id, pod.ip, self.desired.host(member_id))
+        await self.members.post(address, path, body)
 
-    async def _make(self, action: MakeAuthority | MakeRootSecret | IssueCertificate) -> None:
-        """Make something with a secret in it; a Secret that exists is never replaced by chance."""
+    async def _create_secret(self, action: CreateCa | CreateRootSecret | IssueCertificate) -> None:
+        """Generate and store key material. An existing CA or root secret is never overwritten."""
         match action:
-            case MakeAuthority():
-                pair = pki.make_authority(self.desired.name, self.now)
-                await self.kube.create(self._secret(action.name, _files(pair)))
-            case MakeRootSecret():
-                drawn = secrets.token_urlsafe(ROOT_SECRET_BYTES).encode()
-                manifest = self._secret(action.name, {action.key: drawn})
-                del manifest["metadata"]["ownerReferences"]  # clients keep it longer than we do
+            case CreateCa():
+                pair = pki.create_ca(self.desired.name, self.now)
+                await self.kube.create(self._secret(action.name, _tls_files(pair)))
+            case CreateRootSecret():
+                root_secret = secrets.token_urlsafe(ROOT_SECRET_BYTES).encode()
+                manifest = self._secret(action.name, {action.key: root_secret})
+                del manifest["metadata"]["ownerReferences"]  # the secret outlives the cluster
                 await self.kube.create(manifest)
             case IssueCertificate():
-                await self._issue(action)
+                await self._issue_certificate(action)
             case _:
                 assert_never(action)
 
-    async def _issue(self, action: IssueCertificate) -> None:
-        stored = await self.kube.get("Secret", self.desired.namespace, f"{self.desired.name}-ca")
-        if stored is None:
-            raise Stale("the CA is gone")
-        authority = pki.KeyPair(*(_plain(stored, key) for key in ("tls.crt", "tls.key")))
-        leaf = pki.issue(authority, cluster_id=action.cluster_id, names=action.hosts, now=self.now)
-        files = {**_files(leaf), "ca.crt": authority.certificate}
+    async def _issue_certificate(self, action: IssueCertificate) -> None:
+        ca_secret = await self.kube.get("Secret", self.desired.namespace, f"{self.desired.name}-ca")
+        if ca_secret is None:
+            raise Stale(
+                f"cannot issue {action.name}: Secret {self.desired.name}-ca no longer exists"
+            )
+        ca = pki.KeyPair(*(_decode(ca_secret, key) for key in ("tls.crt", "tls.key")))
+        certificate = pki.issue(ca, cluster_id=action.cluster_id, names=action.hosts, now=self.now)
+        files = {**_tls_files(certificate), "ca.crt": ca.certificate}
         await self.kube.patch(self._secret(action.name, files), apply=True)
 
     def _secret(self, name: str, data: Mapping[str, bytes]) -> Object:
@@ -197,22 +213,24 @@ class Actor:
         }
 
 
-def _request(action: Open | ChangeMembership | Transfer) -> tuple[str, Object]:
-    """Return path and body of docs/admin-api.md."""
+def _admin_request(
+    action: EnableWrites | ChangeMembership | TransferLeadership,
+) -> tuple[str, Object]:
+    """Return the path and body of the admin API request for an action."""
     match action:
-        case Open():
+        case EnableWrites():
             return "/cluster/open", {"voters": action.voters}
-        case Transfer():
+        case TransferLeadership():
             return "/cluster/transfer", {"to": action.to}
         case ChangeMembership():
-            seen = action.seen
+            expected = action.expected_config
             condition = {
-                "incarnation": seen.incarnation,
-                "term": seen.term,
-                "index": seen.index,
-                **({"salt": seen.salt} if seen.salt else {}),
+                "incarnation": expected.incarnation,
+                "term": expected.term,
+                "index": expected.index,
+                **({"salt": expected.salt} if expected.salt else {}),
             }
-            member: Object = {"id": action.serial}
+            member: Object = {"id": action.member_id}
             if action.host:
                 member["name"] = action.host
             if action.nonce:
@@ -225,7 +243,7 @@ def _request(action: Open | ChangeMembership | Transfer) -> tuple[str, Object]:
             assert_never(action)
 
 
-def _annotation(desired: Desired, action: Annotate) -> Object:
+def _metadata_patch(desired: Desired, action: Annotate) -> Object:
     return {
         "apiVersion": "v1",
         "kind": action.kind,
@@ -240,9 +258,9 @@ def _annotation(desired: Desired, action: Annotate) -> Object:
     }
 
 
-def _files(pair: pki.KeyPair) -> dict[str, bytes]:
+def _tls_files(pair: pki.KeyPair) -> dict[str, bytes]:
     return {"tls.crt": pair.certificate, "tls.key": pair.key}
 
 
-def _plain(stored: Object, key: str) -> bytes:
-    return b64decode(stored["data"][key])
+def _decode(secret: Object, key: str) -> bytes:
+    return b64decode(secret["data"][key])

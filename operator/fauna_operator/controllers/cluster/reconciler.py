@@ -1,13 +1,15 @@
-"""What is one pass over a FaunaCluster, and how long is the rest after it?
+"""The reconcile loop of one FaunaCluster: observe, plan, write the status, then act.
 
-    observe → plan → status → act
+A reconcile that performed an action is followed by another immediately. One that waits for a member
+is requeued after `WAITING_S`, and an idle one after `IDLE_S`. An error is reported in the
+conditions by the next reconcile.
 
-A pass that did something is followed by another at once; one that
-waits for a member looks again soon; an idle one after `IDLE_S`. An error becomes a condition.
+To spare the API server, a reconcile without actions caches its observation. While the
+`ChangeTracker` reports no change, later reconciles query only the members. This also applies while
+the cluster is blocked, which can last for days.
 
-Where nothing changed since the last look (`changes.py`), a pass only asks the members, and rests if
-there is still nothing to do and status still true; also while it waits for somebody, who may take
-days. The trap: it never acts or writes on that; whatever it would do, it first looks itself.
+Note: a cached observation is used only to confirm that there is nothing to do. Before any action or
+status write, the reconciler reads everything from Kubernetes again.
 """
 
 import logging
@@ -18,178 +20,192 @@ from dataclasses import dataclass
 
 import msgspec
 
-from fauna_operator.clients.admin_api import Members
+from fauna_operator.clients.admin_api import AdminApi
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.cluster.act import Actor
-from fauna_operator.controllers.cluster.observe import Memory, ask_again, observe
+from fauna_operator.controllers.cluster.act import Actor, write_status
+from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.status import status
+from fauna_operator.controllers.cluster.timers import Timers
 from fauna_operator.errors import Refused
-from fauna_operator.model import Action, Blocked, Create, Desired, Observed, Plan
+from fauna_operator.model import Action, Create, Desired, Observed, Plan
 from fauna_operator.render import names
-from fauna_operator.runtime.change_tracker import Changes
-from fauna_operator.runtime.events import Teller
+from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
+from fauna_operator.runtime.events import EventRecorder
 from fauna_operator.runtime.metrics import Metrics
-from fauna_operator.runtime.workqueue import BACKOFF_S, Key
+from fauna_operator.runtime.reconciler import Key, Reconciler
 
 log = logging.getLogger(__name__)
 
-IDLE_S = 15.0
-WAITING_S = 0.5  # something is on its way: a pod starts, a learner catches up
-LOOK_S = 6 * 3600.0  # what no watch and no list shows is looked at so often, more or less
+IDLE_S = 15.0  # requeue delay when there is nothing to do
+WAITING_S = 0.5  # requeue delay while a pod is starting or a learner is catching up
 
 
 @dataclass(frozen=True)
-class Sight:
-    """A look that found nothing to do; it holds while `count` does, until `until_s` at most."""
+class CachedObservation:
+    """An observation that required no action.
+
+    It is valid until `expires_at_s`, as long as the change tracker's count still equals `count`.
+    """
 
     count: int
-    until_s: float
+    expires_at_s: float
     resource: Object
     desired: Desired
-    seen: Observed
+    observed: Observed  # without the durations, which `Timers` fills in on each use
 
 
-class Cluster:
-    """The passes of one FaunaCluster."""
+class ClusterReconciler(Reconciler):
+    """Reconciles one FaunaCluster, and holds its timers and cached observation."""
 
     def __init__(
         self,
         kube: Kubernetes,
-        members: Members,
+        members: AdminApi,
         key: Key,
         metrics: Metrics | None = None,
         *,
         clock: Callable[[], float] = time.monotonic,
-        changes: Changes | None = None,
+        changes: ChangeTracker | None = None,
     ) -> None:
+        super().__init__(kube, key)
         self._changes = changes
-        self._sight: Sight | None = None
+        self._cached: CachedObservation | None = None
         self._clock = clock
-        self._kube = kube
         self._members = members
-        self._key = self._namespace, self._name = key
         self._metrics = metrics or Metrics()
-        self._memory = Memory()
-        self._teller = Teller(kube)
+        self._timers = Timers()
+        self._events = EventRecorder(kube)
         self._uid = ""
-        self._trouble: Blocked | None = None
-        self._last: Plan | None = None
-        self._repeats = 0
 
-    def troubled(self, trouble: Blocked) -> None:
-        """Hear why the last pass failed, to say so in status."""
-        self._trouble = trouble
-
-    def passed(self, seconds: float, error: str) -> None:
-        """Count a pass."""
-        self._metrics.passed(self._key, seconds, error)
+    def record_duration(self, seconds: float, error: str) -> None:
+        """Record the duration and outcome of a reconcile in the metrics."""
+        self._metrics.record_duration(self._key, seconds, error)
 
     async def close(self) -> None:
-        """Forget the figures."""
+        """Remove this cluster's metrics."""
         self._metrics.forget(self._key)
 
-    async def one_pass(self) -> float | None:
-        """Look, decide, report, act. Returns seconds to the next look, None when it is gone."""
+    async def reconcile(self) -> float | None:
+        """Reconcile once. Returns the requeue delay in seconds, or None if the cluster is gone."""
         count = self._changes.count(self._key) if self._changes else None
-        pause_s = await self._still_holds(count)
-        if pause_s is not None:
-            return pause_s
-        self._sight = None
+        requeue_after_s = await self._reconcile_from_cache(count)
+        if requeue_after_s is not None:
+            return requeue_after_s
+        self._cached = None
         resource = await self._kube.get("FaunaCluster", self._namespace, self._name)
         if resource is None:
             return None
-        desired = Desired.of(resource)
-        if self._uid != desired.uid:  # deleted and made again: other durations, other trouble
-            self._uid, self._memory, self._trouble = desired.uid, Memory(), None
+        desired = Desired.from_resource(resource)
+        if self._uid != desired.uid:  # the resource was recreated, so discard the old state
+            self._uid, self._timers, self._last_error = desired.uid, Timers(), None
         now = time.time()
-        seen = await observe(self._kube, self._members, resource, desired, now=now)
-        observed = self._memory.update(seen, self._clock())
-        decided = plan(desired, observed, now)
-        blocked = [*decided.blocked, *([self._trouble] if self._trouble else [])]
-        self._metrics.decided(self._key, decided.rule, [each.reason for each in blocked])
-        read, resource = resource, await self._report(desired, observed, decided, resource, now)
-        self._metrics.saw(resource)
-        self._trouble = None
+        raw = await observe(self._kube, self._members, resource, desired, now=now)
+        observed = self._timers.update(raw, self._clock())
+        decision = plan(desired, observed, now)
+        blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]
+        self._metrics.record_plan(self._key, decision.rule, [blocker.reason for blocker in blocked])
+        original, resource = (
+            resource,
+            await self._update_status(desired, observed, decision, resource, now),
+        )
+        self._metrics.record_resource(resource)
+        self._last_error = None
         actor = Actor(self._kube, self._members, desired, observed, resource, now)
-        for action in decided.actions:
-            log.info("%s/%s: %s: %s", desired.namespace, desired.name, decided.rule, action)
+        for action in decision.actions:
+            log.info("%s/%s: %s: %s", desired.namespace, desired.name, decision.rule, action)
             try:
                 await actor.perform(action)
             except Refused as refused:
-                self._remember_refusal(action, str(refused))
+                self._record_rejection(action, str(refused))
                 raise
-            await self._teller.deed(desired, action)
-        pause_s = self._pause(observed, decided)
-        quiet = _same_but_seen(read, resource) and not (observed.requests or decided.actions)
-        if count is not None and quiet:
-            version, told = resource["metadata"]["resourceVersion"], resource.get("status") or {}
-            seen = msgspec.structs.replace(seen, resource_version=version, status=told)
-            holds_s = random.uniform(0.5, 1.0) * LOOK_S  # noqa: S311 not all at once
-            if blocked or pause_s < IDLE_S:
-                # what is in the way may be a Secret of somebody else, of which no watch tells
-                holds_s = IDLE_S - pause_s
-            self._sight = Sight(count, self._clock() + holds_s, resource, desired, seen)
-        return pause_s
+            await self._events.record_action(desired, action)
+        requeue_after_s = self._requeue_after_s(observed, decision)
+        cacheable = _same_except_watermarks(original, resource) and not (
+            observed.restore_requests or decision.actions
+        )
+        if count is not None and cacheable:
+            version, current_status = (
+                resource["metadata"]["resourceVersion"],
+                resource.get("status") or {},
+            )
+            raw = msgspec.structs.replace(raw, resource_version=version, status=current_status)
+            ttl_s = random.uniform(0.5, 1.0) * CACHE_TTL_S  # noqa: S311 - jitter
+            if blocked or requeue_after_s < IDLE_S:
+                # The blocker may be a user's Secret, which the operator does not watch.
+                ttl_s = IDLE_S - requeue_after_s
+            self._cached = CachedObservation(count, self._clock() + ttl_s, resource, desired, raw)
+        return requeue_after_s
 
-    def _remember_refusal(self, action: Action, why: str) -> None:
-        """The plan goes on without it; a template may be what the API server does not take."""
+    def _record_rejection(self, action: Action, message: str) -> None:
+        """Record a rejected object and its template, so that later plans can proceed without it."""
         if isinstance(action, Create):
-            made = action.manifest["metadata"]
-            self._memory.refuse(made["name"], why, self._clock())
-            if template := made.get("annotations", {}).get(names.TEMPLATE_HASH):
-                self._memory.refuse(template, why, self._clock())
+            metadata = action.manifest["metadata"]
+            self._timers.record_rejection(metadata["name"], message, self._clock())
+            if template := metadata.get("annotations", {}).get(names.TEMPLATE_HASH):
+                self._timers.record_rejection(template, message, self._clock())
 
-    async def _still_holds(self, count: int | None) -> float | None:
-        """Return the rest after this pass; None when something changed, or must be done."""
-        sight = self._sight
-        if sight is None or sight.count != count or self._clock() >= sight.until_s:
+    async def _reconcile_from_cache(self, count: int | None) -> float | None:
+        """Return the requeue delay if there is still nothing to do; None if a full read is
+        needed.
+        """
+        cached = self._cached
+        if cached is None or cached.count != count or self._clock() >= cached.expires_at_s:
             return None
         now = time.time()
-        seen = await ask_again(self._members, sight.desired, sight.seen, now)
-        observed = self._memory.update(seen, self._clock())
-        decided = plan(sight.desired, observed, now)
-        before: Object = sight.resource.get("status") or {}
-        if decided.actions or self._wanted(sight.desired, observed, decided, before, now) != before:
+        raw = await requery_members(self._members, cached.desired, cached.observed, now)
+        observed = self._timers.update(raw, self._clock())
+        decision = plan(cached.desired, observed, now)
+        old_status: Object = cached.resource.get("status") or {}
+        if (
+            decision.actions
+            or self._build_status(cached.desired, observed, decision, old_status, now) != old_status
+        ):
             return None
-        return self._pause(observed, decided)
+        return self._requeue_after_s(observed, decision)
 
-    async def _report(
-        self, desired: Desired, observed: Observed, decided: Plan, resource: Object, now: float
+    async def _update_status(
+        self, desired: Desired, observed: Observed, decision: Plan, resource: Object, now: float
     ) -> Object:
-        """Write status if it changed; compare-and-set, so that a stale reader stops here."""
-        before = resource.get("status") or {}
-        wanted = self._wanted(desired, observed, decided, before, now)
-        if wanted == before:
+        """Write the status if it changed, and return the current resource.
+
+        The write is conditional on the resourceVersion, so a stale reconcile fails before it acts.
+        """
+        old_status = resource.get("status") or {}
+        new_status = self._build_status(desired, observed, decision, old_status, now)
+        if new_status == old_status:
             return resource
-        stored = await self._kube.replace_status({**resource, "status": wanted})
-        if self._changes and _same_but_seen(resource, stored):
+        stored = await write_status(self._kube, resource, new_status)
+        if self._changes and _same_except_watermarks(resource, stored):
             versions = (each["metadata"]["resourceVersion"] for each in (resource, stored))
-            self._changes.wrote(("FaunaCluster", *self._key), *versions)
-        await self._teller.turn(desired, before, wanted)
+            self._changes.record_own_write(("FaunaCluster", *self._key), *versions)
+        await self._events.record_transition(desired, old_status, new_status)
         return stored
 
-    def _wanted(
-        self, desired: Desired, observed: Observed, decided: Plan, before: Object, now: float
+    def _build_status(
+        self, desired: Desired, observed: Observed, decision: Plan, old_status: Object, now: float
     ) -> Object:
-        fresh = status(desired, observed, decided, now=now, trouble=self._trouble)
-        kept: Object = {key: before[key] for key in ("initAttempts", "backup") if key in before}
-        return {**kept, **fresh}
+        computed = status(desired, observed, decision, now=now, last_error=self._last_error)
+        preserved: Object = {
+            key: old_status[key] for key in ("initAttempts", "backup") if key in old_status
+        }
+        return {**preserved, **computed}
 
-    def _pause(self, observed: Observed, decided: Plan) -> float:
-        self._repeats = self._repeats + 1 if decided == self._last else 0
-        self._last = decided
-        if decided.actions:  # the same again and again changes nothing: do not burn the API
-            return 0.0 if self._repeats == 0 else BACKOFF_S[min(self._repeats, len(BACKOFF_S)) - 1]
-        # an event tells of a pod that has found its node
-        unready = any(not pod.ready and not pod.unschedulable for pod in observed.lists.pods)
-        return WAITING_S if decided.waiting or unready else IDLE_S
+    def _requeue_after_s(self, observed: Observed, decision: Plan) -> float:
+        delay_s = self._repeat_backoff_s(decision)
+        if decision.actions:
+            return delay_s
+        # Unschedulable pods need no polling: a watch event arrives when one is scheduled.
+        unready = any(not pod.ready and not pod.unschedulable for pod in observed.inventory.pods)
+        return WAITING_S if decision.waiting or unready else IDLE_S
 
 
-def _same_but_seen(one: Object, other: Object) -> bool:
-    """Tell whether status says the same, but for how far members were seen to be.
+def _same_except_watermarks(first: Object, second: Object) -> bool:
+    """Return whether two resources have the same status apart from `memberWatermarks`.
 
-    That is written once a minute while clients are at work, and nobody waits for it.
+    That field changes every minute on a busy cluster, which must not invalidate the cache.
     """
-    told = [{**(each.get("status") or {}), "seen": ()} for each in (one, other)]
-    return told[0] == told[1]
+    statuses = [
+        {**(resource.get("status") or {}), "memberWatermarks": ()} for resource in (first, second)
+    ]
+    return statuses[0] == statuses[1]

@@ -1,12 +1,15 @@
-"""What is the next step? `plan(desired, observed, now)`, pure, the same answer for the same facts.
+"""The cluster planner: a pure function from the desired and observed state to the next step.
 
-Rules are asked in order; each first asks whether its thing is already so; the first that changes
-something ends the pass, and the next pass looks again. A rule may instead say what hinders it:
-that becomes a condition, and if nothing after it may run, the pass ends too.
+`plan` evaluates `RULES` in order. A rule whose goal is already met returns nothing. The first rule
+that returns actions ends planning, and the next reconcile starts again from a new observation. A
+rule can also report what blocks it. The blocker becomes a condition, and a final blocker ends
+planning.
 
-House rules: no rule remembers anything; permission to take something away comes from the
-committed configuration as the leader just showed it, never from a label or a status that we
-wrote; what is unknown is never treated as absent.
+Invariants:
+- Rules keep no state, so the same input always produces the same plan.
+- A member or volume is removed only on the evidence of the committed configuration that the leader
+  has just reported, never of a label or status that the operator wrote.
+- Unknown state is never treated as absent.
 """
 
 from collections.abc import Callable
@@ -46,60 +49,64 @@ class Rule(msgspec.Struct, frozen=True):
 
 
 def stop_when_deleted(view: View) -> Outcome:
-    """A resource that is being deleted is left to the garbage collector; volumes stay."""
+    """Leave a deleted FaunaCluster to the garbage collector. Its volumes are retained."""
     if view.desired.deleting:
-        return Outcome.stop("Deleting", "the resource is being deleted; its volumes are kept")
+        return Outcome.stop(
+            "Deleting", "the FaunaCluster is being deleted; its volumes are retained"
+        )
     return NOTHING
 
 
 def stop_when_paused(view: View) -> Outcome:
-    """Nothing is touched while a person works by hand."""
+    """Make no changes while `spec.paused` is true."""
     if view.desired.spec.paused:
-        return Outcome.stop("Paused", "spec.paused is true: nothing is changed")
+        return Outcome.stop("Paused", "spec.paused is true; the operator makes no changes")
     return NOTHING
 
 
 RULES = (
     Rule("stop_when_deleted", stop_when_deleted, polls=False),
     Rule("stop_when_paused", stop_when_paused, polls=False),
-    Rule("settle_identity", identity.settle_identity, polls=False),
+    Rule("ensure_identity", identity.ensure_identity, polls=False),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
-    Rule("keep_objects", resources.keep_objects),
-    Rule("keep_claims", resources.keep_claims),
-    Rule("fill_seed", recovery.fill_seed, progress_reason="Restoring"),
+    Rule("ensure_objects", resources.ensure_objects),
+    Rule("ensure_pvcs", resources.ensure_pvcs),
+    Rule(
+        "restore_bootstrap_volume", recovery.restore_bootstrap_volume, progress_reason="Restoring"
+    ),
     # Runs before pods are created, so that a template the API server rejected is not used again.
-    Rule("judge_template", rollout.judge_template),
-    Rule("keep_pods", resources.keep_pods),
-    Rule("clear_broken_pods", resources.clear_broken_pods),
+    Rule("detect_failed_rollout", rollout.detect_failed_rollout),
+    Rule("ensure_pods", resources.ensure_pods),
+    Rule("delete_broken_pods", resources.delete_broken_pods),
     # Runs without a leader, because a full disk may be the reason that there is none.
-    Rule("grow_claims", resources.grow_claims),
+    Rule("resize_pvcs", resources.resize_pvcs),
     Rule("bootstrap", membership.bootstrap, "Bootstrap"),
-    Rule("know_configuration", membership.know_configuration),
-    Rule("settle_beginning", recovery.settle_beginning, progress_reason="Restoring"),
-    Rule("keep_marks", resources.keep_marks),
+    Rule("require_leader", membership.require_leader),
+    Rule("complete_restore", recovery.complete_restore, progress_reason="Restoring"),
+    Rule("ensure_labels", resources.ensure_labels),
     Rule("retire_members", resources.retire_members, "RemoveMember"),
-    Rule("finish_change", membership.finish_change),
-    Rule("open_to_clients", membership.open_to_clients, "Bootstrap"),
-    Rule("drop_lost_learner", membership.drop_lost_learner, "ReplaceMember", "Replacing"),
-    Rule("replace_lost", membership.replace_lost, "ReplaceMember", "Replacing"),
-    Rule("drop_spare_learner", membership.drop_spare_learner, "RemoveMember", "Scaling"),
-    Rule("reach_voters", membership.reach_voters, "AddMember", "Scaling"),
-    Rule("reach_replicas", membership.reach_replicas, "AddMember", "Scaling"),
-    Rule("spare_last_holders", rollout.spare_last_holders),
+    Rule("await_pending_change", membership.await_pending_change),
+    Rule("enable_writes", membership.enable_writes, "Bootstrap"),
+    Rule("remove_lost_learner", membership.remove_lost_learner, "ReplaceMember", "Replacing"),
+    Rule("replace_lost_voter", membership.replace_lost_voter, "ReplaceMember", "Replacing"),
+    Rule("remove_surplus_learner", membership.remove_surplus_learner, "RemoveMember", "Scaling"),
+    Rule("scale_voters", membership.scale_voters, "AddMember", "Scaling"),
+    Rule("scale_read_replicas", membership.scale_read_replicas, "AddMember", "Scaling"),
+    Rule("protect_deleted_pvcs", rollout.protect_deleted_pvcs),
     Rule("roll_out", rollout.roll_out, "Rollout", "Updating"),
 )
 
 
 def plan(desired: Desired, observed: Observed, now: float) -> Plan:
-    """Decide the next step; `now` is seconds since 1970."""
+    """Return the next step for a cluster. `now` is in Unix seconds."""
     view = View(desired, observed, now)
-    hindered: list[Blocked] = []
+    blockers: list[Blocked] = []
     for rule in RULES:
         outcome = rule.evaluate(view)
-        hindered.extend(outcome.blocked)
-        if outcome.actions or any(blocked.final for blocked in outcome.blocked):
-            return rule.to_plan(outcome.actions, tuple(hindered))
-    return Plan((), "", tuple(hindered))
+        blockers.extend(outcome.blocked)
+        if outcome.actions or any(blocker.final for blocker in outcome.blocked):
+            return rule.to_plan(outcome.actions, tuple(blockers))
+    return Plan((), "", tuple(blockers))
 
 
 __all__ = ["RULES", "Rule", "plan"]

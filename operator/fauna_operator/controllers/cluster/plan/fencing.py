@@ -1,7 +1,8 @@
-"""Who can no longer do anything, what is lost, and how is that told?
+"""Fencing of members before a restore, data loss estimates, and FaunaRestore status updates.
 
-Fenced is: the pod was observed gone, or its Node is gone or tainted out-of-service. A pod that is
-being deleted runs until the kubelet says otherwise, and one that does not answer runs as well.
+A member is fenced once its pod is observed to be gone, or its node is deleted or has the
+out-of-service taint. A pod that is terminating or unresponsive is not fenced, because it may still
+be running.
 """
 
 from typing import Any
@@ -9,116 +10,139 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Action, Annotate, Claim, Delete, Pod, Report
+from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
 from fauna_operator.model.dates import iso
-from fauna_operator.model.restores import ENDED, FAILED, Loss, Request, RestoreStatus
+from fauna_operator.model.restores import (
+    FAILED,
+    TERMINAL_PHASES,
+    DataLoss,
+    RestoreRequest,
+    RestoreStatus,
+)
 from fauna_operator.render.names import QUARANTINED
 
-FLOOR_AHEAD_S = 60.0  # a client may push the counter so far beyond a ceiling (SAFETY 10)
-US = 1_000_000
+# A client can advance the clock this far beyond a timestamp ceiling (safety rule 10 in
+# docs/internals/safety.md).
+TIMESTAMP_MARGIN_S = 60.0
+MICROS_PER_S = 1_000_000
 
 
-def fence(view: View, request: Request, *, but: int = 0) -> Outcome:
-    """Stop every member but one, and wait until none of them can run; then `NOTHING`.
+def fence(view: View, request: RestoreRequest, *, except_member: int = 0) -> Outcome:
+    """Stop all members other than `except_member`. Returns `NOTHING` once they are fenced.
 
-    Nobody is stopped while one runs on a node that does not answer: the others may serve until a
-    person has said that it is dead.
+    No pod is stopped while any of them is on an unreachable node. The others can keep serving until
+    an administrator marks that node as out of service.
     """
-    others = [pod for pod in view.observed.lists.pods if pod.serial != but]
-    alive = [pod for pod in others if running(pod)]
-    last = [pod.name for pod in alive if view.holds_deleted_claim(pod)]
-    if last:
-        return refuse(
+    others = [pod for pod in view.observed.inventory.pods if pod.member_id != except_member]
+    alive = [pod for pod in others if is_running(pod)]
+    at_risk = [pod.name for pod in alive if view.holds_deleted_pvc(pod)]
+    if at_risk:
+        return fail_restore(
             view,
             request,
-            f"somebody deleted the volume claims of {', '.join(last)}, and their volumes would go "
-            "with the pods: delete these pods yourself if their data may go",
+            f"the PVCs of {', '.join(at_risk)} are being deleted, so stopping these pods would "
+            "destroy their data; delete the pods yourself if that is acceptable, then "
+            "create a new FaunaRestore",
         )
-    left = [pod for pod in others if not view.node_is_gone(pod)]
-    unreachable = [pod for pod in left if not view.node_is_ready(pod)]
+    unfenced = [pod for pod in others if not view.node_is_gone(pod)]
+    unreachable = [pod for pod in unfenced if not view.node_is_ready(pod)]
     if alive and not unreachable:
         return Outcome(tuple(stop_pod(pod, f"FaunaRestore {request.name}") for pod in alive))
-    if left:
-        return waits(
+    if unfenced:
+        return wait_for(
             view,
             request,
-            f"{', '.join(pod.name for pod in unreachable or left)} may still run: wait, or mark a "
-            "dead node with the taint node.kubernetes.io/out-of-service",
+            f"{', '.join(pod.name for pod in unreachable or unfenced)} may still be running; "
+            "wait for termination or, if the node is permanently down, taint it with "
+            "node.kubernetes.io/out-of-service",
         )
     return NOTHING
 
 
-def running(pod: Pod) -> bool:
-    """Tell whether nobody asked a pod to end yet."""
+def is_running(pod: Pod) -> bool:
+    """Return whether the pod has not been marked for deletion."""
     return not pod.deleting
 
 
 def stop_pod(pod: Pod, why: str) -> Action:
-    """Return the order to end a pod."""
+    """Return the action that deletes a pod."""
     return Delete("Pod", pod.name, pod.uid, pod.resource_version, why)
 
 
-def put_aside(claim: Claim, why: str) -> Action:
-    """Return the mark under which a volume is kept and used by nobody; it has no end."""
-    marks: dict[str, str | None] = {QUARANTINED: "true"}
+def quarantine(pvc: Pvc, why: str) -> Action:
+    """Return the action that quarantines a PVC indefinitely, so that it is kept but never used."""
+    labels: dict[str, str | None] = {QUARANTINED: "true"}
     kind = "PersistentVolumeClaim"
-    return Annotate(kind, claim.name, claim.uid, claim.resource_version, labels=marks, why=why)
+    return Annotate(kind, pvc.name, pvc.uid, pvc.resource_version, labels=labels, why=why)
 
 
-def loss_of(view: View, index: int, *, but: int = 0) -> Loss | None:
-    """Return what other members were once seen to have beyond `index`; None: nobody was seen."""
-    seen = [entry for serial, entry in view.observed.seen.items() if serial != but]
-    if not seen:
+def estimate_data_loss(view: View, index: int, *, except_member: int = 0) -> DataLoss | None:
+    """Return how many entries beyond `index` other members had, or None without watermarks."""
+    watermarks = [
+        watermark
+        for member_id, watermark in view.observed.watermarks.items()
+        if member_id != except_member
+    ]
+    if not watermarks:
         return None
-    most = max(seen, key=lambda entry: entry.index)
-    return Loss(max(0, most.index - index), iso(most.at))
+    highest = max(watermarks, key=lambda watermark: watermark.index)
+    return DataLoss(max(0, highest.index - index), iso(highest.at))
 
 
-def floor_of(view: View) -> int:
-    """Return a time in µs that no answer of the present incarnation can have reached."""
-    seen = view.observed.seen.values()
-    ahead_s = (max(0.0, view.now - entry.at) + FLOOR_AHEAD_S for entry in seen)
-    known = (entry.ts_ceiling for entry in seen)
+def min_timestamp(view: View) -> int:
+    """Return an upper bound in microseconds for the timestamps of the current incarnation.
+
+    Returns 0 if no member's timestamp ceiling is known.
+    """
+    watermarks = view.observed.watermarks.values()
+    ahead_s = (max(0.0, view.now - watermark.at) + TIMESTAMP_MARGIN_S for watermark in watermarks)
+    ceilings = (watermark.ts_ceiling for watermark in watermarks)
     return max(
-        (top + int(ahead * US) for top, ahead in zip(known, ahead_s, strict=True) if top),
+        (
+            ceiling + int(ahead * MICROS_PER_S)
+            for ceiling, ahead in zip(ceilings, ahead_s, strict=True)
+            if ceiling
+        ),
         default=0,
     )
 
 
-def waits(view: View, request: Request, why: str) -> Outcome:
-    """Say once what a restore waits for; nothing else happens to the cluster meanwhile."""
+def wait_for(view: View, request: RestoreRequest, why: str) -> Outcome:
+    """Record what a restore is waiting for in its status, and end planning."""
     if request.status.message != why:
         return report(view, request, message=why)
     return Outcome.stop("Recovering", f"FaunaRestore {request.name}: {why}")
 
 
-def refuse(view: View, request: Request, why: str) -> Outcome:
-    """End a restore that has changed nothing; the cluster goes on as it was."""
+def fail_restore(view: View, request: RestoreRequest, why: str) -> Outcome:
+    """Fail a restore that has not reached the point of no return. The cluster resumes unchanged."""
     return report(view, request, phase=FAILED, message=why)
 
 
-def report(view: View, request: Request, **changes: Any) -> Outcome:
-    """Write the status of a FaunaRestore, if that changes it."""
-    fresh = told(request, view.now, **changes)
-    return Outcome((Report(request, fresh),)) if fresh != request.status else NOTHING
+def report(view: View, request: RestoreRequest, **changes: Any) -> Outcome:
+    """Return an outcome that applies `changes` to a FaunaRestore's status, if they change it."""
+    updated = updated_restore_status(request, view.now, **changes)
+    return (
+        Outcome((UpdateRestoreStatus(request, updated),)) if updated != request.status else NOTHING
+    )
 
 
-def told(request: Request, now: float, **changes: Any) -> RestoreStatus:
-    """Return the status with `changes`, its dates, and its condition."""
+def updated_restore_status(request: RestoreRequest, now: float, **changes: Any) -> RestoreStatus:
+    """Return the status with `changes` applied and its times and Succeeded condition updated."""
     before = request.status
-    fresh = msgspec.structs.replace(before, **changes)
-    if not fresh.started_at:
-        fresh = msgspec.structs.replace(fresh, started_at=iso(now))
-    if fresh.phase in ENDED and not fresh.completed_at:
-        fresh = msgspec.structs.replace(fresh, completed_at=iso(now))
-    truth = {"Completed": "True", "Failed": "False"}.get(fresh.phase, "Unknown")
+    updated = msgspec.structs.replace(before, **changes)
+    if not updated.started_at:
+        updated = msgspec.structs.replace(updated, started_at=iso(now))
+    if updated.phase in TERMINAL_PHASES and not updated.completed_at:
+        updated = msgspec.structs.replace(updated, completed_at=iso(now))
+    succeeded = {"Completed": "True", "Failed": "False"}.get(updated.phase, "Unknown")
     old = next(iter(before.conditions), {})
-    since = old.get("lastTransitionTime") if old.get("status") == truth else None
+    since = old.get("lastTransitionTime") if old.get("status") == succeeded else None
     condition = {
         "type": "Succeeded",
-        "status": truth,
-        "reason": fresh.phase,
-        "message": fresh.message[:1000],
+        "status": succeeded,
+        "reason": updated.phase,
+        "message": updated.message[:1000],
         "lastTransitionTime": since or iso(now),
     }
-    return msgspec.structs.replace(fresh, conditions=(condition,))
+    return msgspec.structs.replace(updated, conditions=(condition,))

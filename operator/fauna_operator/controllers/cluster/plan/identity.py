@@ -1,139 +1,169 @@
-"""Who is this cluster? Settled before anything else is touched, and never guessed.
+"""The rule that establishes the cluster identity before any other object is touched.
 
-The cluster id is drawn once and stored before it is used. A status that was wiped is rebuilt
-from the ConfigMap, the claims and the live members; places that disagree stop everything.
-Trap: `bootstrapped` is what keeps a second `init` from forming an empty twin of a cluster.
+The cluster ID is generated once and is persisted before it is used. If the status is wiped, the
+identity is rebuilt from the ConfigMap, the PVCs and the running members. If these sources conflict,
+planning stops until an administrator resolves the conflict.
+
+Note: the `bootstrapped` flag prevents a second initialization, which would create an empty cluster
+with the same ID.
 """
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.fencing import put_aside
+from fauna_operator.controllers.cluster.plan.fencing import quarantine
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Annotate, Answer, Apply, Claim, Create, Latch, WriteLatch
-from fauna_operator.model.identity import Disagreement, merge
-from fauna_operator.render import claim_annotations, identity_map
+from fauna_operator.model import (
+    Annotate,
+    Apply,
+    ClusterIdentity,
+    Create,
+    MemberResponse,
+    PersistIdentity,
+    Pvc,
+)
+from fauna_operator.model.identity import IdentityMismatch, merge
+from fauna_operator.render import identity_config_map, pvc_annotations
 
 
-def settle_identity(view: View) -> Outcome:
-    """Draw, rebuild, or complete the latch in its three places, one place per pass."""
-    former = [
-        claim
-        for claim in view.observed.lists.claims
-        if claim.cluster_uid != view.desired.uid and not claim.quarantined
+def ensure_identity(view: View) -> Outcome:
+    """Generate or rebuild the identity and persist it, updating one location per reconcile."""
+    orphaned = [
+        pvc
+        for pvc in view.observed.inventory.pvcs
+        if pvc.cluster_uid != view.desired.uid and not pvc.quarantined
     ]
-    serials = {claim.serial for claim in former}
-    alive = [pod.name for pod in view.observed.lists.pods if pod.serial in serials]
+    member_ids = {pvc.member_id for pvc in orphaned}
+    alive = [pod.name for pod in view.observed.inventory.pods if pod.member_id in member_ids]
     if alive and view.desired.spec.bootstrap.restore.backup_id:
         return Outcome.stop(
-            "VolumesOfFormerCluster",
-            f"{', '.join(alive)} of a former FaunaCluster {view.desired.name} run, with what was "
-            "written since the backup: delete these pods, which puts their volumes aside, or "
-            "choose another name",
+            "OrphanedVolumes",
+            f"pods {', '.join(alive)} of a deleted FaunaCluster {view.desired.name} are "
+            "still running and may hold writes made after the backup; delete these pods "
+            "(their volumes will be quarantined) or choose another cluster name",
         )
-    if former and view.desired.spec.bootstrap.restore.backup_id:
-        return Outcome(tuple(put_aside(claim, "of a former cluster") for claim in former))
-    if former:
+    if orphaned and view.desired.spec.bootstrap.restore.backup_id:
+        return Outcome(tuple(quarantine(pvc, "left by a deleted FaunaCluster") for pvc in orphaned))
+    if orphaned:
         return Outcome.stop(
-            "VolumesOfFormerCluster",
-            f"{', '.join(claim.name for claim in former)} belong to a former FaunaCluster "
-            f"{view.desired.name}: delete them, if their data may go, begin with a backup "
-            "(spec.bootstrap.restore), which puts them aside, or choose another name",
+            "OrphanedVolumes",
+            f"PVCs {', '.join(pvc.name for pvc in orphaned)} belong to a deleted FaunaCluster "
+            f"{view.desired.name}; delete them if their data is no longer needed, bootstrap "
+            "from a backup with spec.bootstrap.restore (which quarantines them), or choose "
+            "another cluster name",
         )
-    latch = _known(view)
-    if isinstance(latch, Disagreement):
-        return Outcome.stop("IdentityDisagrees", latch.message)
-    if latch is None:
-        first = max(view.observed.map_serial, _highest_serial(view) + 1)
-        after = first + view.desired.spec.replicas
-        drawn = Latch(view.observed.fresh_id, 1, first, after, bootstrapped=False)
-        return Outcome((WriteLatch(drawn),))
-    return _store(view, latch)
+    identity = _merged_identity(view)
+    if isinstance(identity, IdentityMismatch):
+        return Outcome.stop("IdentityMismatch", identity.message)
+    if identity is None:
+        first = max(view.observed.config_map_next_member_id, _highest_member_id(view) + 1)
+        next_id = first + view.desired.spec.replicas
+        generated = ClusterIdentity(
+            view.observed.new_cluster_id, 1, first, next_id, bootstrapped=False
+        )
+        return Outcome((PersistIdentity(generated),))
+    return _persist(view, identity)
 
 
-def _store(view: View, latch: Latch) -> Outcome:
-    """Bring status first, then the ConfigMap, then the claims to what is known."""
+def _persist(view: View, identity: ClusterIdentity) -> Outcome:
+    """Update the first outdated copy of the identity: the status, the ConfigMap, then the PVCs."""
     observed = view.observed
-    if observed.status_latch != latch:
-        return Outcome((WriteLatch(latch),))
-    if observed.map_latch != latch:
-        manifest = identity_map(view.desired, latch)
-        if not observed.map_version:
+    if observed.status_identity != identity:
+        return Outcome((PersistIdentity(identity),))
+    if observed.config_map_identity != identity:
+        manifest = identity_config_map(view.desired, identity)
+        if not observed.config_map_version:
             return Outcome((Create(manifest),))
-        manifest["metadata"]["resourceVersion"] = observed.map_version
+        manifest["metadata"]["resourceVersion"] = observed.config_map_version
         return Outcome((Apply(manifest),))
-    annotations: dict[str, str | None] = dict(claim_annotations(view.desired, latch))
-    behind = [
-        claim
-        for claim in observed.lists.claims
-        if claim.latch != latch and not claim.quarantined and not _ended(claim, latch)
+    annotations: dict[str, str | None] = dict(pvc_annotations(view.desired, identity))
+    outdated = [
+        pvc
+        for pvc in observed.inventory.pvcs
+        if pvc.identity != identity and not pvc.quarantined and not _is_superseded(pvc, identity)
     ]
     return (
         Outcome(
             tuple(
                 Annotate(
                     "PersistentVolumeClaim",
-                    claim.name,
-                    claim.uid,
-                    claim.resource_version,
+                    pvc.name,
+                    pvc.uid,
+                    pvc.resource_version,
                     annotations=annotations,
                     why="identity",
                 )
-                for claim in behind
+                for pvc in outdated
             )
         )
-        if behind
+        if outdated
         else NOTHING
     )
 
 
-def _ended(claim: Claim, latch: Latch) -> bool:
-    """Tell whether a volume belongs to an incarnation that has ended; it keeps saying so."""
-    begins = latch.origin is not None and latch.origin.member == claim.serial
-    return claim.latch is not None and claim.latch.incarnation < latch.incarnation and not begins
-
-
-def _known(view: View) -> Latch | Disagreement | None:
-    """Merge the stored latches and hold them against what live members say of themselves."""
-    observed = view.observed
-    stored = [
-        ("status", observed.status_latch),
-        (f"ConfigMap {view.desired.name}-identity", observed.map_latch),
-        *(
-            (f"claim {claim.name}", claim.latch)
-            for claim in observed.lists.claims
-            if claim.cluster_uid in ("", view.desired.uid)
-        ),
-    ]
-    latch = merge((where, latch) for where, latch in stored if latch is not None)
-    if isinstance(latch, Disagreement):
-        return latch
-    answers = sorted(observed.answers.items())
-    if latch is None and answers:
-        latch = _rebuilt(answers)
-    if latch is None:
-        return None
-    for serial, answer in answers:
-        if (answer.cluster_id, answer.incarnation) != (latch.cluster_id, latch.incarnation):
-            return Disagreement(
-                f"member {serial} says cluster {answer.cluster_id}, incarnation "
-                f"{answer.incarnation}; the latch says {latch.cluster_id}, {latch.incarnation}"
-            )
-    return msgspec.structs.replace(
-        latch,
-        next_member_serial=max(latch.next_member_serial, _highest_serial(view) + 1),
-        bootstrapped=latch.bootstrapped or any(a.state != "waiting" for _, a in answers),
+def _is_superseded(pvc: Pvc, identity: ClusterIdentity) -> bool:
+    """Return whether a PVC belongs to an earlier incarnation, whose identity it must keep."""
+    starts_incarnation = (
+        identity.restore_origin is not None and identity.restore_origin.member == pvc.member_id
+    )
+    return (
+        pvc.identity is not None
+        and pvc.identity.incarnation < identity.incarnation
+        and not starts_incarnation
     )
 
 
-def _rebuilt(answers: list[tuple[int, Answer]]) -> Latch:
-    """Make a latch of nothing but live members; they had their ids from one that was lost."""
-    serials = [serial for serial, _ in answers]
-    _, first = answers[0]
-    formed = any(answer.state != "waiting" for _, answer in answers)
-    return Latch(first.cluster_id, first.incarnation, min(serials), max(serials) + 1, formed)
+def _merged_identity(view: View) -> ClusterIdentity | IdentityMismatch | None:
+    """Merge the stored identities and check the result against the running members."""
+    observed = view.observed
+    stored = [
+        ("status", observed.status_identity),
+        (f"ConfigMap {view.desired.name}-identity", observed.config_map_identity),
+        *(
+            (f"PVC {pvc.name}", pvc.identity)
+            for pvc in observed.inventory.pvcs
+            if pvc.cluster_uid in ("", view.desired.uid)
+        ),
+    ]
+    identity = merge((source, identity) for source, identity in stored if identity is not None)
+    if isinstance(identity, IdentityMismatch):
+        return identity
+    responses = sorted(observed.responses.items())
+    if identity is None and responses:
+        identity = _identity_from_members(responses)
+    if identity is None:
+        return None
+    for member_id, response in responses:
+        if (response.cluster_id, response.incarnation) != (
+            identity.cluster_id,
+            identity.incarnation,
+        ):
+            return IdentityMismatch(
+                f"member {member_id} reports cluster ID {response.cluster_id} and incarnation "
+                f"{response.incarnation}, but the stored identity has cluster ID "
+                f"{identity.cluster_id} and incarnation {identity.incarnation}"
+            )
+    return msgspec.structs.replace(
+        identity,
+        next_member_id=max(identity.next_member_id, _highest_member_id(view) + 1),
+        bootstrapped=identity.bootstrapped or any(a.state != "waiting" for _, a in responses),
+    )
 
 
-def _highest_serial(view: View) -> int:
-    lists, configuration = view.observed.lists, view.observed.configuration
-    seen = [0, *(claim.serial for claim in lists.claims), *(pod.serial for pod in lists.pods)]
-    return max(*seen, configuration.highest_member_id if configuration else 0)
+def _identity_from_members(responses: list[tuple[int, MemberResponse]]) -> ClusterIdentity:
+    """Rebuild the identity from the running members after every stored copy has been lost."""
+    member_ids = [member_id for member_id, _ in responses]
+    _, first = responses[0]
+    bootstrapped = any(response.state != "waiting" for _, response in responses)
+    return ClusterIdentity(
+        first.cluster_id, first.incarnation, min(member_ids), max(member_ids) + 1, bootstrapped
+    )
+
+
+def _highest_member_id(view: View) -> int:
+    inventory, configuration = view.observed.inventory, view.observed.configuration
+    member_ids = [
+        0,
+        *(pvc.member_id for pvc in inventory.pvcs),
+        *(pod.member_id for pod in inventory.pods),
+    ]
+    return max(*member_ids, configuration.highest_member_id if configuration else 0)

@@ -1,190 +1,208 @@
-"""What does an accepted restore do to a cluster that exists, or that begins with data?
+"""Rules that carry out an accepted FaunaRestore, or bootstrap a new cluster from a backup.
 
-    Accepted → Fencing → (Restoring: a Job fills a fresh volume) → latch → Starting → Regrowing
+    Accepted → Fencing → [Restoring] → (commit point) → Starting → ScalingUp → Completed
 
-The latch is the commit point: the incarnation rises together with the `Origin` that names the
-one member which begins it. Before it everything can be called off, and the cluster goes on as it
-was; after it the FaunaRestore is not needed any more. Nothing here ever deletes a volume.
+In the Restoring phase a Job restores the backup to a new volume. A recovery from a surviving member
+skips it; see `survivors.py`.
+
+The commit point is one write of the cluster identity. It increments the incarnation and records a
+`RestoreOrigin`, which names the member that starts the new incarnation. Before that write, the
+restore can be cancelled and the cluster resumes unchanged. After it, the restore continues even if
+the FaunaRestore is deleted.
+
+Invariant: these rules never delete a volume.
 """
 
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.fencing import (
+    estimate_data_loss,
+    fail_restore,
     fence,
-    floor_of,
-    loss_of,
-    put_aside,
-    refuse,
+    is_running,
+    min_timestamp,
+    quarantine,
     report,
-    running,
     stop_pod,
-    waits,
+    wait_for,
 )
-from fauna_operator.controllers.cluster.plan.survivors import survive
+from fauna_operator.controllers.cluster.plan.survivors import select_and_fence
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Action, Annotate, Create, Delete, Job, WriteLatch
+from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity
 from fauna_operator.model.dates import iso
-from fauna_operator.model.identity import Origin
+from fauna_operator.model.identity import RestoreOrigin
 from fauna_operator.model.restores import (
     ACCEPTED,
+    CLUSTER_OWNED_PHASES,
     COMPLETED,
     FAILED,
     FENCING,
-    HANDED_OVER,
-    REGROWING,
     RESTORING,
+    SCALING_UP,
     STARTING,
-    External,
-    Request,
+    ExternalBackup,
+    RestoreRequest,
 )
 from fauna_operator.render.names import RESTORE
-from fauna_operator.render.restores import Filling, restore_job, restored_claim
+from fauna_operator.render.restores import RestoreJobSpec, restore_job, restore_pvc
 
 
 def recover(view: View) -> Outcome:
-    """Carry on what is latched, else what was accepted. Nothing after it runs meanwhile."""
-    request, origin = _request(view), view.latch.origin
-    if view.latch.beginning is not None:
-        return _begin(view, view.latch.beginning, request)
-    strays = _strays(view, request)
-    if strays:
-        return Outcome(strays)
+    """Continue a committed restore, or else advance the next accepted one."""
+    request, restore_origin = _active_request(view), view.identity.restore_origin
+    if view.identity.pending_restore is not None:
+        return _start_incarnation(view, view.identity.pending_restore, request)
+    abandoned = _quarantine_abandoned_pvcs(view, request)
+    if abandoned:
+        return Outcome(abandoned)
     if request is None:
         return NOTHING
-    if origin is not None and origin.uid == request.uid:
-        return _conclude(view, request, _next_of(view, request))
-    return _approach(view, request)
+    if restore_origin is not None and restore_origin.uid == request.uid:
+        return _report_scale_up(view, request, _next_request(view, request))
+    return _prepare(view, request)
 
 
-def _request(view: View) -> Request | None:
-    """Return the restore whose turn it is: the one that began, else the oldest."""
-    return min(_handed_over(view), key=_turn, default=None)
+def _active_request(view: View) -> RestoreRequest | None:
+    """Return the restore that is in progress, or else the oldest accepted one."""
+    return min(_accepted_requests(view), key=_queue_order, default=None)
 
 
-def _next_of(view: View, request: Request) -> Request | None:
-    """Return the restore whose turn it is when `request` has ended."""
-    others = [other for other in _handed_over(view) if other.uid != request.uid]
-    return min(others, key=_turn, default=None)
+def _next_request(view: View, request: RestoreRequest) -> RestoreRequest | None:
+    """Return the restore that is queued after `request`."""
+    others = [other for other in _accepted_requests(view) if other.uid != request.uid]
+    return min(others, key=_queue_order, default=None)
 
 
-def _handed_over(view: View) -> list[Request]:
-    return [request for request in view.observed.requests if request.status.phase in HANDED_OVER]
+def _accepted_requests(view: View) -> list[RestoreRequest]:
+    return [
+        request
+        for request in view.observed.restore_requests
+        if request.status.phase in CLUSTER_OWNED_PHASES
+    ]
 
 
-def _turn(request: Request) -> tuple[bool, str, str]:
+def _queue_order(request: RestoreRequest) -> tuple[bool, str, str]:
     return request.status.phase == ACCEPTED, request.created, request.name
 
 
-def _approach(view: View, request: Request) -> Outcome:
-    """Come closer to the latch by one step."""
-    hindrance = _hindrance(view, request)
-    if hindrance:
-        return refuse(view, request, hindrance)
-    if not request.recovers:
+def _prepare(view: View, request: RestoreRequest) -> Outcome:
+    """Take one step towards the commit point."""
+    error = _precondition_error(view, request)
+    if error:
+        return fail_restore(view, request, error)
+    if not request.from_survivor:
         return _restore_in_place(view, request)
-    outcome = survive(view, request)
+    outcome = select_and_fence(view, request)
     return outcome if outcome != NOTHING else Outcome((_commit(view, request),))
 
 
-def _hindrance(view: View, request: Request) -> str:
-    """Return why a restore must not touch this cluster; asked again before every step."""
-    confirm, known = request.spec.confirm, request.status
-    tries = request.spec.dry_run  # it says what would be, and never comes to the latch
-    if confirm.cluster_uid != view.desired.uid and not (tries and not confirm.cluster_uid):
-        return f"confirm.clusterUID is not that of this FaunaCluster, {view.desired.uid}"
-    if not confirm.accept_data_loss and not tries:
-        return "confirm.acceptDataLoss is not true"
-    if not view.latch.bootstrapped:
-        return "the cluster has not been formed yet"
-    last = view.latch.origin
-    if last is not None and (last.restore == request.name and last.uid != request.uid):
+def _precondition_error(view: View, request: RestoreRequest) -> str:
+    """Return why a restore must not proceed, or "". This is checked before every step."""
+    confirm, status = request.spec.confirm, request.status
+    dry_run = request.spec.dry_run  # a dry run never reaches the commit point
+    if confirm.cluster_uid != view.desired.uid and not (dry_run and not confirm.cluster_uid):
+        return f"confirm.clusterUID must be the UID of this FaunaCluster, {view.desired.uid}"
+    if not confirm.accept_data_loss and not dry_run:
+        return "confirm.acceptDataLoss must be true"
+    if not view.identity.bootstrapped:
+        return "the cluster has not been bootstrapped yet"
+    previous = view.identity.restore_origin
+    if previous is not None and (previous.restore == request.name and previous.uid != request.uid):
         return (
-            f"incarnation {view.latch.incarnation} began with a FaunaRestore of this name, which"
-            " was applied again: use another name to restore once more"
+            "an earlier FaunaRestore of this name already created incarnation "
+            f"{view.identity.incarnation}; to restore again, use a different name"
         )
-    if known.old_incarnation and known.old_incarnation != view.latch.incarnation:
-        return f"the cluster is at incarnation {view.latch.incarnation} by another restore"
+    if status.old_incarnation and status.old_incarnation != view.identity.incarnation:
+        return f"another restore has moved the cluster to incarnation {view.identity.incarnation}"
     return ""
 
 
-def _restore_in_place(view: View, request: Request) -> Outcome:
-    """Stop everybody, fill one fresh volume, then let the new incarnation begin on it."""
-    known, latch = request.status, view.latch
-    if known.phase == ACCEPTED:
+def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
+    """Fence all members, restore the backup to a new volume, then commit the new incarnation."""
+    status, identity = request.status, view.identity
+    if status.phase == ACCEPTED:
         return report(
             view,
             request,
             phase=FENCING,
             message="stopping the members",
-            old_cluster_id=latch.cluster_id,
-            new_cluster_id=latch.cluster_id,
-            old_incarnation=latch.incarnation,
-            new_incarnation=latch.incarnation + 1,
+            old_cluster_id=identity.cluster_id,
+            new_cluster_id=identity.cluster_id,
+            old_incarnation=identity.incarnation,
+            new_incarnation=identity.incarnation + 1,
         )
     fenced = fence(view, request)
     if fenced != NOTHING:
         return fenced
-    if known.phase == FENCING:
+    if status.phase == FENCING:
         return report(
             view,
             request,
             phase=RESTORING,
-            message="filling a fresh volume",
-            member=latch.next_member_serial,
-            survivor=view.desired.member(latch.next_member_serial),
-            floor_ts=floor_of(view),
+            message="restoring the backup to a new volume",
+            member=identity.next_member_id,
+            survivor=view.desired.member(identity.next_member_id),
+            min_timestamp_micros=min_timestamp(view),
         )
-    if latch.next_member_serial <= known.member:
-        taken = msgspec.structs.replace(latch, next_member_serial=known.member + 1)
-        return Outcome((WriteLatch(taken),))
-    return _fill(view, request)
+    if identity.next_member_id <= status.member:
+        allocated = msgspec.structs.replace(identity, next_member_id=status.member + 1)
+        return Outcome((PersistIdentity(allocated),))
+    return _restore_volume(view, request)
 
 
-def _fill(view: View, request: Request) -> Outcome:
-    """Bring the volume and the Job on the way; latch the new incarnation when it is full."""
-    known, source = request.status, request.status.source
-    assert source is not None, "a restore is accepted with its source"
-    claim = view.observed.claim(known.member)
-    if claim is None:
-        return _make_claim(view, request)
-    if claim.quarantined or claim.deleting:
-        return refuse(view, request, f"volume {claim.name} was taken away")
-    filling = Filling(
+def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
+    """Create the PVC and the restore Job, and commit the new incarnation when the Job completes."""
+    status, source = request.status, request.status.source
+    assert source is not None, "status.source is set before a restore is accepted"
+    pvc = view.observed.pvc(status.member)
+    if pvc is None:
+        return _create_pvc(view, request)
+    if pvc.quarantined or pvc.deleting:
+        return fail_restore(
+            view, request, f"PVC {pvc.name} was deleted or quarantined during the restore"
+        )
+    job_spec = RestoreJobSpec(
         name=f"{request.name}-restore",
-        claim_uid=claim.uid,
-        serial=known.member,
-        cluster_id=view.latch.cluster_id,
-        incarnation=known.new_incarnation,
+        pvc_uid=pvc.uid,
+        member_id=status.member,
+        cluster_id=view.identity.cluster_id,
+        incarnation=status.new_incarnation,
         source=source,
         target_index=request.spec.source.target_index,
         target_time=request.spec.source.target_time,
-        floor_ts=known.floor_ts,
+        min_timestamp_micros=status.min_timestamp_micros,
         timeout=request.spec.timeout,
         owner=request,
     )
-    job, action = _job(view, filling)
+    job, action = _ensure_job(view, job_spec)
     if action is not None:
         return Outcome((action,))
-    assert job is not None, "else it was created"
-    if why := _hopeless(job):
-        return refuse(view, request, why)
+    assert job is not None, "_ensure_job returns a Job or an action"
+    if why := _job_error(job):
+        return fail_restore(view, request, why)
     if job.state != "Complete":
-        return waits(view, request, f"Job {job.name} fills {claim.name}")
-    loss = loss_of(view, int(job.result.get("index", 0)))
-    said = report(view, request, message="the volume is full", **_result(job), lost_at_least=loss)
-    return Outcome((*said.actions, _commit(view, request)))
+        return wait_for(view, request, f"Job {job.name} is restoring the backup to {pvc.name}")
+    loss = estimate_data_loss(view, int(job.result.get("index", 0)))
+    reported = report(
+        view,
+        request,
+        message="the backup has been restored to the volume",
+        **_result_fields(job),
+        minimum_data_loss=loss,
+    )
+    return Outcome((*reported.actions, _commit(view, request)))
 
 
-def _make_claim(view: View, request: Request) -> Outcome:
-    """Everybody is stopped: a volume that is refused ends the restore, and the old ones go on."""
-    serial = request.status.member
-    if why := view.observed.refused.get(view.desired.claim(serial)):
-        return refuse(view, request, why)
-    fresh = restored_claim(view.desired, view.latch, serial, restore=request.uid)
-    return Outcome((Create(fresh),))
+def _create_pvc(view: View, request: RestoreRequest) -> Outcome:
+    """Create the PVC to restore to. If it is rejected, fail so that the old members restart."""
+    member_id = request.status.member
+    if why := view.observed.rejections.get(view.desired.pvc_name(member_id)):
+        return fail_restore(view, request, why)
+    manifest = restore_pvc(view.desired, view.identity, member_id, restore=request.uid)
+    return Outcome((Create(manifest),))
 
 
-def _result(job: Job) -> dict[str, object]:
+def _result_fields(job: Job) -> dict[str, object]:
     index = int(job.result.get("index", 0))
     micros = int(job.result.get("txn_ts", 0))
     return {
@@ -195,144 +213,170 @@ def _result(job: Job) -> dict[str, object]:
     }
 
 
-def _job(view: View, filling: Filling) -> tuple[Job | None, Action | None]:
-    """Return the Job that fills this very volume, or what brings it about."""
-    job = next((job for job in view.observed.jobs if job.name == filling.name), None)
+def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Action | None]:
+    """Return the existing Job, if any, and the action needed to get one for this PVC, if any."""
+    job = next((job for job in view.observed.jobs if job.name == job_spec.name), None)
     if job is None:
-        good = view.observed.lists.templates.spec  # what the members ran; the spec may be edited
-        ran = msgspec.structs.replace(view.desired, spec=good) if good else view.desired
-        return None, Create(restore_job(ran, filling))
-    if job.claim_uid and job.claim_uid != filling.claim_uid:
-        why = "it filled another volume"
+        good = view.observed.inventory.templates.spec  # the current spec may be untested
+        last_good = msgspec.structs.replace(view.desired, spec=good) if good else view.desired
+        return None, Create(restore_job(last_good, job_spec))
+    if job.pvc_uid and job.pvc_uid != job_spec.pvc_uid:
+        why = "it targets a different PVC"
         return job, Delete("Job", job.name, job.uid, job.resource_version, why)
     return job, None
 
 
-def _hopeless(job: Job) -> str:
-    """Return why a Job will not fill the volume; ours name the one that they fill."""
-    if not job.claim_uid:
-        return f"Job {job.name} exists and fills no volume of ours: one of them needs another name"
+def _job_error(job: Job) -> str:
+    """Return why a Job will never restore the volume, or "" if it still can."""
+    if not job.pvc_uid:
+        return (
+            f"Job {job.name} already exists and is not a restore Job; delete it or use another name"
+        )
     return f"Job {job.name} failed: {job.message}" if job.state == "Failed" else ""
 
 
-def _commit(view: View, request: Request) -> WriteLatch:
-    """Return the latch of the new incarnation. From here on there is no way back."""
-    known = request.status
-    origin = Origin(
+def _commit(view: View, request: RestoreRequest) -> PersistIdentity:
+    """Return the action that persists the new incarnation. This is the point of no return."""
+    status = request.status
+    restore_origin = RestoreOrigin(
         restore=request.name,
         uid=request.uid,
-        member=known.member,
-        from_incarnation=known.old_incarnation,
-        recovers=request.recovers,
-        floor_ts=known.floor_ts,
+        member=status.member,
+        from_incarnation=status.old_incarnation,
+        from_survivor=request.from_survivor,
+        min_timestamp_micros=status.min_timestamp_micros,
     )
-    latch = msgspec.structs.replace(view.latch, incarnation=known.new_incarnation, origin=origin)
-    return WriteLatch(latch)
+    identity = msgspec.structs.replace(
+        view.identity, incarnation=status.new_incarnation, restore_origin=restore_origin
+    )
+    return PersistIdentity(identity)
 
 
-def _begin(view: View, origin: Origin, request: Request | None) -> Outcome:
-    """Leave only the one member: the pods of the others end, their volumes are put aside."""
-    lists, latch = view.observed.lists, view.latch
-    old = [p for p in lists.pods if p.serial != origin.member or p.incarnation != latch.incarnation]
-    why = f"of incarnation {origin.from_incarnation}"
-    ending = tuple(stop_pod(pod, why) for pod in old if running(pod))
-    if ending:
-        return Outcome(ending)
-    left = [pod.name for pod in old if not view.node_is_gone(pod)]
-    if left:
-        return Outcome.stop("Recovering", f"{', '.join(left)}, {why}, are ending")
-    aside = tuple(
-        put_aside(claim, why)
-        for claim in lists.claims
-        if claim.serial != origin.member and not claim.quarantined and not claim.deleting
+def _start_incarnation(
+    view: View, restore_origin: RestoreOrigin, request: RestoreRequest | None
+) -> Outcome:
+    """Stop all pods of the old incarnation and quarantine every PVC but the starting member's."""
+    inventory, identity = view.observed.inventory, view.identity
+    old = [
+        p
+        for p in inventory.pods
+        if p.member_id != restore_origin.member or p.incarnation != identity.incarnation
+    ]
+    why = f"superseded incarnation {restore_origin.from_incarnation}"
+    deletions = tuple(stop_pod(pod, why) for pod in old if is_running(pod))
+    if deletions:
+        return Outcome(deletions)
+    unfenced = [pod.name for pod in old if not view.node_is_gone(pod)]
+    if unfenced:
+        return Outcome.stop("Recovering", f"waiting for {', '.join(unfenced)} ({why}) to terminate")
+    quarantines = tuple(
+        quarantine(pvc, why)
+        for pvc in inventory.pvcs
+        if pvc.member_id != restore_origin.member and not pvc.quarantined and not pvc.deleting
     )
-    if aside:
-        return Outcome(aside)
-    if request is not None and request.uid == origin.uid and request.status.phase != STARTING:
-        message = f"member {origin.member} begins incarnation {latch.incarnation}"
+    if quarantines:
+        return Outcome(quarantines)
+    if (
+        request is not None
+        and request.uid == restore_origin.uid
+        and request.status.phase != STARTING
+    ):
+        message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
         return report(view, request, phase=STARTING, message=message)
     return NOTHING
 
 
-def settle_beginning(view: View) -> Outcome:
-    """Note that the new incarnation has a leader; from then on it is a cluster like any other."""
-    origin = view.latch.beginning
-    if origin is None:
+def complete_restore(view: View) -> Outcome:
+    """Mark the restore origin as completed once the new incarnation has a leader."""
+    restore_origin = view.identity.pending_restore
+    if restore_origin is None:
         return NOTHING
-    if view.configuration.id.incarnation != view.latch.incarnation:
-        return Outcome.stop("Recovering", "the leader is not of the new incarnation")
-    claim = view.observed.claim(origin.member)
-    if claim is not None and claim.restore:
-        plain: dict[str, str | None] = {RESTORE: None}
+    if view.configuration.id.incarnation != view.identity.incarnation:
+        return Outcome.stop("Recovering", "waiting for a leader of the new incarnation")
+    pvc = view.observed.pvc(restore_origin.member)
+    if pvc is not None and pvc.restore:
+        annotations: dict[str, str | None] = {RESTORE: None}
         action = Annotate(
             "PersistentVolumeClaim",
-            claim.name,
-            claim.uid,
-            claim.resource_version,
-            annotations=plain,
+            pvc.name,
+            pvc.uid,
+            pvc.resource_version,
+            annotations=annotations,
             why="restored",
         )
         return Outcome((action,))
-    done = msgspec.structs.replace(origin, done=True)
-    return Outcome((WriteLatch(msgspec.structs.replace(view.latch, origin=done)),))
-
-
-def _conclude(view: View, request: Request, following: Request | None) -> Outcome:
-    """Tell how the cluster grows back; this hinders nothing.
-
-    A majority that is lost again before all voters are back is brought back by `following`.
-    """
-    leader, wanted = view.observed.leader, view.desired.spec.voters
-    voters = len(leader.configuration.voters) if leader and leader.configuration else 0
-    if leader is not None and leader.open and voters == wanted:
-        return report(view, request, phase=COMPLETED, message=f"{voters} members vote")
-    message = f"{voters} of {wanted} members vote"
-    if following is not None and leader is None and request.status.phase == REGROWING:
-        message = f"{message}; FaunaRestore {following.name} goes on from here"
-        return report(view, request, phase=FAILED, message=message)
-    return report(view, request, phase=REGROWING, message=message)
-
-
-def _strays(view: View, request: Request | None) -> tuple[Action, ...]:
-    """Put aside the volumes of restores that were called off: nobody may join from one."""
-    origin = view.latch.origin
-    kept = {origin.uid if origin else "", request.uid if request else ""}
-    return tuple(
-        put_aside(claim, "its restore was called off")
-        for claim in view.observed.lists.claims
-        if claim.restore and claim.restore not in kept
-        if not claim.quarantined and not claim.deleting
+    completed = msgspec.structs.replace(restore_origin, completed=True)
+    return Outcome(
+        (PersistIdentity(msgspec.structs.replace(view.identity, restore_origin=completed)),)
     )
 
 
-def fill_seed(view: View) -> Outcome:
-    """Fill the volume of the first member from a backup before any pod exists; no init is sent."""
-    wanted, latch = view.desired.spec.bootstrap.restore, view.latch
-    claim = view.observed.claim(latch.seed)
-    if not wanted.backup_id or latch.bootstrapped or claim is None:
+def _report_scale_up(
+    view: View, request: RestoreRequest, next_request: RestoreRequest | None
+) -> Outcome:
+    """Report progress while the cluster scales back up. This does not block later rules.
+
+    If quorum is lost again in this phase, the restore fails so that `next_request` can run.
+    """
+    leader, desired_voters = view.observed.leader, view.desired.spec.voters
+    voters = len(leader.configuration.voters) if leader and leader.configuration else 0
+    if leader is not None and leader.open and voters == desired_voters:
+        return report(view, request, phase=COMPLETED, message=f"all {voters} voters have joined")
+    message = f"{voters} of {desired_voters} voters have joined"
+    if next_request is not None and leader is None and request.status.phase == SCALING_UP:
+        message = (
+            f"{message}; quorum was lost again, and FaunaRestore {next_request.name} takes over"
+        )
+        return report(view, request, phase=FAILED, message=message)
+    return report(view, request, phase=SCALING_UP, message=message)
+
+
+def _quarantine_abandoned_pvcs(view: View, request: RestoreRequest | None) -> tuple[Action, ...]:
+    """Quarantine the PVCs of cancelled restores, so that no member ever starts from one."""
+    restore_origin = view.identity.restore_origin
+    in_use = {restore_origin.uid if restore_origin else "", request.uid if request else ""}
+    return tuple(
+        quarantine(pvc, "its restore was cancelled")
+        for pvc in view.observed.inventory.pvcs
+        if pvc.restore and pvc.restore not in in_use
+        if not pvc.quarantined and not pvc.deleting
+    )
+
+
+def restore_bootstrap_volume(view: View) -> Outcome:
+    """Restore `spec.bootstrap.restore` to the bootstrap member's volume before any pod starts.
+
+    The restored volume already holds an initialized cluster, so `bootstrap` is skipped.
+    """
+    restore, identity = view.desired.spec.bootstrap.restore, view.identity
+    pvc = view.observed.pvc(identity.bootstrap_member_id)
+    if not restore.backup_id or identity.bootstrapped or pvc is None:
         return NOTHING
-    if view.observed.lists.pods:
-        found = (stop_pod(pod, "before its data") for pod in view.observed.lists.pods)
-        return Outcome(tuple(found))
-    filling = Filling(
-        name=f"{view.desired.name}-seed-restore",
-        claim_uid=claim.uid,
-        serial=latch.seed,
-        cluster_id=latch.cluster_id,
-        incarnation=latch.incarnation,
-        source=External(wanted.storage, wanted.cluster_id, wanted.backup_id),
-        target_index=wanted.target_index,
-        target_time=wanted.target_time,
-        floor_ts=0,
-        timeout=wanted.timeout,
+    if view.observed.inventory.pods:
+        deletions = (
+            stop_pod(pod, "the backup must be restored first")
+            for pod in view.observed.inventory.pods
+        )
+        return Outcome(tuple(deletions))
+    job_spec = RestoreJobSpec(
+        name=f"{view.desired.name}-init-restore",
+        pvc_uid=pvc.uid,
+        member_id=identity.bootstrap_member_id,
+        cluster_id=identity.cluster_id,
+        incarnation=identity.incarnation,
+        source=ExternalBackup(restore.storage, restore.cluster_id, restore.backup_id),
+        target_index=restore.target_index,
+        target_time=restore.target_time,
+        min_timestamp_micros=0,
+        timeout=restore.timeout,
         owner=None,
     )
-    job, action = _job(view, filling)
+    job, action = _ensure_job(view, job_spec)
     if action is not None:
         return Outcome((action,))
-    assert job is not None, "else it was created"
-    if why := _hopeless(job):
+    assert job is not None, "_ensure_job returns a Job or an action"
+    if why := _job_error(job):
         return Outcome.stop("RestoreFailed", why)
     if job.state != "Complete":
-        return Outcome.stop("Restoring", f"Job {job.name} fills {claim.name}")
-    return Outcome((WriteLatch(msgspec.structs.replace(latch, bootstrapped=True)),))
+        return Outcome.stop("Restoring", f"Job {job.name} is restoring the backup to {pvc.name}")
+    return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))

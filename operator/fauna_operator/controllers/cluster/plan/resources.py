@@ -1,31 +1,43 @@
-"""Is everything there that a member needs? None of this needs a majority, or a leader.
+"""Rules for the Kubernetes objects of a cluster: Secrets, Services, PVCs and pods.
 
-Pods that are missing come back on their volumes, all at once. A claim is made only for a member
-that cannot have had data: a voter's claim that is gone is a lost volume, not a missing object.
+Objects are created and repaired even without a leader or a quorum. All missing pods are recreated
+at once on their existing volumes. Only labelling and retiring members need the committed
+configuration.
+
+Note: a PVC is created only for a member that cannot have held data. If a voter's PVC is missing,
+its data is lost and the member must be replaced.
 """
 
-from fauna_operator.controllers.cluster.plan.scheduling import displaced, is_new
+from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
     Action,
     Annotate,
     Apply,
     Blocked,
-    Claim,
     Create,
+    CreateCa,
+    CreateRootSecret,
     Delete,
-    Grow,
     IssueCertificate,
-    MakeAuthority,
-    MakeRootSecret,
     Pod,
+    Pvc,
+    ResizePvc,
 )
 from fauna_operator.model.desired import quantity, seconds
-from fauna_operator.render import authority_map, budget, claim, holds, pod, services, template_hash
+from fauna_operator.model.observed import RENEW_BEFORE_S
+from fauna_operator.render import (
+    ca_config_map,
+    disruption_budget,
+    is_up_to_date,
+    member_pod,
+    member_pvc,
+    services,
+    template_hash,
+)
 from fauna_operator.render.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE
 
-ANSWER_MISSED_S_MAX = 60.0  # of a leader; then there is none
-RENEW_BEFORE_S = 30 * 86_400.0  # a third of a leaf's 90 days
+LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 CANNOT_START = frozenset(
     {
         "CrashLoopBackOff",
@@ -39,260 +51,281 @@ CANNOT_START = frozenset(
 )
 
 
-def keep_objects(view: View) -> Outcome:
-    """Make Secrets, certificates, Services and the budget what they should be."""
-    desired, lists = view.desired, view.observed.lists
+def ensure_objects(view: View) -> Outcome:
+    """Create or update the Secrets, certificates, Services and PodDisruptionBudget."""
+    desired, inventory = view.desired, view.observed.inventory
     actions: list[Action] = []
-    faults: list[Blocked] = []
-    if lists.authority is None and not lists.certificates:
-        actions.append(MakeAuthority(f"{desired.name}-ca"))
-    elif lists.authority is None:
-        lost = f"Secret {desired.name}-ca is gone: members go on, but nobody can join and the "
-        faults.append(Blocked("AuthorityLost", lost + "operator cannot ask them; restore it"))
-    if not lists.root_secret:
+    blockers: list[Blocked] = []
+    if inventory.ca_fingerprint is None and not inventory.certificates:
+        actions.append(CreateCa(f"{desired.name}-ca"))
+    elif inventory.ca_fingerprint is None:
+        message = (
+            f"Secret {desired.name}-ca is missing: members keep serving, but no member can "
+            "join and the operator cannot query them; restore the Secret"
+        )
+        blockers.append(Blocked("CASecretMissing", message))
+    if not inventory.root_secret:
         if desired.spec.auth.root_secret.name:
             key = desired.spec.auth.root_secret.key
-            missing = f"spec.auth.rootSecret names Secret {desired.root_secret}, key {key}, which "
-            faults.append(Blocked("RootSecretMissing", missing + "does not exist"))
+            missing = (
+                f"spec.auth.rootSecret refers to key {key} of Secret {desired.root_secret}, "
+                "which does not exist"
+            )
+            blockers.append(Blocked("RootSecretMissing", missing))
         else:
             key = desired.spec.auth.root_secret.key
-            actions.append(MakeRootSecret(desired.root_secret, key))
-    if lists.authority is not None:
-        actions.extend(_certificates(view, lists.authority))
-    wanted = [*services(desired), budget(desired, _voters(view))]
-    if desired.spec.tls.mode == "SelfSigned" and lists.authority_pem:
-        wanted.append(authority_map(desired, lists.authority_pem))
-    if view.lacks_server_secret:
-        named = f"spec.tls names Secret {desired.spec.tls.secret.server_secret_name}, which "
-        faults.append(Blocked("ServerSecretUnusable", named + lists.server_secret_fault))
-    for manifest in wanted:
-        live = lists.objects.get(f"{manifest['kind']}/{manifest['metadata']['name']}")
-        if not holds(live, manifest):
+            actions.append(CreateRootSecret(desired.root_secret, key))
+    if inventory.ca_fingerprint is not None:
+        actions.extend(_certificates_to_issue(view, inventory.ca_fingerprint))
+    manifests = [*services(desired), disruption_budget(desired, _voter_count(view))]
+    if desired.spec.tls.mode == "SelfSigned" and inventory.ca_pem:
+        manifests.append(ca_config_map(desired, inventory.ca_pem))
+    if view.server_secret_unusable:
+        prefix = f"spec.tls refers to Secret {desired.spec.tls.secret.server_secret_name}, which "
+        blockers.append(Blocked("ServerSecretUnusable", prefix + inventory.server_secret_error))
+    for manifest in manifests:
+        live = inventory.objects.get(f"{manifest['kind']}/{manifest['metadata']['name']}")
+        if not is_up_to_date(live, manifest):
             actions.append(Apply(manifest))
-    return Outcome(tuple(actions), tuple(faults))
+    return Outcome(tuple(actions), tuple(blockers))
 
 
-def _voters(view: View) -> int:
-    """Return how many vote; without a leader as many as the last one said, never fewer."""
+def _voter_count(view: View) -> int:
+    """Return the number of voters, or the last known number if there is no leader."""
     configuration = view.observed.configuration
     if configuration is not None:
         return len(configuration.voters)
     return int(view.observed.status.get("voters", view.desired.spec.voters))
 
 
-def _certificates(view: View, authority: str) -> list[Action]:
-    desired, found = view.desired, []
-    for serial in view.serials:
-        leaf = view.observed.lists.certificates.get(serial)
+def _certificates_to_issue(view: View, ca_fingerprint: str) -> list[Action]:
+    desired, member_ids = view.desired, []
+    for member_id in view.member_ids:
+        certificate = view.observed.inventory.certificates.get(member_id)
         if (
-            leaf is None
-            or (leaf.authority, leaf.cluster_id) != (authority, view.latch.cluster_id)
-            or leaf.hosts != desired.leaf_names(serial)
-            or leaf.not_after - view.now < RENEW_BEFORE_S
+            certificate is None
+            or (certificate.ca_fingerprint, certificate.cluster_id)
+            != (ca_fingerprint, view.identity.cluster_id)
+            or certificate.hosts != desired.certificate_dns_names(member_id)
+            or certificate.not_after - view.now < RENEW_BEFORE_S
         ):
-            found.append(serial)
+            member_ids.append(member_id)
     return [
         IssueCertificate(
-            f"{desired.name}-member-tls-{serial}",
-            desired.leaf_names(serial),
-            view.latch.cluster_id,
+            f"{desired.name}-member-tls-{member_id}",
+            desired.certificate_dns_names(member_id),
+            view.identity.cluster_id,
         )
-        for serial in found
+        for member_id in member_ids
     ]
 
 
-def keep_claims(view: View) -> Outcome:
-    """Create the volumes of members that cannot have had one with data."""
+def ensure_pvcs(view: View) -> Outcome:
+    """Create the missing PVCs of members that cannot have held data."""
     configuration = view.observed.configuration
-    if view.latch.bootstrapped and configuration is None:
+    if view.identity.bootstrapped and configuration is None:
         return NOTHING
-    held = set[int]()
+    have_data = set[int]()
     if configuration is not None:
-        held = {peer.id for peer in (*configuration.voters, *configuration.voters_outgoing)}
-        held |= {p.id for p in configuration.learners if _had_data(view, p.id)}
+        have_data = {peer.id for peer in (*configuration.voters, *configuration.voters_outgoing)}
+        have_data |= {p.id for p in configuration.learners if _had_data(view, p.id)}
     replaces = view.lost_voters[0][0].id if configuration and view.lost_voters else 0
     missing = [
-        serial
-        for serial in view.serials
-        if view.observed.claim(serial) is None and serial not in held
+        member_id
+        for member_id in view.member_ids
+        if view.observed.pvc(member_id) is None and member_id not in have_data
     ]
-    refused = view.observed.refused
-    names = {serial: view.desired.claim(serial) for serial in missing}
+    rejections = view.observed.rejections
+    names = {member_id: view.desired.pvc_name(member_id) for member_id in missing}
     return Outcome(
         tuple(
-            Create(claim(view.desired, view.latch, serial, replaces=replaces))
-            for serial in missing
-            if names[serial] not in refused
+            Create(member_pvc(view.desired, view.identity, member_id, replaces=replaces))
+            for member_id in missing
+            if names[member_id] not in rejections
         ),
-        tuple(Blocked("CreateRefused", refused[n]) for n in names.values() if n in refused),
+        tuple(Blocked("CreateRefused", rejections[n]) for n in names.values() if n in rejections),
     )
 
 
-def grow_claims(view: View) -> Outcome:
-    """Ask for larger volumes, all at once: nobody stops for it. None is ever asked to shrink."""
-    wanted = view.desired.spec.storage.size
+def resize_pvcs(view: View) -> Outcome:
+    """Request the desired size for all smaller PVCs at once, online. Volumes never shrink."""
+    size = view.desired.spec.storage.size
     return Outcome(
         tuple(
-            Grow(volume.name, volume.uid, volume.resource_version, wanted)
-            for volume in view.observed.lists.claims
-            if volume.cluster_uid == view.desired.uid
-            and volume.phase == "Bound"  # no other one may grow
-            and not (volume.deleting or volume.quarantined)
-            and quantity(volume.size) < quantity(wanted)
-            and volume.not_grown.partition(":")[0] != wanted
+            ResizePvc(pvc.name, pvc.uid, pvc.resource_version, size)
+            for pvc in view.observed.inventory.pvcs
+            if pvc.cluster_uid == view.desired.uid
+            and pvc.phase == "Bound"  # Kubernetes resizes only bound PVCs
+            and not (pvc.deleting or pvc.quarantined)
+            and quantity(pvc.size) < quantity(size)
+            and pvc.resize_error.partition(":")[0] != size
         )
     )
 
 
-def _had_data(view: View, serial: int) -> bool:
-    """Tell whether a learner acknowledged something to the leader that it has now."""
-    progress = view.observed.progress(serial)
+def _had_data(view: View, member_id: int) -> bool:
+    """Return whether a learner has acknowledged any entry to the current leader."""
+    progress = view.observed.progress(member_id)
     return progress is not None and progress.match > 0
 
 
-def keep_pods(view: View) -> Outcome:
-    """Recreate every missing pod on its volume, at once: this needs no majority.
+def ensure_pods(view: View) -> Outcome:
+    """Create every missing pod on its existing PVC. This needs no quorum.
 
-    A new member comes after them: it must not take the node of one that has data.
+    New members wait until all members with data have a node; see `scheduling.py`.
     """
-    found, taken = [], bool(displaced(view))
-    refused = view.observed.refused if template_hash(view.rendered) in view.observed.refused else {}
-    faults: list[Blocked] = []
-    for serial in view.serials:
-        volume = view.observed.claim(serial)
-        usable = volume is not None and not volume.deleting and not volume.quarantined
-        waits = taken and is_new(view, serial)
-        if usable and not waits and view.observed.pod(serial) is None:
-            if why := refused.get(view.desired.member(serial)):
-                faults.append(Blocked("CreateRefused", why))
+    actions, others_waiting = [], bool(members_awaiting_node(view))
+    rejections = (
+        view.observed.rejections
+        if template_hash(view.effective_desired) in view.observed.rejections
+        else {}
+    )
+    blockers: list[Blocked] = []
+    for member_id in view.member_ids:
+        pvc = view.observed.pvc(member_id)
+        usable = pvc is not None and not pvc.deleting and not pvc.quarantined
+        deferred = others_waiting and is_new(view, member_id)
+        if usable and not deferred and view.observed.pod(member_id) is None:
+            if why := rejections.get(view.desired.member(member_id)):
+                blockers.append(Blocked("CreateRefused", why))
             else:
-                found.append(Create(pod(view.rendered, view.latch, serial)))
-    return Outcome(tuple(found), tuple(faults))
+                actions.append(Create(member_pod(view.effective_desired, view.identity, member_id)))
+    return Outcome(tuple(actions), tuple(blockers))
 
 
-def clear_broken_pods(view: View) -> Outcome:
-    """Delete pods that ended, that cannot start and would be rendered differently by now.
+def delete_broken_pods(view: View) -> Outcome:
+    """Delete pods that have terminated, and failing pods whose template is outdated.
 
-    A pod that is stuck in its end goes by force only when nothing of it can run any more: its
-    node is not there, or a person marked it as out of service. None goes that is the last to hold
-    a volume whose claim was deleted, while it is a member: its data would go with it.
+    A terminating pod is force-deleted only if its node is deleted or out of service. A current
+    member's pod is never deleted while its PVC is terminating, because that would destroy the data.
     """
-    wanted = template_hash(view.rendered)
-    found = []
-    for seen in view.observed.lists.pods:
-        if view.holds_deleted_claim(seen) and _may_be_member(view, seen.serial):
+    desired_hash = template_hash(view.effective_desired)
+    actions = []
+    for pod in view.observed.inventory.pods:
+        if view.holds_deleted_pvc(pod) and _may_be_member(view, pod.member_id):
             continue
-        if seen.deleting:
-            if view.node_is_gone(seen):
-                found.append(_delete_pod(seen, "its node is gone", force=True))
-        elif seen.phase in ("Failed", "Succeeded"):
-            found.append(_delete_pod(seen, seen.phase))
-        elif view.holds_deleted_claim(seen):
+        if pod.deleting:
+            if view.node_is_gone(pod):
+                actions.append(_delete_pod(pod, "its node is gone", force=True))
+        elif pod.phase in ("Failed", "Succeeded"):
+            actions.append(_delete_pod(pod, pod.phase))
+        elif view.holds_deleted_pvc(pod):
             continue
-        elif seen.template_hash != wanted and _cannot_start(seen):
-            found.append(_delete_pod(seen, "cannot start, and its template changed"))
-        elif seen.template_hash != wanted and _gave_up(view, seen):
-            found.append(_delete_pod(seen, "did not become Ready, and its template changed"))
-    return Outcome(tuple(found))
+        elif pod.template_hash != desired_hash and _cannot_start(pod):
+            actions.append(_delete_pod(pod, "cannot start, and its template changed"))
+        elif pod.template_hash != desired_hash and _is_stuck(view, pod):
+            actions.append(_delete_pod(pod, "did not become Ready, and its template changed"))
+    return Outcome(tuple(actions))
 
 
-def _may_be_member(view: View, serial: int) -> bool:
-    known = view.observed.configuration
-    return known is None or any(peer.id == serial for peer in known.members)
+def _may_be_member(view: View, member_id: int) -> bool:
+    configuration = view.observed.configuration
+    return configuration is None or any(peer.id == member_id for peer in configuration.members)
 
 
-def _cannot_start(seen: Pod) -> bool:
-    return not seen.ready and (seen.waiting in CANNOT_START or bool(seen.unschedulable))
+def _cannot_start(pod: Pod) -> bool:
+    return not pod.ready and (pod.waiting in CANNOT_START or bool(pod.unschedulable))
 
 
-def _gave_up(view: View, seen: Pod) -> bool:
-    """Tell whether a pod runs, is not Ready for too long, and takes no part in the cluster."""
-    last_s = view.observed.leader_silent_s
-    if view.observed.leader is None and last_s is not None and last_s < ANSWER_MISSED_S_MAX:
-        return False  # who takes part is not known just now; that is not "nobody"
-    return not seen.ready and view.overdue(seen) and not view.healthy(seen.serial)
+def _is_stuck(view: View, pod: Pod) -> bool:
+    """Return whether a pod is overdue for readiness and is not a healthy cluster member."""
+    since_leader_s = view.observed.since_leader_s
+    if (
+        view.observed.leader is None
+        and since_leader_s is not None
+        and since_leader_s < LEADER_GRACE_S
+    ):
+        return False  # member health is briefly unknown, which is not the same as unhealthy
+    return not pod.ready and view.overdue(pod) and not view.healthy(pod.member_id)
 
 
-def keep_marks(view: View) -> Outcome:
-    """Label pods by their part in the configuration; note the nonce of each directory once."""
+def ensure_labels(view: View) -> Outcome:
+    """Label each pod with its Raft role, and record each data directory's nonce on its PVC."""
     leader, configuration = view.observed.leader, view.configuration
     voters = {peer.id for peer in configuration.voters}
-    found: list[Action] = []
-    for seen in view.observed.lists.pods:
-        role = "voter" if seen.serial in voters else "learner"
-        if leader is not None and seen.serial == leader.member_id:
+    actions: list[Action] = []
+    for pod in view.observed.inventory.pods:
+        role = "voter" if pod.member_id in voters else "learner"
+        if leader is not None and pod.member_id == leader.member_id:
             role = "leader"
-        if seen.role != role and not seen.deleting:
-            found.append(_mark(seen, labels={ROLE: role}, why=role))
-    recorded = {peer.id: peer.nonce for peer in configuration.voters}
+        if pod.role != role and not pod.deleting:
+            actions.append(_annotate(pod, labels={ROLE: role}, why=role))
+    nonces = {peer.id: peer.nonce for peer in configuration.voters}
     for peer in configuration.learners:
         progress = view.observed.progress(peer.id)
         if progress is not None and progress.match:
-            recorded[peer.id] = progress.nonce
-    for volume in view.observed.lists.claims:
-        nonce = recorded.get(volume.serial)
-        if nonce and not volume.nonce and not volume.deleting:
-            found.append(_mark(volume, annotations={NONCE: nonce}, why="nonce"))
-    return Outcome(tuple(found))
+            nonces[peer.id] = progress.nonce
+    for pvc in view.observed.inventory.pvcs:
+        nonce = nonces.get(pvc.member_id)
+        if nonce and not pvc.nonce and not pvc.deleting:
+            actions.append(_annotate(pvc, annotations={NONCE: nonce}, why="nonce"))
+    return Outcome(tuple(actions))
 
 
 def retire_members(view: View) -> Outcome:
-    """Stop the pods of members that left, then put their volumes aside, then delete them.
+    """Clean up after removed members: delete the pod, quarantine the PVC, and later delete it.
 
-    That they left is read from the committed configuration of this very pass; a change that is
-    pending leaves everything alone. A pod that is about to end is waited for, unless its node is
-    dead: nobody knows when that one ends, and a member that left is missed by nobody.
+    Removal is judged by the committed configuration of this reconcile, and nothing happens while a
+    change is pending. A terminating pod is reported as a blocker only if its node is Ready. On a
+    dead node it may never terminate, and the cluster does not depend on it.
     """
-    configuration, lists = view.configuration, view.observed.lists
+    configuration, inventory = view.configuration, view.observed.inventory
     if configuration.pending:
         return NOTHING
-    kept = {*view.serials, *(peer.id for peer in configuration.members)}
+    current = {*view.member_ids, *(peer.id for peer in configuration.members)}
     why = f"not in configuration {configuration.id}"
-    gone = [p for p in lists.pods if p.serial not in kept and not p.deleting]
-    if gone:
-        return Outcome(tuple(_delete_pod(seen, why) for seen in gone))
-    running = {seen.serial for seen in lists.pods}
-    found: list[Action] = []
-    for volume in lists.claims:
-        if volume.serial in kept or volume.serial in running or volume.deleting:
+    removed = [p for p in inventory.pods if p.member_id not in current and not p.deleting]
+    if removed:
+        return Outcome(tuple(_delete_pod(pod, why) for pod in removed))
+    with_pod = {pod.member_id for pod in inventory.pods}
+    actions: list[Action] = []
+    for pvc in inventory.pvcs:
+        if pvc.member_id in current or pvc.member_id in with_pod or pvc.deleting:
             continue
-        if volume.cluster_uid != view.desired.uid:
+        if pvc.cluster_uid != view.desired.uid:
             continue
-        if not volume.quarantined:
-            kept_s = seconds(view.desired.spec.storage.volume_policy.quarantine_for)
-            until = {DELETE_AFTER: str(int(view.now + kept_s))}
-            marks: dict[str, str | None] = {QUARANTINED: "true"}
-            found.append(_mark(volume, annotations=until, labels=marks, why="quarantined"))
-        elif volume.delete_after and view.now >= volume.delete_after:
-            found.append(_delete_claim(volume))
-    ending = [p.name for p in lists.pods if p.serial not in kept and view.node_is_ready(p)]
-    if ending and not found:
-        return Outcome.note("Retiring", f"{', '.join(ending)} left and is about to end")
-    return Outcome(tuple(found))
+        if not pvc.quarantined:
+            quarantine_s = seconds(view.desired.spec.storage.volume_policy.quarantine_for)
+            annotations = {DELETE_AFTER: str(int(view.now + quarantine_s))}
+            labels: dict[str, str | None] = {QUARANTINED: "true"}
+            actions.append(
+                _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
+            )
+        elif pvc.delete_after and view.now >= pvc.delete_after:
+            actions.append(_delete_pvc(pvc))
+    terminating = [
+        p.name for p in inventory.pods if p.member_id not in current and view.node_is_ready(p)
+    ]
+    if terminating and not actions:
+        return Outcome.note(
+            "Retiring",
+            f"waiting for the pods of removed members to terminate: {', '.join(terminating)}",
+        )
+    return Outcome(tuple(actions))
 
 
-def _mark(
-    seen: Pod | Claim,
+def _annotate(
+    target: Pod | Pvc,
     *,
     why: str,
     annotations: dict[str, str | None] | dict[str, str] | None = None,
     labels: dict[str, str | None] | dict[str, str] | None = None,
 ) -> Annotate:
     return Annotate(
-        "Pod" if isinstance(seen, Pod) else "PersistentVolumeClaim",
-        seen.name,
-        seen.uid,
-        seen.resource_version,
+        "Pod" if isinstance(target, Pod) else "PersistentVolumeClaim",
+        target.name,
+        target.uid,
+        target.resource_version,
         annotations={**(annotations or {})},
         labels={**(labels or {})},
         why=why,
     )
 
 
-def _delete_pod(seen: Pod, why: str, *, force: bool = False) -> Delete:
-    return Delete("Pod", seen.name, seen.uid, seen.resource_version, why, force=force)
+def _delete_pod(pod: Pod, why: str, *, force: bool = False) -> Delete:
+    return Delete("Pod", pod.name, pod.uid, pod.resource_version, why, force=force)
 
 
-def _delete_claim(seen: Claim) -> Delete:
-    why = "its quarantine is over"
-    return Delete("PersistentVolumeClaim", seen.name, seen.uid, seen.resource_version, why)
+def _delete_pvc(pvc: Pvc) -> Delete:
+    why = "its quarantine has expired"
+    return Delete("PersistentVolumeClaim", pvc.name, pvc.uid, pvc.resource_version, why)

@@ -1,118 +1,143 @@
-"""Does every pod run what is asked? The broken first, followers, the leader last, one at a time.
+"""Rules for rolling updates and for rolling back a failed pod template.
 
-The next one is taken only when the one before has been Ready for a while and has caught up. A
-member that does not become Ready in time ends the rollout: its template is remembered as failed,
-and the member gets the last template back with which all were Ready. The others stay as they
-are until the spec asks for something else.
+Pods are updated one at a time: broken pods first, then learners, then followers, and the leader
+last. The next pod is deleted only after the previous one has caught up and has been Ready for
+`minReadySeconds`.
 
-What is remembered lies in the ConfigMap `{cluster}-template`, which goes with the resource: the
-spec that rendered the last good template (not the pod: an operator of tomorrow renders it the
-same, or its golden test would have failed), and the hash of the failed one. Without it nothing
-can be undone, and nothing worse happens. Take the key `failed` away to try again.
+If a member does not become Ready in time, the rollout stops. The template is recorded as failed and
+that member returns to the last good template. The other members stay as they are until the spec
+changes. To retry, remove the key `failed` from the ConfigMap `{cluster}-template`.
+
+That ConfigMap holds the hash of the failed template and the spec of the last good one. The spec is
+sufficient because a golden test ensures that later operator releases render it identically. If the
+ConfigMap is lost, the only consequence is that no rollback is possible.
 """
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.scheduling import clear_way, without_room
+from fauna_operator.controllers.cluster.plan.scheduling import (
+    evict_unschedulable_new_members,
+    unschedulable_reason,
+)
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
-from fauna_operator.model import Pod, Remember, Templates
-from fauna_operator.model.actions import Delete, Transfer
-from fauna_operator.render import template_hash, template_map
+from fauna_operator.model import Pod, RecordTemplate, TemplateHistory
+from fauna_operator.model.actions import Delete, TransferLeadership
+from fauna_operator.render import template_config_map, template_hash
 
 
-def judge_template(view: View) -> Outcome:
-    """Remember that a template failed, once a member has not become Ready with it in time."""
-    known = view.observed.lists.templates
-    if view.lacks_server_secret:  # `keep_objects` says so
+def detect_failed_rollout(view: View) -> Outcome:
+    """Record the desired template as failed if it was rejected or a member did not become Ready."""
+    history = view.observed.inventory.templates
+    if view.server_secret_unusable:  # reported by `ensure_objects`
         return NOTHING
     if view.template_failed:
-        where = [p.name for p in view.observed.lists.pods if p.template_hash == known.failed]
-        fault = _fault(view) or f"a member did not become Ready with {known.failed}"
+        remaining = [
+            p.name for p in view.observed.inventory.pods if p.template_hash == history.failed
+        ]
+        error = (
+            _template_error(view) or f"a member did not become Ready with template {history.failed}"
+        )
         return Outcome.note(
             "RolloutStuck",
-            f"{fault}; it has {known.good} "
-            f"again, and {', '.join(where) or 'none'} keeps the new one. Correct the spec, or "
-            f"remove the key `failed` of ConfigMap {view.desired.name}-template to try again",
+            f"{error}; rolled back to template {history.good} (pods still on the new "
+            f"template: {', '.join(remaining) or 'none'}). Correct the spec, or remove the key "
+            f"`failed` from ConfigMap {view.desired.name}-template to retry",
         )
-    if known.good in ("", view.asked_hash):
+    if history.good in ("", view.desired_hash):
         return NOTHING
-    why = _fault(view)
+    why = _template_error(view)
     if not why:
         return NOTHING
-    if _feature_level(view) > known.feature_level:
+    if _feature_level(view) > history.feature_level:
         return Outcome.note(
             "RolloutStuck",
-            f"{why}, and the data can be read by the new version only: there is no way back to the "
-            "last template. Correct the spec",
+            f"{why}; cannot roll back, because the feature level was raised and only the "
+            "new version can read the data. Correct the spec",
         )
-    failed = msgspec.structs.replace(known, failed=view.asked_hash)
-    return Outcome((Remember(template_map(view.desired, failed), why, failed=True),))
+    failed = msgspec.structs.replace(history, failed=view.desired_hash)
+    return Outcome((RecordTemplate(template_config_map(view.desired, failed), why, failed=True),))
 
 
-def _fault(view: View) -> str:
-    """Return what is wrong with the template that is asked for, "" when nothing is known."""
-    if refused := view.observed.refused.get(view.asked_hash):
-        return f"the API server did not take a pod with {view.asked_hash}: {refused}"
-    pods = view.observed.lists.pods
+def _template_error(view: View) -> str:
+    """Return the evidence that the desired template is faulty, or "" if there is none."""
+    if rejection := view.observed.rejections.get(view.desired_hash):
+        return f"the API server rejected a pod with template {view.desired_hash}: {rejection}"
+    pods = view.observed.inventory.pods
     blamed = next((pod.name for pod in pods if _blames_template(view, pod)), "")
-    return f"{blamed} did not become Ready with {view.asked_hash}" if blamed else ""
+    return f"{blamed} did not become Ready with template {view.desired_hash}" if blamed else ""
 
 
 def _blames_template(view: View, pod: Pod) -> bool:
-    """Tell whether a pod has not become Ready in time, and neither node nor volume is why."""
-    if pod.template_hash != view.asked_hash or pod.ready or pod.deleting:
+    """Return whether a pod is overdue for readiness for a reason other than its node or volume."""
+    if pod.template_hash != view.desired_hash or pod.ready or pod.deleting:
         return False
-    answer = view.observed.answers.get(pod.serial)
-    joining = answer is not None and answer.state == "waiting"  # it runs, and has no data yet
-    known = view.observed.configuration
-    peer = next((p for p in known.members if p.id == pod.serial), None) if known else None
-    if known is not None and (peer is None or view.lost(peer)):  # it left, or has lost its data
+    response = view.observed.responses.get(pod.member_id)
+    joining = response is not None and response.state == "waiting"  # running, but not yet joined
+    configuration = view.observed.configuration
+    peer = (
+        next((p for p in configuration.members if p.id == pod.member_id), None)
+        if configuration
+        else None
+    )
+    # the member was removed or has lost its data
+    if configuration is not None and (peer is None or view.loss_reason(peer)):
         return False
-    if without_room(view, pod.serial):  # it never ran, with no template
+    if unschedulable_reason(view, pod.member_id):  # a new member that has never run
         return False
     return view.overdue(pod) and view.node_is_ready(pod) and not joining
 
 
-def spare_last_holders(view: View) -> Outcome:
-    """Take no pod whose volume would go with it: it may be the last one with these data."""
-    wanted = template_hash(view.rendered)
-    behind = [pod for pod in view.observed.lists.pods if _is_behind(view, pod, wanted)]
-    last = [pod.name for pod in behind if view.holds_deleted_claim(pod)]
-    if not last:
+def protect_deleted_pvcs(view: View) -> Outcome:
+    """Stop the rollout if restarting a pod would release its terminating PVC and destroy data."""
+    target_hash = template_hash(view.effective_desired)
+    outdated = [pod for pod in view.observed.inventory.pods if _is_outdated(view, pod, target_hash)]
+    at_risk = [pod.name for pod in outdated if view.holds_deleted_pvc(pod)]
+    if not at_risk:
         return NOTHING
     return Outcome.stop(
         "RolloutStuck",
-        f"somebody deleted the volume claims of {', '.join(last)}, and their volumes would go with "
-        "the pods: the rollout goes on when these members are replaced (spec.selfHealing)",
+        f"the PVCs of {', '.join(at_risk)} are being deleted, so restarting these pods "
+        "would destroy their data; the rollout continues once these members are "
+        "replaced (see spec.selfHealing)",
     )
 
 
 def roll_out(view: View) -> Outcome:
-    """Delete the next pod whose template differs; `keep_pods` brings it back as it should be."""
-    if view.lacks_server_secret:  # `keep_objects` says so; the first victim could not start
+    """Delete the next outdated pod. `ensure_pods` recreates it from the current template."""
+    if view.server_secret_unusable:  # an updated pod could not start
         return NOTHING
-    wanted = template_hash(view.rendered)
-    behind = [pod for pod in view.observed.lists.pods if _is_behind(view, pod, wanted)]
-    if not behind:
-        return _remember_good(view)
-    broken = [pod for pod in behind if not pod.ready and not view.heard(pod.serial)]
-    for victim in sorted(broken, key=lambda pod: pod.serial):
-        if not victim.deleting:  # it takes part in nothing, so nobody need be waited for
-            return Outcome((*clear_way(view, victim), _delete(victim, wanted)))
+    target_hash = template_hash(view.effective_desired)
+    outdated = [pod for pod in view.observed.inventory.pods if _is_outdated(view, pod, target_hash)]
+    if not outdated:
+        return _record_good_template(view)
+    broken = [pod for pod in outdated if not pod.ready and not view.in_contact(pod.member_id)]
+    for victim in sorted(broken, key=lambda pod: pod.member_id):
+        if not victim.deleting:  # it contributes nothing to the quorum, so do not wait
+            return Outcome(
+                (*evict_unschedulable_new_members(view, victim), _delete(victim, target_hash))
+            )
     leader = view.observed.leader
-    assert leader is not None, "know_configuration has seen one"
+    assert leader is not None, "require_leader runs first"
     voters = {peer.id for peer in view.configuration.voters}
     victim = min(
-        behind,
-        key=lambda pod: (pod.serial == leader.member_id, pod.serial in voters, pod.serial),
+        outdated,
+        key=lambda pod: (pod.member_id == leader.member_id, pod.member_id in voters, pod.member_id),
     )
-    waiting = _unsettled(view, victim, wanted)
+    waiting = _members_to_wait_for(view, victim, target_hash)
     if victim.deleting or waiting:
-        first = waiting[0] if waiting else victim.serial
-        return Outcome.stop("RolloutWaits", f"member {first} is not ready yet")
-    if victim.serial == leader.member_id and len(voters) > 1:
-        return Outcome((Transfer(leader.member_id, _heir(view, victim.serial), "its pod is next"),))
-    return Outcome((*clear_way(view, victim), _delete(victim, wanted)))
+        first = waiting[0] if waiting else victim.member_id
+        return Outcome.stop("WaitingForMember", f"member {first} is not ready yet")
+    if victim.member_id == leader.member_id and len(voters) > 1:
+        return Outcome(
+            (
+                TransferLeadership(
+                    leader.member_id,
+                    _next_leader(view, victim.member_id),
+                    "the leader is next in the rollout",
+                ),
+            )
+        )
+    return Outcome((*evict_unschedulable_new_members(view, victim), _delete(victim, target_hash)))
 
 
 def _feature_level(view: View) -> int:
@@ -120,59 +145,65 @@ def _feature_level(view: View) -> int:
     return leader.cluster_feature_level if leader is not None else 1
 
 
-def _is_behind(view: View, pod: Pod, wanted: str) -> bool:
-    """Tell whether a pod should run something else; Ready with what failed elsewhere is fine."""
-    tolerated = view.template_failed and pod.ready and pod.template_hash == view.asked_hash
-    return pod.template_hash != wanted and not tolerated
+def _is_outdated(view: View, pod: Pod, target_hash: str) -> bool:
+    """Return whether a pod needs an update. A Ready pod may stay on a template that failed."""
+    tolerated = view.template_failed and pod.ready and pod.template_hash == view.desired_hash
+    return pod.template_hash != target_hash and not tolerated
 
 
-def _remember_good(view: View) -> Outcome:
-    """Remember the template with which all members have been Ready for a while."""
-    known = view.observed.lists.templates
+def _record_good_template(view: View) -> Outcome:
+    """Record the desired template as good once all members are stable on it."""
+    history = view.observed.inventory.templates
     level = _feature_level(view)
-    is_known = (known.good, known.failed, known.feature_level) == (view.asked_hash, "", level)
-    if view.template_failed or is_known:
+    recorded = (history.good, history.failed, history.feature_level) == (
+        view.desired_hash,
+        "",
+        level,
+    )
+    if view.template_failed or recorded:
         return NOTHING
-    members = [p.id for p in view.configuration.members if not without_room(view, p.id)]
-    if not all(_settled(view, serial) for serial in members):
+    members = [p.id for p in view.configuration.members if not unschedulable_reason(view, p.id)]
+    if not all(_is_stable(view, member_id) for member_id in members):
         return NOTHING
-    good = Templates(view.asked_hash, view.desired.spec, feature_level=level)
-    return Outcome((Remember(template_map(view.desired, good), "the template that all run"),))
+    good = TemplateHistory(view.desired_hash, view.desired.spec, feature_level=level)
+    return Outcome(
+        (RecordTemplate(template_config_map(view.desired, good), "all members are Ready with it"),)
+    )
 
 
-def _unsettled(view: View, victim: Pod, wanted: str) -> list[int]:
-    """Return the members that must be back before the next one is taken."""
-    others = [p for p in view.configuration.members if p.id != victim.serial]
+def _members_to_wait_for(view: View, victim: Pod, target_hash: str) -> list[int]:
+    """Return the members that must be stable before `victim` is restarted."""
+    others = [p for p in view.configuration.members if p.id != victim.member_id]
     voters = {peer.id for peer in view.configuration.voters}
-    found = []
+    waiting = []
     for peer in others:
         pod = view.observed.pod(peer.id)
-        taken = pod is not None and pod.template_hash == wanted and not view.overdue(pod)
-        taken = taken and not without_room(view, peer.id)
-        if (peer.id in voters or taken) and not _settled(view, peer.id):
-            found.append(peer.id)
-    return found
+        updated = pod is not None and pod.template_hash == target_hash and not view.overdue(pod)
+        updated = updated and not unschedulable_reason(view, peer.id)
+        if (peer.id in voters or updated) and not _is_stable(view, peer.id):
+            waiting.append(peer.id)
+    return waiting
 
 
-def _settled(view: View, serial: int) -> bool:
-    pod = view.observed.pod(serial)
-    if pod is None or not pod.ready or pod.deleting or not view.healthy(serial):
+def _is_stable(view: View, member_id: int) -> bool:
+    pod = view.observed.pod(member_id)
+    if pod is None or not pod.ready or pod.deleting or not view.healthy(member_id):
         return False
-    least_s = view.desired.spec.update_strategy.min_ready_seconds
-    return view.observed.ready_s.get(pod.uid, 0.0) >= least_s
+    min_ready_s = view.desired.spec.update_strategy.min_ready_seconds
+    return view.observed.ready_s.get(pod.uid, 0.0) >= min_ready_s
 
 
-def _heir(view: View, leader: int) -> int:
-    """Return the voter that has most of the log, of those that are settled."""
+def _next_leader(view: View, leader: int) -> int:
+    """Return the voter, other than `leader`, that has replicated the most entries."""
 
-    def match(serial: int) -> int:
-        progress = view.observed.progress(serial)
+    def match(member_id: int) -> int:
+        progress = view.observed.progress(member_id)
         return progress.match if progress is not None else 0
 
     others = [peer.id for peer in view.configuration.voters if peer.id != leader]
-    return max(others, key=lambda serial: (match(serial), -serial))
+    return max(others, key=lambda member_id: (match(member_id), -member_id))
 
 
-def _delete(pod: Pod, wanted: str) -> Delete:
-    why = f"template {pod.template_hash or 'unknown'} is not {wanted}"
+def _delete(pod: Pod, target_hash: str) -> Delete:
+    why = f"update from template {pod.template_hash or 'unknown'} to {target_hash}"
     return Delete("Pod", pod.name, pod.uid, pod.resource_version, why)

@@ -1,68 +1,79 @@
-"""Whose place on a node is it? A member with data goes before one that never had any.
+"""Scheduling priority: a member that has data gets a node before a new member does.
 
-A new member that finds no node holds up nobody. But it looks for one all the time, and where nodes
-are scarce the next free place is that of a member whose pod was just taken: the scheduler would
-give it away, and the cluster would have one vote less for a member that has none. So whoever takes
-a pod takes that of the new member as well, and it comes back when all others have their node.
+An unschedulable new member does not block other operations, but its pod stays in the scheduler's
+queue. If nodes are scarce, it would take the node that is freed when another member's pod is
+deleted, and the cluster would trade a voter for an empty member. A rule that deletes a member's pod
+therefore also deletes the unschedulable pods of new members. They are recreated once all other
+members have a node.
 
-The trap: a member that ran before and finds no node now is another matter. What is asked of nodes
-may have become too much, and a rollout that goes on would find out by the next voter.
+Note: an unschedulable member that has run before is treated differently. The new template may be
+unsatisfiable, and continuing the rollout would take down another voter.
 """
 
 from fauna_operator.controllers.cluster.plan.view import View
 from fauna_operator.model import Pod
 from fauna_operator.model.actions import Delete
 
-PLACE_S_MAX = 120.0  # the end of a pod and the way to its next node; longer is another trouble
+RESCHEDULE_S_MAX = 120.0  # time allowed for a pod to terminate and be scheduled again
 
 
-def is_new(view: View, serial: int) -> bool:
-    """Tell whether a member never had data, as far as anybody knows."""
-    known, claim = view.observed.configuration, view.observed.claim(serial)
-    progress = view.observed.progress(serial)
-    votes = known is not None and serial in {p.id for p in (*known.voters, *known.voters_outgoing)}
-    heard = progress is not None and progress.match > 0
-    return not votes and not heard and (claim is None or not claim.nonce)
+def is_new(view: View, member_id: int) -> bool:
+    """Return whether there is no evidence that a member has ever held data."""
+    configuration, pvc = view.observed.configuration, view.observed.pvc(member_id)
+    progress = view.observed.progress(member_id)
+    is_voter = configuration is not None and member_id in {
+        p.id for p in (*configuration.voters, *configuration.voters_outgoing)
+    }
+    has_replicated = progress is not None and progress.match > 0
+    return not is_voter and not has_replicated and (pvc is None or not pvc.nonce)
 
 
-def without_room(view: View, serial: int) -> str:
-    """Return why a new member has no node, "" when it has one, or had."""
-    pod = view.observed.pod(serial)
-    if not is_new(view, serial):
+def unschedulable_reason(view: View, member_id: int) -> str:
+    """Return why a new member has no node, or "" if it has one or is not new."""
+    pod = view.observed.pod(member_id)
+    if not is_new(view, member_id):
         return ""
     if pod is not None:
         return pod.unschedulable
-    first = displaced(view)
-    return f"members {first} need a node first" if first else ""
+    waiting = members_awaiting_node(view)
+    return f"members {waiting} must be scheduled first" if waiting else ""
 
 
-def displaced(view: View) -> list[int]:
-    """Return the members with data that need a node now, or very soon; not those that are lost."""
-    known = view.observed.configuration
-    lost = {peer.id for peer in known.voters if view.lost(peer)} if known is not None else ()
-    return [serial for serial in view.serials if serial not in lost and _needs_node(view, serial)]
+def members_awaiting_node(view: View) -> list[int]:
+    """Return the members with data that need a node now or shortly, excluding lost voters."""
+    configuration = view.observed.configuration
+    lost = (
+        {peer.id for peer in configuration.voters if view.loss_reason(peer)}
+        if configuration is not None
+        else ()
+    )
+    return [
+        member_id
+        for member_id in view.member_ids
+        if member_id not in lost and _needs_node(view, member_id)
+    ]
 
 
-def _needs_node(view: View, serial: int) -> bool:
-    pod, claim = view.observed.pod(serial), view.observed.claim(serial)
-    if is_new(view, serial) or claim is None or claim.deleting or claim.quarantined:
+def _needs_node(view: View, member_id: int) -> bool:
+    pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
+    if is_new(view, member_id) or pvc is None or pvc.deleting or pvc.quarantined:
         return False
     if pod is None:
         return True
-    away = pod.deleting or (pod.phase == "Pending" and not pod.node)
-    return away and view.observed.unready_s.get(pod.uid, 0.0) <= PLACE_S_MAX
+    rescheduling = pod.deleting or (pod.phase == "Pending" and not pod.node)
+    return rescheduling and view.observed.unready_s.get(pod.uid, 0.0) <= RESCHEDULE_S_MAX
 
 
-def clear_way(view: View, victim: Pod) -> tuple[Delete, ...]:
-    """Delete the pods that would take the place of one that is about to be taken."""
+def evict_unschedulable_new_members(view: View, victim: Pod) -> tuple[Delete, ...]:
+    """Return actions that delete the pending pods that could take the node of `victim`."""
     return tuple(
         Delete(
             "Pod",
             pod.name,
             pod.uid,
             pod.resource_version,
-            f"it finds no node, and must not take that of {victim.name}",
+            f"unschedulable, and must not take the node of {victim.name}",
         )
-        for pod in view.observed.lists.pods
-        if pod.unschedulable and not pod.deleting and is_new(view, pod.serial)
+        for pod in view.observed.inventory.pods
+        if pod.unschedulable and not pod.deleting and is_new(view, pod.member_id)
     )

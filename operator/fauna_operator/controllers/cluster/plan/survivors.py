@@ -1,8 +1,12 @@
-"""Which member keeps its data when a majority is lost for ever, and may anything be done yet?
+"""Selection of the surviving member from which a cluster recovers after losing quorum.
 
-SAFETY 25 and OPERATOR.md §7. A survivor is chosen while everybody who can answer answers, because
-who is stopped cannot be asked. Until the new incarnation is latched, a leader ends it all.
-Trap: unreachable is not stopped. Whoever does not answer us may still serve clients.
+The survivor is the member with the most up-to-date log. It is selected before any member is
+stopped, because a stopped member cannot be queried. If a leader appears before the commit point
+(see `recovery.py`), the recovery fails and the cluster continues unchanged. Afterwards, the new
+incarnation rejects members of the old one (safety rule 25 in docs/internals/safety.md).
+
+Note: unreachable does not mean stopped. A member that does not respond to the operator may still be
+serving clients.
 """
 
 from typing import assert_never
@@ -10,215 +14,243 @@ from typing import assert_never
 import msgspec
 
 from fauna_operator.controllers.cluster.plan.fencing import (
+    estimate_data_loss,
+    fail_restore,
     fence,
-    floor_of,
-    loss_of,
-    refuse,
+    min_timestamp,
     report,
     stop_pod,
-    waits,
+    wait_for,
 )
 from fauna_operator.controllers.cluster.plan.view import EXIT_IDENTITY, Outcome, View
-from fauna_operator.model import Action, Answer, Create, Pod
+from fauna_operator.model import Action, Create, MemberResponse, Pod
 from fauna_operator.model.desired import quorum
-from fauna_operator.model.restores import FENCING, Loss, Request
-from fauna_operator.render import pod
+from fauna_operator.model.restores import FENCING, DataLoss, RestoreRequest
+from fauna_operator.render import member_pod
 
-LEADERLESS_S_MIN = 15.0  # an election is shorter; a longer silence is an outage
+LEADERLESS_S_MIN = 15.0  # a shorter period without a leader may be an ordinary election
 
 
 class Choice(msgspec.Struct, frozen=True):
-    """The member that has most."""
+    """The recovery can proceed from this member."""
 
-    answer: Answer
+    response: MemberResponse
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Not yet, or not until a person does something."""
+    """The recovery cannot proceed yet, and may need an administrator's intervention."""
 
     why: str
 
 
 class Refuse(msgspec.Struct, frozen=True):
-    """Never by this request."""
+    """The recovery can never proceed with this request."""
 
     why: str
 
 
-def survive(view: View, request: Request) -> Outcome:
-    """Choose, fence, and say who: the caller latches it. `NOTHING` is: all is fenced."""
-    match judge(view, request):
+def select_and_fence(view: View, request: RestoreRequest) -> Outcome:
+    """Select the survivor and fence the other members. Returns `NOTHING` when ready to commit."""
+    match select_survivor(view, request):
         case Refuse(why):
-            return refuse(view, request, why)
+            return fail_restore(view, request, why)
         case Wait(why):
-            if _chosen(request) and (back := _bring_back(view, request.status.member)):
-                return Outcome((back,))
-            # missing pods come back meanwhile: who has no pod cannot be asked
-            outcome = waits(view, request, why)
-            return outcome if outcome.actions or _chosen(request) else Outcome.note("Waits", why)
-        case Choice(answer):
-            return _fence_others(view, request, answer)
-        case verdict:
-            assert_never(verdict)
+            if _has_selection(request) and (
+                restart := _restart_survivor(view, request.status.member)
+            ):
+                return Outcome((restart,))
+            # Until a survivor is selected, let later rules recreate missing pods, so that those
+            # members can be queried.
+            outcome = wait_for(view, request, why)
+            return (
+                outcome
+                if outcome.actions or _has_selection(request)
+                else Outcome.note("Waiting", why)
+            )
+        case Choice(response):
+            return _fence_others(view, request, response)
+        case decision:
+            assert_never(decision)
 
 
-def _bring_back(view: View, serial: int) -> Action | None:
-    """Return what gives the survivor its pod back: no other rule runs meanwhile."""
-    found, claim = view.observed.pod(serial), view.observed.claim(serial)
-    if claim is None or claim.deleting or claim.quarantined:
+def _restart_survivor(view: View, member_id: int) -> Action | None:
+    """Return an action that restores the survivor's pod, since no other rule runs meanwhile."""
+    pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
+    if pvc is None or pvc.deleting or pvc.quarantined:
         return None
-    if found is None:
-        return Create(pod(view.rendered, view.latch, serial))
-    ended = found.phase in ("Failed", "Succeeded") and not found.deleting
-    return stop_pod(found, found.phase) if ended else None
+    if pod is None:
+        return Create(member_pod(view.effective_desired, view.identity, member_id))
+    ended = pod.phase in ("Failed", "Succeeded") and not pod.deleting
+    return stop_pod(pod, pod.phase) if ended else None
 
 
-def _chosen(request: Request) -> bool:
+def _has_selection(request: RestoreRequest) -> bool:
     return request.status.phase == FENCING
 
 
-def _fence_others(view: View, request: Request, answer: Answer) -> Outcome:
-    serial, known = answer.member_id, request.status
-    now = (FENCING, serial, answer.last)
-    if (known.phase, known.member, known.restored_index) != now:
-        return _announce(view, request, answer)
-    return fence(view, request, but=serial)
+def _fence_others(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
+    member_id, status = response.member_id, request.status
+    selection = (FENCING, member_id, response.last)
+    if (status.phase, status.member, status.restored_index) != selection:
+        return _record_selection(view, request, response)
+    return fence(view, request, except_member=member_id)
 
 
-def _announce(view: View, request: Request, answer: Answer) -> Outcome:
-    """Write down who keeps its data and what that costs, before anybody is stopped."""
-    loss = loss_of(view, answer.last, but=answer.member_id)
-    told = {
-        "survivor": view.desired.member(answer.member_id),
-        "member": answer.member_id,
-        "old_cluster_id": view.latch.cluster_id,
-        "new_cluster_id": view.latch.cluster_id,
-        "old_incarnation": view.latch.incarnation,
-        "new_incarnation": view.latch.incarnation + 1,
-        "floor_ts": floor_of(view),
-        "restored_index": answer.last,
-        "lost_at_least": loss,
-        "lost_from_index": answer.last + 1 if _loses(loss) else 0,
+def _record_selection(view: View, request: RestoreRequest, response: MemberResponse) -> Outcome:
+    """Record the survivor and the expected data loss in the status before stopping any member."""
+    loss = estimate_data_loss(view, response.last, except_member=response.member_id)
+    fields = {
+        "survivor": view.desired.member(response.member_id),
+        "member": response.member_id,
+        "old_cluster_id": view.identity.cluster_id,
+        "new_cluster_id": view.identity.cluster_id,
+        "old_incarnation": view.identity.incarnation,
+        "new_incarnation": view.identity.incarnation + 1,
+        "min_timestamp_micros": min_timestamp(view),
+        "restored_index": response.last,
+        "minimum_data_loss": loss,
+        "lost_from_index": response.last + 1 if _has_data_loss(loss) else 0,
     }
     if request.spec.dry_run:
-        return report(view, request, phase="Completed", message=_sentence(loss, answer), **told)
-    return report(view, request, phase=FENCING, message="stopping the other members", **told)
+        return report(
+            view, request, phase="Completed", message=_dry_run_message(loss, response), **fields
+        )
+    return report(view, request, phase=FENCING, message="stopping the other members", **fields)
 
 
-def _loses(loss: Loss | None) -> bool:
+def _has_data_loss(loss: DataLoss | None) -> bool:
     return loss is not None and loss.entries > 0
 
 
-def _sentence(loss: Loss | None, answer: Answer) -> str:
-    known = f"at least {loss.entries} entries" if loss and loss.entries else "nothing that is known"
-    return f"member {answer.member_id} would go on from entry {answer.last}; lost: {known}"
+def _dry_run_message(loss: DataLoss | None, response: MemberResponse) -> str:
+    lost = f"at least {loss.entries} entries" if loss and loss.entries else "none known"
+    source = f"member {response.member_id} at log index {response.last}"
+    return f"would recover from {source}; data loss: {lost}"
 
 
-def judge(view: View, request: Request) -> Choice | Wait | Refuse:
-    """Say whether the request may be carried out now, and with whom."""
+def select_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refuse:
+    """Decide whether the recovery can proceed now, and from which member."""
     observed = view.observed
-    leader = next((a for a in observed.answers.values() if a.role == "leader"), None)
+    leader = next((a for a in observed.responses.values() if a.role == "leader"), None)
     if leader is not None and leader.configuration is not None:
-        return Refuse(f"member {leader.member_id} leads a majority: nothing is lost for ever")
-    named = next((a for a in observed.answers.values() if a.leader is not None), None)
-    if named is not None and named.leader is not None:
-        return Wait(f"member {named.member_id} still follows member {named.leader.id}")
-    if _leaderless_s(view) < LEADERLESS_S_MIN:
-        return Wait(f"nobody leads, for less than {LEADERLESS_S_MIN:.0f} s: an election may run")
-    asked = _chosen(request)  # who was asked to end will end, and is waited for
-    pods = [pod for pod in observed.lists.pods if not (asked and pod.deleting)]
-    unseen = [pod.serial for pod in pods if may_serve(view, pod)]
-    voters = int(observed.status.get("voters", view.desired.spec.voters))
-    if len(unseen) >= quorum(voters):
-        return Wait(
-            f"members {unseen} do not answer and may serve clients without us: end their pods, or "
-            "mark their nodes with the taint node.kubernetes.io/out-of-service"
+        return Refuse(
+            f"member {leader.member_id} is the leader and has a quorum, so there is nothing "
+            "to recover"
         )
-    return _chosen_already(view, request) or _best(view, request)
+    follower = next((a for a in observed.responses.values() if a.leader is not None), None)
+    if follower is not None and follower.leader is not None:
+        return Wait(f"member {follower.member_id} still follows member {follower.leader.id}")
+    if _leaderless_s(view) < LEADERLESS_S_MIN:
+        return Wait(
+            f"the cluster has had no leader for less than {LEADERLESS_S_MIN:.0f} s; an "
+            "election may be in progress"
+        )
+    fencing = _has_selection(request)  # terminating pods are then awaited by `fence`
+    pods = [pod for pod in observed.inventory.pods if not (fencing and pod.deleting)]
+    possibly_serving = [pod.member_id for pod in pods if may_serve(view, pod)]
+    voters = int(observed.status.get("voters", view.desired.spec.voters))
+    if len(possibly_serving) >= quorum(voters):
+        return Wait(
+            f"members {possibly_serving} do not respond to the operator but may still be serving "
+            "clients; delete their pods, or taint their nodes with "
+            "node.kubernetes.io/out-of-service"
+        )
+    return _confirm_selection(view, request) or _best_survivor(view, request)
 
 
 def _leaderless_s(view: View) -> float:
-    """Return for how long nobody led: by the members' own word, or because we watched.
+    """Return how long there has been no leader, as reported by members or observed here.
 
-    Their word outlives an operator that is restarted again and again.
+    The members' value survives restarts of the operator, which reset its own timer.
     """
-    answers = view.observed.answers.values()
-    silent = [a.leader_silent_ms for a in answers if a.state == "member"]
-    told_ms = min((ms or 0 for ms in silent), default=0)
-    return max(view.observed.leaderless_s, told_ms / 1000)
+    responses = view.observed.responses.values()
+    leaderless_ms = [a.leader_silent_ms for a in responses if a.state == "member"]
+    reported_ms = min((ms or 0 for ms in leaderless_ms), default=0)
+    return max(view.observed.leaderless_s, reported_ms / 1000)
 
 
 def may_serve(view: View, pod: Pod) -> bool:
-    """Tell whether a member that does not answer may be running all the same."""
-    if pod.serial in view.observed.answers or not pod.node or view.node_is_gone(pod):
+    """Return whether a member that does not respond might nevertheless be running."""
+    if pod.member_id in view.observed.responses or not pod.node or view.node_is_gone(pod):
         return False
     ended = pod.phase in ("Failed", "Succeeded")
     return not (ended or pod.waiting or pod.exit_code == EXIT_IDENTITY)
 
 
-def _chosen_already(view: View, request: Request) -> Choice | Wait | Refuse | None:
-    """Keep to the choice that is written down, unless somebody with more turns up."""
-    serial = request.status.member
-    if not _chosen(request):
+def _confirm_selection(view: View, request: RestoreRequest) -> Choice | Wait | Refuse | None:
+    """Recheck the recorded survivor. Returns None if there is none or a better one has appeared."""
+    member_id = request.status.member
+    if not _has_selection(request):
         return None
-    claim, answer = view.observed.claim(serial), view.observed.answers.get(serial)
-    if claim is None or claim.deleting or claim.quarantined or claim.phase == "Lost":
-        return Refuse(f"the volume of member {serial}, which was to go on, is gone")
-    if answer is None:
-        return Wait(f"member {serial}, which is to go on, does not answer")
-    if answer.state != "member":
-        return Refuse(f"member {serial}, which was to go on, says that it is {answer.state}")
-    better = [a for a in candidates(view) if _has(a) > _has(answer)]
-    return Choice(answer) if not better else None
-
-
-def _best(view: View, request: Request) -> Choice | Wait | Refuse:
-    found, source = candidates(view), request.spec.source.surviving_member
-    assert source is not None, "the caller has looked"
-    missing = [
-        claim.serial
-        for claim in view.observed.lists.claims
-        if not claim.quarantined and not claim.deleting and claim.phase != "Lost"
-        if claim.serial not in view.observed.answers and not _hopeless(view, claim.serial)
-    ]
-    if source.auto and missing and not _chosen(request):
-        return Wait(f"members {missing} have volumes and do not answer; they may have more")
-    if source.auto:
-        return Choice(found[0]) if found else Refuse("no member answers from a volume with data")
-    named = next((a for a in found if view.desired.member(a.member_id) == source.name), None)
-    if named is None:
-        return Wait(f"{source.name} does not answer from a volume with data")
-    if _has(found[0]) > _has(named):
+    pvc, response = view.observed.pvc(member_id), view.observed.responses.get(member_id)
+    if pvc is None or pvc.deleting or pvc.quarantined or pvc.phase == "Lost":
         return Refuse(
-            f"member {found[0].member_id} has more than {source.name}: up to entry "
-            f"{found[0].last_term}/{found[0].last}, not {named.last_term}/{named.last}"
+            f"the volume of the selected survivor, member {member_id}, is no longer available"
+        )
+    if response is None:
+        return Wait(f"the selected survivor, member {member_id}, does not respond")
+    if response.state != "member":
+        return Refuse(
+            f"the selected survivor, member {member_id}, reports state {response.state} "
+            "instead of member"
+        )
+    better = [a for a in candidates(view) if _log_position(a) > _log_position(response)]
+    return Choice(response) if not better else None
+
+
+def _best_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refuse:
+    ranked, source = candidates(view), request.spec.source.surviving_member
+    assert source is not None, "only called for a recovery from a surviving member"
+    missing = [
+        pvc.member_id
+        for pvc in view.observed.inventory.pvcs
+        if not pvc.quarantined and not pvc.deleting and pvc.phase != "Lost"
+        if pvc.member_id not in view.observed.responses and not _cannot_respond(view, pvc.member_id)
+    ]
+    if source.auto and missing and not _has_selection(request):
+        return Wait(f"members {missing} do not respond, but their volumes may hold newer data")
+    if source.auto:
+        return (
+            Choice(ranked[0]) if ranked else Refuse("no responding member has data to recover from")
+        )
+    named = next((a for a in ranked if view.desired.member(a.member_id) == source.name), None)
+    if named is None:
+        return Wait(f"{source.name} does not respond or has no data to recover from")
+    if _log_position(ranked[0]) > _log_position(named):
+        return Refuse(
+            f"member {ranked[0].member_id} has a newer log than {source.name} (last "
+            f"term/index {ranked[0].last_term}/{ranked[0].last} versus "
+            f"{named.last_term}/{named.last}); recover from that member instead"
         )
     return Choice(named)
 
 
-def _hopeless(view: View, serial: int) -> bool:
-    """Tell whether a member with a volume cannot answer for a reason that stays."""
-    pod = view.observed.pod(serial)
+def _cannot_respond(view: View, member_id: int) -> bool:
+    """Return whether a member is unable to respond for a lasting reason."""
+    pod = view.observed.pod(member_id)
     if pod is None:
-        return False  # it comes back on its volume, and is asked
+        return False  # the pod will be recreated and can then be queried
     broken = pod.exit_code == EXIT_IDENTITY
-    # nodes that come back refuse pods for some seconds, and so may take the members that we miss
-    homeless = bool(pod.unschedulable) and view.overdue(pod)
-    return broken or homeless or view.node_is_gone(pod)
+    # A recovering node rejects pods for a few seconds, so only an overdue pod counts.
+    unschedulable = bool(pod.unschedulable) and view.overdue(pod)
+    return broken or unschedulable or view.node_is_gone(pod)
 
 
-def candidates(view: View) -> list[Answer]:
-    """Return who answers from a directory of this incarnation, the one with most first."""
-    latch, found = view.latch, []
-    for serial, answer in view.observed.answers.items():
-        claim = view.observed.claim(serial)
-        usable = claim is not None and not claim.quarantined and not claim.deleting
-        mine = (answer.cluster_id, answer.incarnation) == (latch.cluster_id, latch.incarnation)
-        if usable and mine and answer.state == "member" and answer.last:
-            found.append(answer)
-    return sorted(found, key=lambda a: (*(-part for part in _has(a)), a.member_id))
+def candidates(view: View) -> list[MemberResponse]:
+    """Return the responding members with data of this incarnation, most up-to-date first."""
+    identity, eligible = view.identity, []
+    for member_id, response in view.observed.responses.items():
+        pvc = view.observed.pvc(member_id)
+        usable = pvc is not None and not pvc.quarantined and not pvc.deleting
+        same_incarnation = (response.cluster_id, response.incarnation) == (
+            identity.cluster_id,
+            identity.incarnation,
+        )
+        if usable and same_incarnation and response.state == "member" and response.last:
+            eligible.append(response)
+    return sorted(eligible, key=lambda a: (*(-part for part in _log_position(a)), a.member_id))
 
 
-def _has(answer: Answer) -> tuple[int, int]:
-    """Return what decides who has more: Raft §5.4.1."""
-    return answer.last_term, answer.last
+def _log_position(response: MemberResponse) -> tuple[int, int]:
+    """Return the key that orders logs by how up-to-date they are (Raft paper, section 5.4.1)."""
+    return response.last_term, response.last

@@ -1,7 +1,10 @@
-"""The questions that rules ask of desired and observed, answered in one place.
+"""The input and output types of planning rules.
 
-Trap: `View.latch` is the merged latch; a rule after `settle_identity` may rely on it being
-stored, one before may not.
+`View` wraps the desired and observed state and provides the predicates that several rules share,
+such as whether a member is healthy or permanently lost. `Outcome` is the result of a rule.
+
+Note: `View.identity` merges the stored copies of the cluster identity. Only rules that run after
+`ensure_identity` can rely on it having been persisted.
 """
 
 from dataclasses import dataclass
@@ -12,9 +15,9 @@ import msgspec
 from fauna_operator.model import (
     Action,
     Blocked,
+    ClusterIdentity,
     Configuration,
     Desired,
-    Latch,
     Observed,
     Peer,
     Pod,
@@ -24,31 +27,32 @@ from fauna_operator.model.identity import merge
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.render import template_hash
 
-LAG_ENTRIES_MAX = 1_000  # more is behind; the readiness of a member uses the same number
-EXIT_IDENTITY = 78  # sysexits EX_CONFIG: identity or corruption
-NODE_GONE_S_MAX = 60.0  # a kubelet that starts anew may register its node again
-EMPTY = "its volume is empty"
-# the reasons of exit 78 that say "this directory cannot be believed", by itself or by its peers,
-# who know another one under its name; "identity" is a person's work
-CORRUPT = frozenset(
+LAG_ENTRIES_MAX = 1_000  # same limit as the member's readiness probe
+EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
+NODE_GONE_S_MAX = 60.0  # allows a restarted kubelet to register its node again
+EMPTY_VOLUME = "its volume is empty"
+# The reasons for exit code 78 that mean that the data directory cannot be trusted, either because
+# it is damaged or because the peers know a different directory under this member ID. The reason
+# "identity" is excluded: it indicates a misconfiguration, which an administrator must fix.
+CORRUPTION_REASONS = frozenset(
     {"chain", "frame", "gap", "header", "log", "snapshot", "state", "tail", "wrong-nonce"}
 )
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """What one rule wants: actions, or the reason why not, or nothing."""
+    """The result of one rule: actions to perform, blockers to report, or neither."""
 
     actions: tuple[Action, ...] = ()
     blocked: tuple[Blocked, ...] = ()
 
     @classmethod
     def stop(cls, reason: str, message: str) -> "Outcome":
-        """Nothing after this rule may run."""
+        """Report a blocker and end planning."""
         return cls(blocked=(Blocked(reason, message, final=True),))
 
     @classmethod
     def note(cls, reason: str, message: str) -> "Outcome":
-        """This rule cannot do its work; others may."""
+        """Report a blocker and let later rules run."""
         return cls(blocked=(Blocked(reason, message),))
 
 
@@ -57,149 +61,166 @@ NOTHING = Outcome()
 
 @dataclass(frozen=True)
 class View:
-    """Desired and observed of one pass."""
+    """The desired and observed state of one reconcile. `now` is in Unix seconds."""
 
     desired: Desired
     observed: Observed
     now: float
 
     @cached_property
-    def latch(self) -> Latch:
-        """Return the identity. Only for rules after `settle_identity`."""
+    def identity(self) -> ClusterIdentity:
+        """Return the cluster identity. Available only to rules after `ensure_identity`."""
         observed = self.observed
-        stored = (("status", observed.status_latch), ("the ConfigMap", observed.map_latch))
-        latch = merge((where, latch) for where, latch in stored if latch is not None)
-        assert isinstance(latch, Latch), "settle_identity lets nobody past without one"
-        return latch
+        stored = (
+            ("status", observed.status_identity),
+            ("the ConfigMap", observed.config_map_identity),
+        )
+        identity = merge((where, identity) for where, identity in stored if identity is not None)
+        assert isinstance(identity, ClusterIdentity), (
+            "an earlier rule stops the plan if this is missing"
+        )
+        return identity
 
     @property
     def configuration(self) -> Configuration:
-        """Return the committed configuration. Only for rules after `know_configuration`."""
-        found = self.observed.configuration
-        assert found is not None, "know_configuration lets nobody past without one"
-        return found
+        """Return the committed configuration. Available only to rules after `require_leader`."""
+        configuration = self.observed.configuration
+        assert configuration is not None, "an earlier rule stops the plan if this is missing"
+        return configuration
 
     @property
-    def lacks_server_secret(self) -> bool:
-        """Tell whether members should show a certificate that they cannot."""
-        return bool(self.observed.lists.server_secret_fault)
+    def server_secret_unusable(self) -> bool:
+        """Return whether the Secret that `spec.tls` refers to is missing or invalid."""
+        return bool(self.observed.inventory.server_secret_error)
 
     @cached_property
-    def joining(self) -> range:
-        """Return the serials that are taken but were never in a configuration."""
+    def joining_member_ids(self) -> range:
+        """Return the member IDs that are allocated but have never been in the configuration."""
         configuration = self.observed.configuration
         if configuration is None:
             return range(0)
-        return range(configuration.highest_member_id + 1, self.latch.next_member_serial)
+        return range(configuration.highest_member_id + 1, self.identity.next_member_id)
 
     @cached_property
-    def serials(self) -> tuple[int, ...]:
-        """Return the members that should have a pod.
+    def member_ids(self) -> tuple[int, ...]:
+        """Return the IDs of the members that should have a pod.
 
-        Before there is a configuration the first ones; then those in it, and those of the first
-        that wait for their turn. Unknown configuration: whoever has a volume.
+        Before bootstrap, these are the initial members. Afterwards, they are the members in the
+        configuration and those still waiting to join. If the configuration is unknown, they are all
+        members whose PVC is not quarantined.
         """
-        latch, leader = self.latch, self.observed.leader
-        if not latch.bootstrapped:
-            return tuple(latch.first_members)
+        identity, leader = self.identity, self.observed.leader
+        if not identity.bootstrapped:
+            return tuple(identity.initial_member_ids)
         if leader is None or leader.configuration is None:
-            claims = (claim for claim in self.observed.lists.claims if not claim.quarantined)
-            return tuple(sorted(claim.serial for claim in claims))
+            pvcs = (pvc for pvc in self.observed.inventory.pvcs if not pvc.quarantined)
+            return tuple(sorted(pvc.member_id for pvc in pvcs))
         members = [peer.id for peer in leader.configuration.members]
         missing = max(0, self.desired.spec.replicas - len(members))
-        volumes = {claim.serial for claim in self.observed.lists.claims if not claim.quarantined}
-        waiting = [serial for serial in self.joining if not leader.open or serial in volumes]
+        volumes = {pvc.member_id for pvc in self.observed.inventory.pvcs if not pvc.quarantined}
+        waiting = [
+            member_id
+            for member_id in self.joining_member_ids
+            if not leader.open or member_id in volumes
+        ]
         return tuple(sorted({*members, *waiting[:missing]}))
 
     @cached_property
-    def rendered(self) -> Desired:
-        """Return what pods are rendered from: the spec, or the last good one if that cannot be."""
-        good = self.observed.lists.templates.spec
-        if good is None or not (self.template_failed or self.lacks_server_secret):
+    def effective_desired(self) -> Desired:
+        """Return the desired state, using the last good spec if the current one is unusable."""
+        good = self.observed.inventory.templates.spec
+        if good is None or not (self.template_failed or self.server_secret_unusable):
             return self.desired
         return msgspec.structs.replace(self.desired, spec=good)
 
     @cached_property
-    def asked_hash(self) -> str:
-        """Return the hash of the template that the spec asks for."""
+    def desired_hash(self) -> str:
+        """Return the hash of the pod template that the current spec renders."""
         return template_hash(self.desired)
 
     @property
     def template_failed(self) -> bool:
-        """Tell whether a member did not become Ready with what the spec asks for."""
-        known = self.observed.lists.templates
-        return known.failed == self.asked_hash and known.good not in ("", known.failed)
+        """Return whether the desired template has failed and an earlier good one is known."""
+        history = self.observed.inventory.templates
+        return history.failed == self.desired_hash and history.good not in ("", history.failed)
 
     def overdue(self, pod: Pod) -> bool:
-        """Tell whether a pod has not become Ready for longer than it may take."""
+        """Return whether a pod has been unready for longer than `memberReadyTimeout`."""
         limit_s = seconds(self.desired.spec.update_strategy.member_ready_timeout)
         return self.observed.unready_s.get(pod.uid, 0.0) > limit_s
 
-    def holds_deleted_claim(self, pod: Pod) -> bool:
-        """Tell whether a pod keeps a deleted volume: Kubernetes lets it go with its last user."""
-        claim = self.observed.claim(pod.serial)
-        return claim is not None and claim.deleting
+    def holds_deleted_pvc(self, pod: Pod) -> bool:
+        """Return whether the pod's PVC is terminating, and would be deleted with the pod."""
+        pvc = self.observed.pvc(pod.member_id)
+        return pvc is not None and pvc.deleting
 
-    def lost(self, peer: Peer) -> str:
-        """Return why a member is lost for ever, "" when it is not known to be."""
-        return self._lost_claim(peer) or self._lost_directory(peer) or self._lost_node(peer)
+    def loss_reason(self, peer: Peer) -> str:
+        """Return why a member is permanently lost, or "" if it is not known to be lost."""
+        return self._pvc_loss(peer) or self._directory_loss(peer) or self._node_loss(peer)
 
-    def _lost_claim(self, peer: Peer) -> str:
-        claim = self.observed.claim(peer.id)
-        if claim is None:
-            return "its volume claim is gone"
-        if claim.deleting:
-            return "its volume claim is being deleted"
-        return "its volume is gone" if claim.phase == "Lost" else ""
+    def _pvc_loss(self, peer: Peer) -> str:
+        pvc = self.observed.pvc(peer.id)
+        if pvc is None:
+            return "its PVC no longer exists"
+        if pvc.deleting:
+            return "its PVC is being deleted"
+        return "its PersistentVolume no longer exists" if pvc.phase == "Lost" else ""
 
-    def _lost_directory(self, peer: Peer) -> str:
-        """Hold what lies on the volume against what was there when we looked before."""
-        answer, pod = self.observed.answers.get(peer.id), self.observed.pod(peer.id)
-        claim = self.observed.claim(peer.id)
-        held = peer.nonce or (claim.nonce if claim is not None else "")
-        if answer is not None and answer.state == "waiting":
-            return EMPTY if held or peer in self.configuration.voters else ""
-        if answer is not None and held and answer.nonce not in (held, None):
-            return "its volume holds another directory"
-        stopped = answer is None and pod is not None and not pod.ready
+    def _directory_loss(self, peer: Peer) -> str:
+        """Detect a data directory that has been emptied, replaced or corrupted."""
+        response, pod = self.observed.responses.get(peer.id), self.observed.pod(peer.id)
+        pvc = self.observed.pvc(peer.id)
+        expected_nonce = peer.nonce or (pvc.nonce if pvc is not None else "")
+        if response is not None and response.state == "waiting":
+            return EMPTY_VOLUME if expected_nonce or peer in self.configuration.voters else ""
+        if response is not None and expected_nonce and response.nonce not in (expected_nonce, None):
+            return "its volume holds a different data directory"
+        stopped = response is None and pod is not None and not pod.ready
         if stopped and pod is not None and pod.exit_code == EXIT_IDENTITY:
-            return pod.exit_detail or pod.exit_reason if pod.exit_reason in CORRUPT else ""
+            return (
+                pod.exit_detail or pod.exit_reason if pod.exit_reason in CORRUPTION_REASONS else ""
+            )
         return ""
 
-    def _lost_node(self, peer: Peer) -> str:
-        """Judge by what lasted: each of these may be over in a minute, but for the timers."""
+    def _node_loss(self, peer: Peer) -> str:
+        """Detect a missing node or an unreachable member, once the state has lasted long enough."""
         observed = self.observed
-        if peer.id in observed.answers:
+        if peer.id in observed.responses:
             return ""
         if observed.node_gone_s.get(peer.id, 0.0) > NODE_GONE_S_MAX:
-            return "the node of its volume is gone"
+            return "the node of its volume no longer exists"
         after = self.desired.spec.self_healing.unreachable_after
-        unheard_s = observed.unheard_s.get(peer.id, 0.0)
-        if after and unheard_s > seconds(after) and not self._explained(peer.id):
-            return f"unreachable for longer than {after}"
+        no_contact_s = observed.no_contact_s.get(peer.id, 0.0)
+        if (
+            after
+            and no_contact_s > seconds(after)
+            and not self._replacement_would_not_help(peer.id)
+        ):
+            return f"it has been unreachable for longer than {after}"
         return ""
 
-    def _explained(self, serial: int) -> bool:
-        """Tell whether silence has a cause that another member would share, or is no wonder."""
-        pod, claim = self.observed.pod(serial), self.observed.claim(serial)
-        if claim is not None and not claim.nonce:  # it never joined
+    def _replacement_would_not_help(self, member_id: int) -> bool:
+        """Return whether the member is unreachable for an expected or cluster-wide reason."""
+        pod, pvc = self.observed.pod(member_id), self.observed.pvc(member_id)
+        if pvc is not None and not pvc.nonce:  # the member has never joined
             return True
         if pod is None or pod.ready:
             return pod is None
-        fails = bool(pod.node) and self.node_is_ready(pod)  # its kubelet says why
-        rolling = self.observed.lists.templates.good not in ("", self.asked_hash)
-        return fails or (rolling and pod.template_hash == self.asked_hash)
+        # a replacement would fail the same way
+        failing_on_healthy_node = bool(pod.node) and self.node_is_ready(pod)
+        rolling = self.observed.inventory.templates.good not in ("", self.desired_hash)
+        return failing_on_healthy_node or (rolling and pod.template_hash == self.desired_hash)
 
     @cached_property
     def lost_voters(self) -> tuple[tuple[Peer, str], ...]:
-        """Return the voters that are lost, with the reason, in order of ids."""
-        found = ((peer, self.lost(peer)) for peer in self.configuration.voters)
-        return tuple(sorted(((peer, why) for peer, why in found if why), key=lambda p: p[0].id))
+        """Return each lost voter with the reason, ordered by member ID."""
+        reasons = ((peer, self.loss_reason(peer)) for peer in self.configuration.voters)
+        return tuple(sorted(((peer, why) for peer, why in reasons if why), key=lambda p: p[0].id))
 
-    def healthy(self, serial: int) -> bool:
-        """Tell whether the leader hears this member now and it is not far behind."""
-        leader, progress = self.observed.leader, self.observed.progress(serial)
-        if leader is not None and leader.member_id == serial:
+    def healthy(self, member_id: int) -> bool:
+        """Return whether a member is the leader, or is in contact with it and not far behind."""
+        leader, progress = self.observed.leader, self.observed.progress(member_id)
+        if leader is not None and leader.member_id == member_id:
             return True
         return (
             progress is not None
@@ -208,36 +229,36 @@ class View:
             and progress.lag <= LAG_ENTRIES_MAX
         )
 
-    def heard(self, serial: int) -> bool:
-        """Tell whether the leader hears this member now, however far behind it is."""
-        progress = self.observed.progress(serial)
+    def in_contact(self, member_id: int) -> bool:
+        """Return whether the leader is in contact with a member, regardless of its lag."""
+        progress = self.observed.progress(member_id)
         contact = progress.last_contact_ms if progress is not None else None
         return contact is not None and contact <= CONTACT_MS_MAX
 
-    def zone(self, serial: int) -> str:
-        """Return where a member runs, "" when that is not known."""
-        pod = self.observed.pod(serial)
-        nodes = self.observed.lists.nodes or ()
+    def zone(self, member_id: int) -> str:
+        """Return the zone in which a member runs, or "" if it is unknown."""
+        pod = self.observed.pod(member_id)
+        nodes = self.observed.inventory.nodes or ()
         return next((node.zone for node in nodes if pod and node.name == pod.node), "")
 
     def node_is_gone(self, pod: Pod) -> bool:
-        """Tell whether nothing of a pod can run any more: no such node, or out of service."""
-        nodes = {node.name: node for node in self.observed.lists.nodes or ()}
+        """Return whether the pod cannot be running: its node is deleted or out of service."""
+        nodes = {node.name: node for node in self.observed.inventory.nodes or ()}
         if not nodes or not pod.node:
             return False
         return pod.node not in nodes or nodes[pod.node].out_of_service
 
     def node_is_ready(self, pod: Pod) -> bool:
-        """Tell whether a pod's node is well; so is one that we may not see, or none yet."""
-        nodes = {node.name: node.ready for node in self.observed.lists.nodes or ()}
+        """Return whether the pod's node is Ready; also True if unscheduled or nodes are unknown."""
+        nodes = {node.name: node.ready for node in self.observed.inventory.nodes or ()}
         return nodes.get(pod.node, not nodes or not pod.node)
 
-    def survives(self, without: int, *, voters_after: int) -> bool:
-        """Tell whether the healthy voters other than `without` are a majority afterwards."""
+    def has_quorum_without(self, without: int, *, voters_after: int) -> bool:
+        """Return whether the healthy voters other than `without` are a quorum of `voters_after`."""
         others = [peer for peer in self.configuration.voters if peer.id != without]
         return sum(self.healthy(peer.id) for peer in others) >= quorum(voters_after)
 
     def most_nodes_down(self) -> bool:
-        """Tell whether more than half of the nodes look NotReady: then nothing is replaced."""
-        nodes = self.observed.lists.nodes or ()
+        """Return whether more than half of the nodes are NotReady, which suspends replacement."""
+        nodes = self.observed.inventory.nodes or ()
         return bool(nodes) and 2 * sum(not node.ready for node in nodes) > len(nodes)

@@ -2,63 +2,63 @@
 # take the place of whoever makes room for a moment, it steps aside when a pod is taken.
 - name: 3 to 5 and no room - a rollout goes on, and the new one does not take the place of the next
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 2, template_hash: GOOD}, {serial: 3, template_hash: GOOD}, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [4]
   match: {4: 0}
-  actions: ["delete Pod orders-4 (it finds no node, and must not take that of orders-2)", "delete Pod orders-2 (template GOOD is not HASH)"]
+  actions: ["delete Pod orders-4 (unschedulable, and must not take the node of orders-2)", "delete Pod orders-2 (update from template GOOD to HASH)"]
   blocked: [Unschedulable]
 - name: no room - the one that was taken comes back first
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 3, template_hash: GOOD}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   actions: [create Pod orders-2]
 - name: no room - and until it has its node again, nobody else looks for one
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 2, phase: Pending, ready: false}, {serial: 3, template_hash: GOOD}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, phase: Pending, ready: false}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [2]
-  blocked: [Unschedulable, RolloutWaits]
+  blocked: [Unschedulable, WaitingForMember]
 - name: no room - nor while the one that is taken is about to end
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 2, template_hash: GOOD, deleting: true}, {serial: 3, template_hash: GOOD}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD, deleting: true}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  blocked: [Unschedulable, RolloutWaits]
+  blocked: [Unschedulable, WaitingForMember]
 - name: no room - it has a node again, and the new one may look for one
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 2, phase: Pending, node: "0", ready: false}, {serial: 3, template_hash: GOOD}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, phase: Pending, node: "0", ready: false}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [2]
   actions: [create Pod orders-4]
 - name: the node of a voter is gone for ever - its successor needs a node, and it does not
-  latch: {nextMemberSerial: 5}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [1, {serial: 2, phase: Pending, ready: false, unschedulable: no node fits}, 3]
+  identity: {nextMemberID: 5}
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, {member_id: 2, phase: Pending, ready: false, unschedulable: no node fits}, 3]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
@@ -67,9 +67,9 @@
   actions: [create Pod orders-4]
 - name: a member is without a node for long - more members may be what helps
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [1, {serial: 2, phase: Pending, ready: false, unschedulable: no node fits}, 3]
+  identity: {nextMemberID: 5}
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, {member_id: 2, phase: Pending, ready: false, unschedulable: no node fits}, 3]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
@@ -78,58 +78,58 @@
   actions: [create Pod orders-4]
 - name: no room - all others run what is asked, and that is what is good
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [1, 2, 3, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, 2, 3, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [4]
   match: {4: 0}
-  actions: [remember the template that all run]
+  actions: [record good template (all members are Ready with it)]
   blocked: [Unschedulable]
 - name: no room for long - the template is not to blame
   spec: {replicas: 5}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, 2, 3, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, 2, 3, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [4]
   match: {4: 0}
   unready_s: {4: 901.0}
-  actions: ["transfer from 1 to 2 (its pod is next)"]
+  actions: ["transfer leadership from member 1 to 2 (the leader is next in the rollout)"]
   blocked: [Unschedulable]
 - name: no room for a new read replica - a rollout does not wait for it either
   spec: {replicas: 4}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, 2, {serial: 3, template_hash: GOOD}, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, 2, {member_id: 3, template_hash: GOOD}, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [4]
   match: {4: 0}
-  actions: ["delete Pod orders-4 (it finds no node, and must not take that of orders-3)", "delete Pod orders-3 (template GOOD is not HASH)"]
+  actions: ["delete Pod orders-4 (unschedulable, and must not take the node of orders-3)", "delete Pod orders-3 (update from template GOOD to HASH)"]
 - name: a read replica had a node before the rollout took it - that is the rollout's business
   spec: {replicas: 4}
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, 2, 3, 4]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 2, template_hash: GOOD}, {serial: 3, template_hash: GOOD}, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  pvcs: [1, 2, 3, 4]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   silent: [4]
-  blocked: [RolloutWaits]
+  blocked: [WaitingForMember]
 - name: no room for the successor of a lost voter - nobody is taken meanwhile
-  latch: {nextMemberSerial: 5}
+  identity: {nextMemberID: 5}
   templates: {good: GOOD}
-  claims: [1, {serial: 2, deleting: true}, 3, {serial: 4, replaces: 2, nonce: ""}]
-  pods: [{serial: 1, template_hash: GOOD}, {serial: 2, template_hash: GOOD}, {serial: 3, template_hash: GOOD}, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  pvcs: [1, {member_id: 2, deleting: true}, 3, {member_id: 4, replaces: 2, nonce: ""}]
+  pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
@@ -138,13 +138,13 @@
   blocked: [Unschedulable]
 - name: no room for the fourth of eight - the next one may find some
   spec: {replicas: 8}
-  latch: {nextMemberSerial: 6}
-  claims: [1, 2, 3, {serial: 4, nonce: ""}]
-  pods: [1, 2, 3, {serial: 4, phase: Pending, ready: false, unschedulable: no node fits}]
+  identity: {nextMemberID: 6}
+  pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
+  pods: [1, 2, 3, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
   silent: [4]
   match: {4: 0}
-  actions: [add_learner 5 if 1/6/987]
+  actions: [add_learner member 5 (if configuration is 1/6/987)]
   blocked: [Unschedulable]

@@ -1,0 +1,256 @@
+"""The conditions and the phase of a FaunaCluster, derived from an observation and its plan.
+
+Note: Ready pods do not prove that the cluster has a quorum. Only a configuration that the leader
+has confirmed with a majority does.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+from fauna_operator.model import Blocked, Desired, Observed, Plan
+from fauna_operator.model.conditions import ConditionState, find_condition
+from fauna_operator.model.desired import quantity, quorum
+from fauna_operator.model.observed import CONTACT_MS_MAX
+
+ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
+# The reason of the Progressing condition for each blocking reason.
+PROGRESS_REASONS = {
+    "Bootstrapping": "Bootstrapping",
+    "CatchingUp": "Scaling",
+    "ChangePending": "Scaling",
+    "Retiring": "Scaling",
+    "WaitingForMember": "Updating",
+    "RolloutStuck": "Stalled",
+    "RemoveBlocked": "Stalled",
+    "ReplaceBlocked": "Stalled",
+    "Unschedulable": "Unschedulable",
+    "ReconcileFailed": "Stalled",
+    "Recovering": "Restoring",
+    "Restoring": "Restoring",
+    "RestoreFailed": "Stalled",
+}
+STALLED_REASONS = ("Stalled", "Unschedulable")  # these do not resolve without intervention
+DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutStuck")
+
+
+def condition_states(
+    desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked]
+) -> dict[str, ConditionState]:
+    """Return the state of each condition that the cluster controller owns, by condition type."""
+    available = _available(desired, observed)
+    return {
+        "Available": available,
+        "Ready": _ready(desired, observed, plan, blocked, available),
+        "Progressing": _progressing(plan, blocked, observed),
+        "Degraded": _degraded(desired, observed, blocked),
+        "QuorumAtRisk": _quorum_at_risk(observed),
+        "TopologySatisfied": _topology_satisfied(observed),
+        "TLSReady": _tls_ready(observed, blocked),
+        "VolumesReady": _volumes_ready(desired, observed),
+        "Paused": ("True", "Paused", "") if desired.spec.paused else ("False", "NotPaused", ""),
+    }
+
+
+def phase(desired: Desired, states: Mapping[str, ConditionState]) -> str:
+    """Summarize the conditions in one word for display. Automation should read the conditions."""
+    available, available_reason, _ = states["Available"]
+    progressing, progress_reason, _ = states["Progressing"]
+    if desired.deleting:
+        return "Terminating"
+    if desired.spec.paused:
+        return "Paused"
+    if progressing == "True" and progress_reason == "Restoring":
+        return "Recovering"
+    if available != "True":
+        return "QuorumLost" if available_reason in ("QuorumLost", "NoLeader") else available_reason
+    if progressing == "True" and progress_reason in ("Scaling", "Updating", "Replacing"):
+        return progress_reason
+    return "Degraded" if states["Degraded"][0] == "True" else "Running"
+
+
+def is_reachable(observed: Observed, member_id: int) -> bool:
+    """Return whether a member is the leader or was recently in contact with it."""
+    if observed.leader is not None and observed.leader.member_id == member_id:
+        return True
+    progress = observed.progress(member_id)
+    contact_ms = progress.last_contact_ms if progress is not None else None
+    return contact_ms is not None and contact_ms <= CONTACT_MS_MAX
+
+
+def _available(desired: Desired, observed: Observed) -> ConditionState:
+    """Report whether a majority has confirmed a leader and the cluster accepts writes."""
+    leader, config, identity = observed.leader, observed.configuration, observed.status_identity
+    if leader is not None and config is not None:
+        voters = len(config.voters)
+        if not leader.open:
+            return "False", "Bootstrapping", f"{voters} of {desired.spec.voters} voters have joined"
+        down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
+        if down:
+            return "True", "QuorumDegraded", f"the leader cannot reach members {down}"
+        return "True", "QuorumHealthy", f"all {voters} voters are in contact with the leader"
+    if identity is None or not identity.bootstrapped:
+        return "False", "Bootstrapping", "the cluster has not been bootstrapped yet"
+    return _available_without_leader(desired, observed)
+
+
+def _available_without_leader(desired: Desired, observed: Observed) -> ConditionState:
+    """Keep the previous state for the length of an election, then report the outage's cause."""
+    previous, elapsed_s = find_condition(observed.status, "Available"), observed.since_leader_s
+    if previous and elapsed_s is not None and elapsed_s < ELECTION_S_MAX:
+        return previous.get("status", ""), previous.get("reason", ""), previous.get("message", "")
+    if not observed.responses:
+        return "False", "Unreachable", "the operator cannot reach any member"
+    responding = sum(response.state == "member" for response in observed.responses.values())
+    voters = int(observed.status.get("voters", desired.spec.voters))
+    if responding < quorum(voters):
+        message = f"{responding} of {voters} voters respond; a quorum requires {quorum(voters)}"
+        return "False", "QuorumLost", message
+    return "False", "NoLeader", "members respond, but none of them can reach a majority"
+
+
+def _ready(
+    desired: Desired,
+    observed: Observed,
+    plan: Plan,
+    blocked: Iterable[Blocked],
+    available: ConditionState,
+) -> ConditionState:
+    for blocker in blocked:
+        return "False", blocker.reason, blocker.message
+    if available[0] != "True":
+        return "False", available[1], available[2]
+    if plan.actions:
+        return "False", "Reconciling", str(plan)
+    # Only current members count, because the pod of a removed member may be stuck terminating.
+    members = observed.configuration.members if observed.configuration else ()
+    pods = [pod for peer in members if (pod := observed.pod(peer.id)) is not None]
+    unready = [pod.name for pod in pods if not pod.ready or pod.deleting]
+    if unready:
+        return "False", "MembersNotReady", f"pods not ready: {', '.join(unready)}"
+    if len(pods) < desired.spec.replicas:
+        return "False", "MembersNotReady", "a member pod is missing"
+    return "True", "AllMembersReady", ""
+
+
+def _progressing(plan: Plan, blocked: Iterable[Blocked], observed: Observed) -> ConditionState:
+    waits = [
+        (PROGRESS_REASONS[blocker.reason], blocker.message)
+        for blocker in blocked
+        if blocker.reason in PROGRESS_REASONS
+    ]
+    for reason, message in waits:
+        if reason not in STALLED_REASONS:
+            return "True", reason, message
+    actions = "; ".join(str(action) for action in plan.actions)
+    if plan.actions and plan.progress_reason:  # one operation proceeds even if another is stalled
+        return "True", plan.progress_reason, actions
+    for reason, message in waits:
+        return "False", reason, message
+    pending = next((pod for pod in observed.inventory.pods if pod.unschedulable), None)
+    if pending is not None:
+        nodes = observed.inventory.nodes
+        node_count = f" ({len(nodes)} nodes)" if nodes is not None else ""
+        return "False", "Unschedulable", f"{pending.name}{node_count}: {pending.unschedulable}"
+    if plan.actions:
+        return "True", "Reconciling", actions
+    return "False", "Idle", ""
+
+
+def _degraded(desired: Desired, observed: Observed, blocked: Iterable[Blocked]) -> ConditionState:
+    for blocker in blocked:
+        if blocker.reason in DEGRADED_REASONS:
+            return "True", blocker.reason, blocker.message
+    if observed.configuration is None:
+        formed = observed.status_identity is not None and observed.status_identity.bootstrapped
+        return ("Unknown" if formed else "False"), "NoLeader", "the Raft configuration is unknown"
+    return _redundancy_shortfall(desired, observed) or ("False", "FullRedundancy", "")
+
+
+def _redundancy_shortfall(desired: Desired, observed: Observed) -> ConditionState | None:
+    """Return the first way in which redundancy falls short of the spec, or None."""
+    spec, config = desired.spec, observed.configuration
+    assert config is not None, "the caller checks for a configuration"
+    voters_down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
+    learners_down = [peer.id for peer in config.learners if not is_reachable(observed, peer.id)]
+    satisfied, topology_reason, topology_message = _topology_satisfied(observed)
+    required = {
+        "NodeShared": spec.scheduling.node_anti_affinity == "Required",
+        "ZoneHoldsMajority": spec.scheduling.zone_spread == "Required",
+    }
+    checks = (
+        (voters_down, "MemberDown", f"the leader cannot reach members {voters_down}"),
+        (
+            len(config.voters) < spec.voters,
+            "VotersMissing",
+            f"{len(config.voters)} of {spec.voters} voters have joined",
+        ),
+        (
+            len(config.learners) < spec.read_replicas,
+            "ReadReplicasMissing",
+            f"{len(config.learners)} of {spec.read_replicas} read replicas have joined",
+        ),
+        (
+            learners_down,
+            "ReadReplicaDown",
+            f"the leader cannot reach read replicas {learners_down}",
+        ),
+        (
+            satisfied == "False" and required.get(topology_reason),
+            "TopologyUnsatisfied",
+            topology_message,
+        ),
+    )
+    return next((("True", reason, message) for failed, reason, message in checks if failed), None)
+
+
+def _topology_satisfied(observed: Observed) -> ConditionState:
+    """Report whether voters run on distinct nodes and, given several zones, none has a majority."""
+    config, nodes = observed.configuration, observed.inventory.nodes
+    if config is None or nodes is None:
+        return "Unknown", "TopologyUnknown", "the Raft configuration or the node list is unknown"
+    zones = {node.name: node.zone for node in nodes}
+    pods = [pod for peer in config.voters if (pod := observed.pod(peer.id)) and pod.node]
+    shared = [node for node, count in Counter(pod.node for pod in pods).items() if count > 1]
+    if shared:
+        return "False", "NodeShared", f"several voters run on {', '.join(sorted(shared))}"
+    if len({zone for zone in zones.values() if zone}) > 1 and len(config.voters) > 1:
+        for zone, count in Counter(zones.get(pod.node, "") for pod in pods).items():
+            if zone and count >= quorum(len(config.voters)):
+                return "False", "ZoneHoldsMajority", f"a majority of the voters runs in zone {zone}"
+    return "True", "Spread", ""
+
+
+def _quorum_at_risk(observed: Observed) -> ConditionState:
+    config = observed.configuration
+    if config is None:
+        return "Unknown", "NoLeader", "the Raft configuration is unknown"
+    voters = len(config.voters)
+    healthy = sum(is_reachable(observed, peer.id) for peer in config.voters)
+    if healthy - 1 < quorum(voters):
+        return "True", "FaultToleranceZero", f"{healthy} of {voters} voters are healthy"
+    return "False", "SurvivesOneLoss", ""
+
+
+def _volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
+    """Report whether every volume in use is at least as large as `spec.storage.size`."""
+    size = desired.spec.storage.size
+    in_use = [pvc for pvc in observed.inventory.pvcs if not pvc.quarantined and pvc.capacity]
+    too_small = [pvc for pvc in in_use if quantity(pvc.capacity) < quantity(size)]
+    for pvc in too_small:
+        rejected_size, _, error = pvc.resize_error.partition(":")
+        if rejected_size == size:
+            message = f"cannot resize {pvc.name} from {pvc.capacity} to {size}:{error}"
+            return "False", "ResizeRefused", message
+    if too_small:
+        capacities = ", ".join(f"{pvc.name} has {pvc.capacity}" for pvc in too_small)
+        return "False", "Resizing", f"resizing to {size}: {capacities}"
+    return "True", "SizeMatchesSpec", ""
+
+
+def _tls_ready(observed: Observed, blocked: Iterable[Blocked]) -> ConditionState:
+    for blocker in blocked:
+        if blocker.reason in ("CASecretMissing", "ServerSecretUnusable"):
+            return "False", blocker.reason, blocker.message
+    if observed.inventory.ca_fingerprint is None:
+        return "False", "CANotReady", "the CA has not been created yet"
+    return "True", "Valid", ""

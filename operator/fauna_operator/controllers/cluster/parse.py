@@ -1,0 +1,302 @@
+"""Conversion of Kubernetes objects into the values of `fauna_operator.model`.
+
+These functions perform no I/O; `observe.py` fetches the objects. Users can edit annotations and
+status, so an identity, date or certificate that cannot be parsed is treated as absent.
+"""
+
+from base64 import b64decode
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+
+from fauna_operator import pki
+from fauna_operator.model import (
+    Certificate,
+    ClusterIdentity,
+    Desired,
+    Job,
+    MemberResponse,
+    Node,
+    Pod,
+    Pvc,
+    Watermark,
+)
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.dates import epoch
+from fauna_operator.render import decode_identity, names
+
+Object = Mapping[str, Any]
+
+HOSTNAME_LABEL = "kubernetes.io/hostname"
+OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
+# A pod turns NotReady within seconds of a container exit. A later change of its Ready condition
+# therefore means that the container recovered in between.
+RECOVERED_S = 60.0
+
+
+def pod(item: Object) -> Pod | None:
+    """Parse a member pod. Returns None for a pod without a member ID label."""
+    pod_member_id = member_id(item)
+    if pod_member_id is None:
+        return None
+    metadata, status = item["metadata"], item.get("status", {})
+    container = (status.get("containerStatuses") or [{}])[0]
+    termination = _last_termination(status, container)
+    reason, detail = _exit_reason(termination.get("message", ""))
+    scheduled = find_condition(status, "PodScheduled")
+    return Pod(
+        member_id=pod_member_id,
+        name=metadata["name"],
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        phase=status.get("phase", "Pending"),
+        ready=is_ready(item),
+        deleting="deletionTimestamp" in metadata,
+        ip=status.get("podIP", ""),
+        incarnation=_incarnation(item),
+        node=item.get("spec", {}).get("nodeName", ""),
+        role=metadata.get("labels", {}).get(names.ROLE, ""),
+        template_hash=annotation(item, names.TEMPLATE_HASH),
+        unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
+        restarts=container.get("restartCount", 0),
+        waiting=container.get("state", {}).get("waiting", {}).get("reason", ""),
+        exit_code=termination.get("exitCode"),
+        exit_reason=reason,
+        exit_detail=detail,
+    )
+
+
+def _incarnation(item: Object) -> int:
+    """Return the pod's `--incarnation` argument, or 0 if it has none."""
+    for container in item.get("spec", {}).get("containers") or ():
+        for argument in container.get("args") or ():
+            if argument.startswith("--incarnation="):
+                return int(argument.partition("=")[2])
+    return 0
+
+
+def _last_termination(status: Object, container: Object) -> Object:
+    """Return the container's last termination, or {} if the pod has been Ready since then.
+
+    Kubernetes keeps `lastState` for the lifetime of the pod. Without this check, a member whose
+    node is partitioned weeks later would count as lost because of corruption that it has repaired.
+    """
+    previous = container.get("lastState", {}).get("terminated") or {}
+    ready_changed_at = find_condition(status, "Ready").get("lastTransitionTime")
+    exited_at = previous.get("finishedAt")
+    if ready_changed_at and exited_at and epoch(ready_changed_at) - epoch(exited_at) > RECOVERED_S:
+        previous = {}
+    termination: Object = container.get("state", {}).get("terminated") or previous
+    return termination
+
+
+def _exit_reason(message: str) -> tuple[str, str]:
+    """Return the reason and detail from the JSON line that a member writes on a fatal exit."""
+    line = message.strip().rpartition("\n")[2]
+    try:
+        fields = msgspec.json.decode(line, type=dict[str, Any]) if line else {}
+    except msgspec.DecodeError:
+        return "", line[:200]
+    return str(fields.get("reason", "")), str(fields.get("detail", ""))
+
+
+def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
+    """Parse a member PVC whose volume is pinned to `nodes` (None: not pinned, or unknown)."""
+    metadata = item["metadata"]
+    return Pvc(
+        member_id=member_id(item) or 0,
+        restore=annotation(item, names.RESTORE),
+        name=metadata["name"],
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        cluster_uid=annotation(item, names.CLUSTER_UID),
+        identity=_identity(annotation(item, names.IDENTITY)),
+        phase=item.get("status", {}).get("phase", "Pending"),
+        deleting="deletionTimestamp" in metadata,
+        size=item["spec"].get("resources", {}).get("requests", {}).get("storage", ""),
+        capacity=item.get("status", {}).get("capacity", {}).get("storage", ""),
+        resize_error=annotation(item, names.RESIZE_ERROR),
+        nonce=annotation(item, names.NONCE),
+        replaces=int(annotation(item, names.REPLACES) or 0),
+        created=epoch(created) if (created := metadata.get("creationTimestamp")) else 0.0,
+        quarantined=metadata.get("labels", {}).get(names.QUARANTINED) == "true",
+        delete_after=_timestamp(annotation(item, names.DELETE_AFTER)),
+        nodes=nodes,
+    )
+
+
+def _timestamp(text: str) -> float:
+    """Parse Unix seconds or an RFC 3339 time. Anything else yields 0.
+
+    >>> _timestamp("60"), _timestamp("1970-01-01T00:01:00Z"), _timestamp("soon"), _timestamp("nan")
+    (60.0, 60.0, 0.0, 0.0)
+    """
+    for convert in (float, epoch):
+        with suppress(ValueError):
+            return max(0.0, convert(text))
+    return 0.0
+
+
+def volume_nodes(volume: Object) -> tuple[str, ...] | None:
+    """Return the hostnames to which a PersistentVolume is pinned, or None if it is not pinned."""
+    affinity = (volume.get("spec", {}).get("nodeAffinity") or {}).get("required") or {}
+    hostnames = [
+        value
+        for term in affinity.get("nodeSelectorTerms") or ()
+        for expression in term.get("matchExpressions") or ()
+        if expression.get("key") == HOSTNAME_LABEL and expression.get("operator") == "In"
+        for value in expression.get("values") or ()
+    ]
+    return tuple(hostnames) or None
+
+
+def node(item: Object, zone_key: str) -> Node:
+    """Parse a node, taking its zone from the label `zone_key`."""
+    labels = item["metadata"].get("labels", {})
+    taints = item.get("spec", {}).get("taints") or ()
+    return Node(
+        item["metadata"]["name"],
+        is_ready(item),
+        hostname=labels.get(HOSTNAME_LABEL, ""),
+        zone=labels.get(zone_key, ""),
+        out_of_service=any(taint.get("key") == OUT_OF_SERVICE_TAINT for taint in taints),
+    )
+
+
+def job_state(item: Object) -> tuple[str, str]:
+    """Return a Job's state ("Running", "Complete" or "Failed") and its condition message."""
+    state, message = "Running", ""
+    for condition in item.get("status", {}).get("conditions") or ():
+        if condition.get("type") in ("Complete", "Failed") and condition.get("status") == "True":
+            state, message = condition["type"], condition.get("message", "")
+    return state, message
+
+
+def job(item: Object, pods: Iterable[Object]) -> Job:
+    """Parse a Job, taking its result or error from the termination messages of its `pods`."""
+    metadata = item["metadata"]
+    state, message = job_state(item)
+    output = _job_output(pods)
+    if state == "Failed" and output:
+        message = f"{output.get('reason', '')}: {output.get('detail', '')}"
+    return Job(
+        name=metadata["name"],
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        pvc_uid=annotation(item, names.PVC_UID),
+        state=state,
+        message=message,
+        result=output if state == "Complete" else {},
+    )
+
+
+def _job_output(pods: Iterable[Object]) -> dict[str, Any]:
+    """Return the final JSON line of the pod that terminated last, or {} if there is none."""
+    terminations = []
+    for item in pods:
+        for container in item.get("status", {}).get("containerStatuses") or ():
+            terminated = container.get("state", {}).get("terminated") or {}
+            terminations.append((terminated.get("finishedAt", ""), terminated.get("message", "")))
+    if not terminations:
+        return {}
+    line = max(terminations)[1].strip().rpartition("\n")[2]
+    try:
+        return msgspec.json.decode(line, type=dict[str, Any])
+    except msgspec.DecodeError:
+        return {"detail": line[:500]} if line else {}
+
+
+def watermarks(
+    status: Object, responses: Mapping[int, MemberResponse], now: float
+) -> dict[int, Watermark]:
+    """Return the watermarks stored in `status`, raised to what the members report now."""
+    result = {
+        int(entry["memberID"]): Watermark(
+            int(entry["index"]),
+            int(entry["timestampCeilingMicros"]),
+            epoch(at) if (at := entry["observedAt"]) else 0.0,
+        )
+        for entry in status.get("memberWatermarks") or ()
+    }
+    for responder, response in responses.items():
+        stored = result.get(responder)
+        current = Watermark(response.last, response.ts_ceiling, now)
+        if response.last and (stored is None or stored.position < current.position):
+            result[responder] = current
+    return result
+
+
+def status_identity(status: Object) -> ClusterIdentity | None:
+    """Return the identity in a FaunaCluster's status, or None if it is missing or incomplete."""
+    try:
+        return msgspec.convert(status, ClusterIdentity)
+    except msgspec.ValidationError:
+        return None
+
+
+def config_map_identity(config_map: Object | None) -> ClusterIdentity | None:
+    """Return the identity in the identity ConfigMap, or None if it is missing or malformed."""
+    return _identity((config_map or {}).get("data", {}).get("identity", ""))
+
+
+def _identity(text: str) -> ClusterIdentity | None:
+    try:
+        return decode_identity(text) if text else None
+    except msgspec.DecodeError:
+        return None
+
+
+def certificates(
+    desired: Desired, secrets: Mapping[str, Mapping[str, bytes]]
+) -> dict[int, Certificate]:
+    """Return the member certificates by member ID, given the data of Secrets by name."""
+    result, prefix = {}, f"{desired.name}-member-tls-"
+    for name, data in secrets.items():
+        suffix = name.removeprefix(prefix)
+        if name.startswith(prefix) and suffix.isdecimal():
+            try:
+                result[int(suffix)] = pki.inspect(data["tls.crt"], data["ca.crt"])
+            except (KeyError, ValueError):
+                continue
+    return result
+
+
+def key_pair(data: Mapping[str, bytes] | None) -> pki.KeyPair | None:
+    """Return the certificate and key in a Secret's data, or None if either is missing."""
+    if not data or "tls.crt" not in data or "tls.key" not in data:
+        return None
+    return pki.KeyPair(data["tls.crt"], data["tls.key"])
+
+
+def secret_data(secret: Object) -> dict[str, bytes]:
+    """Return the base64-decoded data of a Secret."""
+    return {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
+
+
+def belongs_to_predecessor(item: Object, desired: Desired) -> bool:
+    """Return whether an object is owned by a deleted FaunaCluster of the same name.
+
+    Such objects await garbage collection and must be ignored. The old members still respond with
+    an identity that the new cluster must not adopt, and the old CA is about to be deleted.
+    """
+    owners = item["metadata"].get("ownerReferences") or ()
+    uids = {owner["uid"] for owner in owners if owner["kind"] == names.KIND}
+    return bool(uids) and desired.uid not in uids
+
+
+def member_id(item: Object) -> int | None:
+    """Return the value of an object's member ID label, or None if it has none."""
+    text = item["metadata"].get("labels", {}).get(names.MEMBER_ID, "")
+    return int(text) if text.isdecimal() else None
+
+
+def annotation(item: Object, key: str) -> str:
+    """Return the value of an annotation, or "" if it is not set."""
+    return str(item["metadata"].get("annotations", {}).get(key, ""))
+
+
+def is_ready(item: Object) -> bool:
+    """Return whether the Ready condition of a pod or node is True."""
+    return find_condition(item.get("status", {}), "Ready").get("status") == "True"

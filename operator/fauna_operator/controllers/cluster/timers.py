@@ -1,0 +1,144 @@
+"""In-memory timers that measure how long a state of one cluster has lasted.
+
+Some rules act only after a state has persisted, for example after a member has been unreachable for
+`spec.selfHealing.unreachableAfter`. The timers use the monotonic clock of the operator process and
+start from zero when it restarts.
+
+Only observed time counts. After a gap in the observations (the operator, the API server or the
+leader was unavailable) the affected timers restart, because the state may have changed meanwhile.
+"""
+
+from collections.abc import Collection
+from typing import Any, TypeVar
+
+import msgspec
+
+from fauna_operator.model import Observed, Watermark
+from fauna_operator.model.observed import CONTACT_MS_MAX
+
+REJECTION_TTL_S = 60.0  # an object that the API server rejected is retried after this long
+GAP_S_MAX = 30.0  # a longer gap between two observations restarts the timers
+
+Key = TypeVar("Key")
+
+
+class Timers:
+    """The durations, watermarks and API rejections that carry over between reconciles."""
+
+    def __init__(self) -> None:
+        self._responded_at: dict[int, float] = {}
+        # For each learner: its match index, and the time at which it last made progress.
+        self._learner_match: dict[int, tuple[int, float]] = {}
+        self._leader_seen_at: float | None = None
+        self._observed_at: float | None = None
+        self._started_at: dict[str, dict[Any, float]] = {}  # by timer name, then by key
+        self._watermarks: dict[int, Watermark] = {}
+        self._rejections: dict[str, tuple[str, float]] = {}  # error message and expiry time
+
+    def record_rejection(self, key: str, message: str, now_s: float) -> None:
+        """Record that the API server rejected `key`, an object name or a template hash."""
+        self._rejections[key] = message, now_s + REJECTION_TTL_S
+
+    def update(self, observed: Observed, now_s: float) -> Observed:
+        """Advance the timers to `now_s` and return `observed` with its durations filled in."""
+        for member_id in observed.responses:
+            self._responded_at[member_id] = now_s
+        for member_id in observed.query_errors:
+            self._responded_at.setdefault(member_id, now_s)
+        if self._observed_at is None or now_s - self._observed_at > GAP_S_MAX:
+            self._started_at.clear()
+        self._observed_at = now_s
+        self._rejections = {
+            key: (message, expiry_s)
+            for key, (message, expiry_s) in self._rejections.items()
+            if now_s < expiry_s
+        }
+        self._track_leader(observed, now_s)
+        inventory = observed.inventory
+        nodes = {name for node in inventory.nodes or () for name in (node.name, node.hostname)}
+        node_gone = {
+            pvc.member_id
+            for pvc in inventory.pvcs
+            if pvc.nodes and nodes and not nodes & set(pvc.nodes)
+        }
+        ready = {pod.uid for pod in inventory.pods if pod.ready and not pod.deleting}
+        unready = {pod.uid for pod in inventory.pods} - ready
+        return msgspec.structs.replace(
+            observed,
+            unresponsive_s={
+                member_id: now_s - self._responded_at[member_id]
+                for member_id in observed.query_errors
+            },
+            learner_stalled_s={
+                member_id: now_s - since for member_id, (_, since) in self._learner_match.items()
+            },
+            no_contact_s=self._durations("no_contact", self._without_contact(observed), now_s),
+            node_gone_s=self._durations("node_gone", node_gone, now_s),
+            ready_s=self._durations("ready", ready, now_s),
+            unready_s=self._durations("unready", unready, now_s),
+            since_leader_s=None if self._leader_seen_at is None else now_s - self._leader_seen_at,
+            leaderless_s=self._leaderless_s(observed, now_s),
+            watermarks=self._advance_watermarks(observed),
+            rejections={key: message for key, (message, _) in self._rejections.items()},
+        )
+
+    def _leaderless_s(self, observed: Observed, now_s: float) -> float:
+        has_leader = any(response.role == "leader" for response in observed.responses.values())
+        return self._durations("leaderless", () if has_leader else ("",), now_s).get("", 0.0)
+
+    def _advance_watermarks(self, observed: Observed) -> dict[int, Watermark]:
+        """Return each member's highest watermark, whether observed now or earlier."""
+        for member_id, watermark in observed.watermarks.items():
+            previous = self._watermarks.get(member_id)
+            if previous is None or previous.position < watermark.position:
+                self._watermarks[member_id] = watermark
+        configuration = observed.configuration
+        if configuration is not None:  # a removed member holds no data that could be lost
+            members = {peer.id for peer in configuration.members}
+            self._watermarks = {
+                member_id: watermark
+                for member_id, watermark in self._watermarks.items()
+                if member_id in members
+            }
+        return dict(self._watermarks)
+
+    def _track_leader(self, observed: Observed, now_s: float) -> None:
+        """Record that a leader responded, and which learners have made progress."""
+        leader, configuration = observed.leader, observed.configuration
+        if leader is None or configuration is None:
+            return
+        if self._leader_seen_at is None or now_s - self._leader_seen_at > GAP_S_MAX:
+            self._started_at.pop("no_contact", None)
+        self._leader_seen_at = now_s
+        previous, self._learner_match = self._learner_match, {}
+        for peer in configuration.learners:
+            progress = observed.progress(peer.id)
+            match, since = previous.get(peer.id, (-1, now_s))
+            advanced = (
+                progress is None
+                or progress.caught_up
+                or progress.receiving_snapshot
+                or progress.match != match
+            )
+            self._learner_match[peer.id] = (
+                progress.match if progress else 0,
+                now_s if advanced else since,
+            )
+
+    def _without_contact(self, observed: Observed) -> set[int]:
+        """Return the members that the leader cannot reach; without a leader, the previous set."""
+        leader = observed.leader
+        if leader is None:
+            return set(self._started_at.get("no_contact", ()))
+        return {
+            member.id
+            for member in leader.members or ()
+            if member.id != leader.member_id
+            and (member.last_contact_ms is None or member.last_contact_ms > CONTACT_MS_MAX)
+        }
+
+    def _durations(self, timer: str, active: Collection[Key], now_s: float) -> dict[Key, float]:
+        """Return how long each key has been continuously in `active`, and reset all other keys."""
+        previous = self._started_at.get(timer, {})
+        self._started_at[timer] = {key: previous.get(key, now_s) for key in active}
+        return {key: now_s - since for key, since in self._started_at[timer].items()}
