@@ -135,7 +135,7 @@ def _refresh_request_id(
 
 
 def _attempt(
-    call: Call, endpoint: str, remaining_s: float, state: _RetryState, *, no_alternative: bool
+    call: Call, endpoint: str, remaining_s: float, state: _RetryState, *, can_fail_over: bool
 ) -> Send:
     """Build the next request, with short timeouts if another endpoint could take over.
 

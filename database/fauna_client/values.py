@@ -75,9 +75,7 @@ class Page(msgspec.Struct, frozen=True):
 
 
 class SetCursor(msgspec.Struct, frozen=True):
-    """A set returned as a cursor, without elements, because it is in a document or deeply
-    nested.
-    """
+    """The cursor of a set that was not read because it is in a document or deeply nested."""
 
     cursor: str
 
