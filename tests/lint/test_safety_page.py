@@ -1,16 +1,16 @@
-"""Does docs/internals/safety.md name, for every rule, tests that exist?"""
+"""Checks that every rule in docs/internals/safety.md names tests that exist."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-from mutation import BUGS
+from mutation import MUTATIONS
 
 ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs/internals/safety.md").read_text()
-ROW = re.compile(r"^\| (M?\d+) \|([^|]*)\|([^|]*)\|([^|]*)\|$", re.MULTILINE)
-ROWS = {number: tests for number, _, tests, _ in ROW.findall(PAGE)}
+RULE = re.compile(r"^### Rule (M?\d+): .*?^Tests:\n\n((?:- [^\n]*\n)*)", re.MULTILINE | re.DOTALL)
+TESTS_BY_RULE = dict(RULE.findall(PAGE))
 
 
 def _functions() -> frozenset[str]:
@@ -24,30 +24,28 @@ FUNCTIONS = _functions()
 RULES = [*(str(number) for number in range(1, 28)), *(f"M{number}" for number in range(1, 18))]
 
 
-def test_every_rule_has_its_row() -> None:
-    """Rules 1 to 27 and mistakes M1 to M17 are all there, once."""
-    assert RULES == [number for number, *_ in ROW.findall(PAGE)]
+def test_every_rule_is_listed_once() -> None:
+    assert RULES == [number for number, *_ in RULE.findall(PAGE)]
 
 
 @pytest.mark.parametrize("number", RULES)
-def test_what_a_row_names_exists(number: str) -> None:
-    """A row names at least one test, and no name is stale."""
-    names = re.findall(r"`([^`]+)`", ROWS[number])
+def test_every_rule_names_existing_tests(number: str) -> None:
+    names = re.findall(r"`([^`]+)`", TESTS_BY_RULE[number])
 
     assert [] != names
     assert [] == [name for name in names if not _exists(name)]
 
 
 @pytest.mark.parametrize("number", RULES)
-def test_every_rule_has_a_bug_that_breaks_it(number: str) -> None:
-    """That its tests fail without it is tried: `make mutation`."""
-    assert "`planted:" in ROWS[number]
+def test_every_rule_has_a_mutation_that_violates_it(number: str) -> None:
+    """`make mutation` verifies that the rule's tests detect the mutation."""
+    assert "`mutation:" in TESTS_BY_RULE[number]
 
 
 def _exists(name: str) -> bool:
     kind, _, rest = name.partition(":")
-    if kind == "story":
+    if kind == "script":
         return (ROOT / "tests/unit/faunadb/raft/scripts" / f"{rest}.txt").is_file()
-    if kind == "planted":
-        return rest in {bug.name for bug in BUGS}
+    if kind == "mutation":
+        return rest in {bug.name for bug in MUTATIONS}
     return name in FUNCTIONS
