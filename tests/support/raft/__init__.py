@@ -1,1 +1,1 @@
-"""A cluster of cores whose every delivery, sync and loss is a command of the test."""
+"""Test harness for the Raft core, in which the test controls every delivery, sync and failure."""

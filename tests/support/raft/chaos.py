@@ -1,8 +1,9 @@
-"""A seeded storm over a cluster: loss, copies, disorder, cuts, crashes, changes, snapshots.
+"""Seeded random fault injection for a Raft cluster.
 
-Every step is checked by `Cluster`. Reads are checked here: an index that is handed out is not
-below anything that was known committed when the read was asked. At the end faults stop, and
-the cluster must come to life again: that is the second half of the test.
+A run drops, duplicates and reorders messages, partitions and crashes members, changes the
+membership and transfers snapshots. `Cluster` checks its invariants after every step. This module
+also checks that a read index is never below the commit index at the time of the request. At the end
+the faults stop, and the cluster must elect a leader and commit a write.
 """
 
 import random
@@ -10,15 +11,15 @@ from collections.abc import Callable
 
 from faunadb.raft.entries import MemberId
 from faunadb.raft.events import (
-    ChangeAsked,
     ChangeOp,
+    ChangeRequested,
     DiskState,
     PeerLost,
     Proposed,
-    ReadAsked,
+    ReadRequested,
     Role,
     Tick,
-    TransferAsked,
+    TransferRequested,
 )
 from support.raft.cluster import Cluster, Member, peer
 
@@ -26,15 +27,16 @@ MEMBERS_MAX = 7
 
 
 class Chaos:
-    """One run; the same seed gives the same run."""
+    """One random run, fully determined by its seed."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.cluster = Cluster.of(self.rng.choice([1, 2, 3, 3, 3, 4, 5]))
-        self.cluster.through_bytes = seed % 4 == 0
-        self.cluster.reads_at_once = False
+        self.cluster = Cluster.with_voters(self.rng.choice([1, 2, 3, 3, 3, 4, 5]))
+        self.cluster.serialize_messages = seed % 4 == 0
+        self.cluster.auto_read_logs = False
         self.token = 0
-        self.asked: dict[tuple[int, int], int] = {}  # (member, token) -> committed at the time
+        # (member, token) -> highest commit index when the read was requested
+        self.commit_at_request: dict[tuple[int, int], int] = {}
         self.served_count = 0
         self.payloads = 0
         self.next_id = max(self.cluster.members) + 1
@@ -49,20 +51,22 @@ class Chaos:
             (self.drop, 3 * loss),
             (self.crash, 0.3 * crashes),
             (self.restart, 1),
-            (self.cut, 0.2 * loss),
+            (self.partition, 0.2 * loss),
             (self.heal, 0.3),
             (self.change, 0.8 * changes),
             (self.transfer, 0.1),
             (self.take_snapshot, 0.3),
-            (self.move_snapshot, 2),
-            (self.forget, 1),
+            (self.advance_snapshots, 2),
+            (self.evict, 1),
             (self.read_log, 4),
             (self.peer_lost, 0.1),
             (self.disk_state, 0.1),
         ]
 
     def run(self, steps: int) -> None:
-        """Do `steps` random things, then heal and demand life."""
+        """Perform `steps` random actions, then stop the faults and check that the cluster
+        recovers.
+        """
         calls = [call for call, _ in self.actions]
         weights = [weight for _, weight in self.actions]
         for call in self.rng.choices(calls, weights, k=steps):
@@ -70,23 +74,23 @@ class Chaos:
             self._check_reads()
         self._recover()
 
-    # ------------------------------------------------------------ what happens
+    # ------------------------------------------------------------ actions
 
-    def _up(self) -> list[Member]:
+    def _running_members(self) -> list[Member]:
         return [m for m in self.cluster.members.values() if m.up]
 
-    def _some(self) -> Member | None:
-        return self.rng.choice(up) if (up := self._up()) else None
+    def _random_member(self) -> Member | None:
+        return self.rng.choice(up) if (up := self._running_members()) else None
 
     def _leader(self) -> Member | None:
-        leaders = [m for m in self._up() if m.core.role is Role.LEADER]
+        leaders = [m for m in self._running_members() if m.core.role is Role.LEADER]
         return self.rng.choice(leaders) if leaders else None
 
     def deliver(self) -> None:
         for _ in range(min(4, len(self.cluster.network))):
-            reach = min(len(self.cluster.network), self.rng.choice([1, 1, 1, 4, 40]))
-            if reach:
-                self.cluster.deliver(self.rng.randrange(reach))
+            window = min(len(self.cluster.network), self.rng.choice([1, 1, 1, 4, 40]))
+            if window:
+                self.cluster.deliver(self.rng.randrange(window))
 
     def deliver_copy(self) -> None:
         if self.cluster.network:
@@ -97,12 +101,12 @@ class Chaos:
             del self.cluster.network[self.rng.randrange(len(self.cluster.network))]
 
     def tick(self) -> None:
-        for member in self._up():
+        for member in self._running_members():
             if self.rng.random() < 0.8:
                 self.cluster.step(member.id, Tick(self.rng.random()))
 
     def sync(self) -> None:
-        if member := self._some():
+        if member := self._random_member():
             self.cluster.sync(member.id, self.rng.choice([None, 1, 2]))
 
     def propose(self) -> None:
@@ -113,16 +117,16 @@ class Chaos:
             self.cluster.step(member.id, Proposed(payloads))
 
     def read(self) -> None:
-        if member := self._some():
+        if member := self._random_member():
             self.token += 1
-            known = max(m.core.commit for m in self._up())
-            self.asked[member.id, self.token] = known
-            self.cluster.step(member.id, ReadAsked(self.token))
+            commit_index = max(m.core.commit for m in self._running_members())
+            self.commit_at_request[member.id, self.token] = commit_index
+            self.cluster.step(member.id, ReadRequested(self.token))
 
     def crash(self) -> None:
-        if member := self._some():
+        if member := self._random_member():
             writes = len(member.disk.pending)
-            member.remembered_count = self.rng.choice([0, 2, 1000])
+            member.loaded_count = self.rng.choice([0, 2, 1000])
             self.cluster.crash(member.id, self.rng.randrange(writes + 1))
 
     def restart(self) -> None:
@@ -130,12 +134,12 @@ class Chaos:
         if down:
             self.cluster.restart(self.rng.choice(down).id)
 
-    def cut(self) -> None:
-        if member := self._some():
+    def partition(self) -> None:
+        if member := self._random_member():
             if self.rng.random() < 0.5:
                 self.cluster.isolate(member.id)
-            elif other := self._some():
-                self.cluster.cut.add((member.id, other.id))
+            elif other := self._random_member():
+                self.cluster.cut_links.add((member.id, other.id))
 
     def heal(self) -> None:
         self.cluster.heal()
@@ -144,7 +148,7 @@ class Chaos:
         leader = self._leader()
         if leader is None:
             return
-        at, configuration = leader.core.committed_configuration
+        configuration_id, configuration = leader.core.committed_configuration
         op = self.rng.choice(list(ChangeOp))
         learners = [p.id for p in configuration.learners]
         voters = [p.id for p in configuration.voters]
@@ -162,64 +166,66 @@ class Chaos:
         else:
             return
         self.token += 1
-        asked = ChangeAsked(self.token, op, peer(target), at, outgoing)
-        self.cluster.step(leader.id, asked)
+        request = ChangeRequested(self.token, op, peer(target), configuration_id, outgoing)
+        self.cluster.step(leader.id, request)
 
     def transfer(self) -> None:
         if leader := self._leader():
             to = self.rng.choice([0, *self.cluster.members])
-            self.cluster.step(leader.id, TransferAsked(MemberId(to)))
+            self.cluster.step(leader.id, TransferRequested(MemberId(to)))
 
     def take_snapshot(self) -> None:
-        member = self._some()
+        member = self._random_member()
         if member is None or member.install is not None:
             return
         newest = member.disk.snapshot.id.index if member.disk.snapshot else 0
         if member.applied_through > newest:
             self.cluster.take_snapshot(member.id, keep_count=self.rng.choice([0, 0, 3, 20]))
 
-    def move_snapshot(self) -> None:
-        for member in self._up():
-            if member.snapshots_asked:
+    def advance_snapshots(self) -> None:
+        for member in self._running_members():
+            if member.snapshot_requests:
                 self.cluster.send_snapshot(member.id, ok=self.rng.random() < 0.7)
-        member_ = self._some()
-        if member_ is not None and member_.install is not None:
-            self.cluster.install(member_.id)
+        installing = self._random_member()
+        if installing is not None and installing.install is not None:
+            self.cluster.install(installing.id)
 
-    def forget(self) -> None:
-        if member := self._some():
-            self.cluster.forget(member.id, keep_count=self.rng.choice([0, 2, 20]))
+    def evict(self) -> None:
+        if member := self._random_member():
+            self.cluster.evict(member.id, keep_count=self.rng.choice([0, 2, 20]))
 
     def read_log(self) -> None:
-        if member := self._some():
+        if member := self._random_member():
             self.cluster.read_logs(member.id)
 
     def peer_lost(self) -> None:
-        if member := self._some():
+        if member := self._random_member():
             lost = MemberId(self.rng.choice(list(self.cluster.members)))
             self.cluster.step(member.id, PeerLost(lost, self.rng.random()))
 
     def disk_state(self) -> None:
-        if member := self._some():
+        if member := self._random_member():
             stall = self.rng.choice([0, 0, 5, 50])
             self.cluster.step(member.id, DiskState(10**9, stall))
 
-    # ------------------------------------------------------------ what must hold
+    # ------------------------------------------------------------ checks
 
     def _check_reads(self) -> None:
         for member in self.cluster.members.values():
             for ready in member.reads:
-                known = self.asked.pop((member.id, ready.token))
+                commit_index = self.commit_at_request.pop((member.id, ready.token))
                 if ready.index is not None:
                     self.served_count += 1
-                    assert ready.index >= known, "a read that is older than what was known"
+                    assert ready.index >= commit_index, (
+                        "read index is below the earlier commit index"
+                    )
             member.reads.clear()
 
     def _recover(self) -> None:
-        """Stop all faults: within some timeouts all are equal, and a write commits."""
+        """Stop all faults and check that a new write is applied on every member."""
         cluster = self.cluster
         cluster.heal()
-        cluster.reads_at_once = True
+        cluster.auto_read_logs = True
         for member in cluster.members.values():
             if not member.up:
                 cluster.restart(member.id)
@@ -228,28 +234,28 @@ class Chaos:
         for _ in range(40 * cluster.config.election_ticks):
             for member in cluster.members.values():
                 cluster.step(member.id, Tick(self.rng.random()))
-            self.move_snapshots()
-            cluster.settle()
+            self.finish_snapshots()
+            cluster.run_until_idle()
             self._check_reads()
-        leader = self._settled_leader()
+        leader = self._sole_leader()
         cluster.step(leader.id, Proposed([b"the end"]))
-        cluster.settle()
+        cluster.run_until_idle()
         last = leader.core.last.index
         _, configuration = leader.core.committed_configuration
-        assert not configuration.voters_outgoing, "a joint configuration is left"
-        for named in configuration.everyone():
-            assert last == cluster.members[named.id].applied_through
+        assert not configuration.voters_outgoing, "the configuration is still joint"
+        for member_peer in configuration.all_peers():
+            assert last == cluster.members[member_peer.id].applied_through
 
-    def move_snapshots(self) -> None:
-        for member in self._up():
-            while member.snapshots_asked:
+    def finish_snapshots(self) -> None:
+        for member in self._running_members():
+            while member.snapshot_requests:
                 self.cluster.send_snapshot(member.id)
-        for member in self._up():
+        for member in self._running_members():
             if member.install is not None:
                 self.cluster.install(member.id)
 
-    def _settled_leader(self) -> Member:
-        leaders = [m for m in self._up() if m.core.role is Role.LEADER]
-        assert len(leaders) == 1, f"{len(leaders)} leaders after the storm"
+    def _sole_leader(self) -> Member:
+        leaders = [m for m in self._running_members() if m.core.role is Role.LEADER]
+        assert len(leaders) == 1, f"{len(leaders)} leaders after the faults stopped"
         assert leaders[0].core.commit == leaders[0].core.last.index
         return leaders[0]

@@ -1,10 +1,12 @@
-"""Several cores, disks that sync when told, and a network that delivers when told.
+"""A cluster of Raft cores with simulated disks and a simulated network.
 
-`Cluster` does what `node/effects.py` does, in the order of the fields of `Update`, and asserts
-after every step what must always hold: one leader and one vote per term, the same entries
-applied everywhere, nothing committed lost, and no message that says more than a disk holds.
+Nothing happens on its own: the test ticks, delivers, syncs, drops, partitions and crashes.
+`Cluster` executes each `Update` in the order of its fields, as `node/effects.py` does.
 
-Nothing happens by itself: the test ticks, delivers, syncs, drops, cuts and crashes.
+Invariants, asserted after every step (see docs/internals/safety.md):
+- Each term has at most one leader, and each member votes at most once in a term.
+- All members apply the same entries, and no committed entry is lost.
+- No message reports a term, vote or entry that is not durable yet.
 """
 
 from collections import deque
@@ -12,9 +14,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from faunadb.raft import Core, CoreConfig, found_cluster, restore
+from faunadb.raft import Core, CoreConfig, bootstrap_cluster, restore
 from faunadb.raft.entries import (
-    NOTHING,
+    NO_ENTRY,
     Configuration,
     Entry,
     EntryId,
@@ -30,9 +32,9 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import (
     Applied,
-    ChangeAnswer,
+    ChangeResult,
     Event,
-    LogCut,
+    LogCompacted,
     LogRead,
     Outgoing,
     Persisted,
@@ -57,7 +59,7 @@ from faunadb.raft.messages import (
     encode_message,
 )
 
-READ_ENTRIES = 3  # from a log on disk at once
+READ_ENTRIES = 3  # maximum number of entries that one disk read returns
 CONFIG = CoreConfig(election_ticks=10, heartbeat_ticks=2, peer_lost_ticks=2)
 
 
@@ -70,7 +72,7 @@ def peer(member: int, generation: int = 0) -> Peer:
 
 
 class Disk:
-    """What is durable, and the writes that are not yet, each with what waits for it."""
+    """A member's durable state, plus its pending writes and the messages that wait for each."""
 
     def __init__(self) -> None:
         self.hard_state = HardState()
@@ -85,58 +87,61 @@ class Disk:
         if start is not None:
             self.entries = [entry for entry in self.entries if entry.index < start]
         if write.entries and self.entries:
-            behind = write.entries[0].index - self.entries[-1].index
-            if behind > 1:  # a snapshot lies between
+            distance = write.entries[0].index - self.entries[-1].index
+            if distance > 1:  # a snapshot covers the gap
                 assert self.snapshot is not None
                 assert self.snapshot.id.index == write.entries[0].index - 1
                 self.entries = []
             else:
-                assert behind == 1, "a log is appended to"
+                assert distance == 1, "write overlaps the existing log"
         self.entries.extend(write.entries)
 
     def holds(self, index: int) -> bool:
-        """Say whether everything up to `index` is durable."""
+        """Return whether all entries up to `index` are durable."""
         if self.snapshot is not None and index <= self.snapshot.id.index:
             return True
         return index <= (self.entries[-1].index if self.entries else 0)
 
     def holds_entry(self, entry: Entry) -> bool:
-        """Say whether exactly this entry is durable, in the log or in the snapshot."""
+        """Return whether this exact entry is durable, in the log or in the snapshot."""
         if self.snapshot is not None and entry.index <= self.snapshot.id.index:
             return True
-        at = entry.index - self.entries[0].index if self.entries else -1
-        return 0 <= at < len(self.entries) and self.entries[at].raw == entry.raw
+        position = entry.index - self.entries[0].index if self.entries else -1
+        return 0 <= position < len(self.entries) and self.entries[position].raw == entry.raw
 
-    def cut(self, through: int) -> None:
-        """Recycle what lies behind a snapshot."""
+    def compact(self, through: int) -> None:
+        """Discard the entries up to `through`, which the snapshot must cover."""
         assert self.snapshot is not None
         assert through <= self.snapshot.id.index
         self.entries = [entry for entry in self.entries if entry.index > through]
 
-    def read(self, wanted: ReadLog) -> LogRead:
-        """Return some of what is known to be committed behind an entry that is still here."""
-        known = {entry.index: entry.id for entry in self.entries} | {Index(0): NOTHING}
+    def read(self, request: ReadLog) -> LogRead:
+        """Return a batch of committed entries after `request.after`, if that entry is on disk."""
+        known = {entry.index: entry.id for entry in self.entries} | {Index(0): NO_ENTRY}
         if self.snapshot is not None:
             known[self.snapshot.id.index] = self.snapshot.id
-        behind = [e for e in self.entries if wanted.after < e.index <= self.hard_state.commit]
-        prev = known.get(wanted.after)
-        if prev is None or not behind or behind[0].index != wanted.after + 1:
-            return LogRead(wanted.to, wanted.after, None, ())
-        return LogRead(wanted.to, wanted.after, prev, tuple(behind[:READ_ENTRIES]))
+        following = [e for e in self.entries if request.after < e.index <= self.hard_state.commit]
+        prev = known.get(request.after)
+        if prev is None or not following or following[0].index != request.after + 1:
+            return LogRead(request.to, request.after, None, ())
+        return LogRead(request.to, request.after, prev, tuple(following[:READ_ENTRIES]))
 
-    def remembered(self, count: int) -> list[Entry]:
-        """Return the log without the bytes of what is committed, but for its last `count`."""
-        hollow = min(self.hard_state.commit, self.entries[-1].index - count) if self.entries else 0
+    def load_entries(self, count: int) -> list[Entry]:
+        """Return the log as loaded at startup.
+
+        Committed entries become stubs, except for configurations and the last `count` entries.
+        """
+        as_stub = min(self.hard_state.commit, self.entries[-1].index - count) if self.entries else 0
         return [
-            entry.hollow()
-            if entry.index <= hollow and entry.kind is not EntryKind.CONFIGURATION
+            entry.as_stub()
+            if entry.index <= as_stub and entry.kind is not EntryKind.CONFIGURATION
             else entry
             for entry in self.entries
         ]
 
 
 class Member:
-    """One core with its disk, and what it told the world."""
+    """A Raft core, its disk, and a record of the core's output."""
 
     def __init__(self, member: MemberId, nonce: bytes, config: CoreConfig) -> None:
         self.id = member
@@ -149,37 +154,37 @@ class Member:
         self.configuration: tuple[EntryId, Configuration] | None = None  # of the applied state
         self.commit_seen = 0
         self.reads: list[ReadReady] = []
-        self.changes: list[ChangeAnswer] = []
+        self.changes: list[ChangeResult] = []
         self.roles: list[RoleChange] = []
-        self.snapshots_asked: list[SendSnapshot] = []
-        self.log_asked: list[ReadLog] = []
+        self.snapshot_requests: list[SendSnapshot] = []
+        self.log_read_requests: list[ReadLog] = []
         self.install: SnapshotMeta | None = None
-        self.refused_count = 0
-        self.remembered_count = 1000  # entries that are in memory after a start
+        self.dropped_proposal_count = 0
+        self.loaded_count = 1000  # number of entries loaded into memory at startup
         self.core = self._boot()
 
     def _boot(self) -> Core:
-        found = restore(
+        restored = restore(
             self.disk.hard_state,
             self.disk.snapshot,
-            self.disk.remembered(self.remembered_count),
+            self.disk.load_entries(self.loaded_count),
             applied=self.applied_through,
             joined=False,
         )
-        return Core(self.config, self.id, self.nonce, found)
+        return Core(self.config, self.id, self.nonce, restored)
 
     def crash(self, survived_count: int = 0) -> None:
-        """Lose the state, down to the snapshot, and what was not synced.
+        """Discard the unsynced writes and reset the applied state to the snapshot.
 
-        The first `survived_count` of the running writes reached the disk nevertheless.
+        The first `survived_count` pending writes still reach the disk.
         """
         self.up = False
         for write, _ in list(self.disk.pending)[:survived_count]:
             self.disk.write(write)
         self.disk.pending.clear()
         self.install = None
-        self.snapshots_asked.clear()
-        self.log_asked.clear()
+        self.snapshot_requests.clear()
+        self.log_read_requests.clear()
         snapshot = self.disk.snapshot
         self.applied_through = Index(snapshot.id.index if snapshot else 0)
         self.configuration = (
@@ -192,8 +197,8 @@ class Member:
         self.core = self._boot()
 
 
-class Flight(msgspec.Struct, frozen=True):
-    """A message on its way."""
+class InFlightMessage(msgspec.Struct, frozen=True):
+    """A message that has been sent but not yet delivered."""
 
     sender: MemberId
     to: MemberId
@@ -202,147 +207,150 @@ class Flight(msgspec.Struct, frozen=True):
 
 
 class Cluster:
-    """Members by id, the network between them, and what the whole world has seen."""
+    """The members by ID, the network between them, and the history that the checks need."""
 
     def __init__(self, config: CoreConfig = CONFIG) -> None:
         self.config = config
         self.members: dict[int, Member] = {}
-        self.network: list[Flight] = []
-        self.cut: set[tuple[int, int]] = set()
+        self.network: list[InFlightMessage] = []
+        self.cut_links: set[tuple[int, int]] = set()
         self.leaders: dict[int, int] = {}  # term -> leader
         self.votes: dict[tuple[int, int], int] = {}  # (term, voter) -> candidate
-        self.chosen: dict[int, bytes] = {}  # index -> entry that somebody applied
-        self.hung: set[int] = set()  # members whose disk syncs nothing by itself
-        self.reads_at_once = True  # what is asked of a log on disk
-        self.through_bytes = False  # encode and decode every message
+        self.applied_entries: dict[int, bytes] = {}  # index -> entry applied by any member
+        self.manual_sync: set[int] = set()  # members that `run_until_idle` does not sync
+        self.auto_read_logs = True  # serve log read requests after every step
+        self.serialize_messages = False  # encode and decode every message
 
-    # ------------------------------------------------------------ building
+    # ------------------------------------------------------------ setup
 
     @classmethod
-    def of(
+    def with_voters(
         cls, voters: int, *, learners: Iterable[int] = (), config: CoreConfig = CONFIG
     ) -> "Cluster":
         """Make a cluster whose members share a first configuration entry, in term 1."""
         cluster = cls(config)
-        everyone = tuple(peer(member) for member in range(1, voters + 1))
-        learning = tuple(peer(member) for member in learners)
-        highest = max(p.id for p in everyone + learning)
-        configuration = Configuration(everyone, (), learning, highest)
+        voter_peers = tuple(peer(member) for member in range(1, voters + 1))
+        learner_peers = tuple(peer(member) for member in learners)
+        highest = max(p.id for p in voter_peers + learner_peers)
+        configuration = Configuration(voter_peers, (), learner_peers, highest)
         first = Entry.make(
             Term(1), Index(1), EntryKind.CONFIGURATION, encode_configuration(configuration)
         )
-        for named in everyone + learning:
-            member = cluster.add(named.id)
+        for member_peer in voter_peers + learner_peers:
+            member = cluster.add(member_peer.id)
             member.disk.hard_state = HardState(Term(1), MemberId(0), Index(1))
             member.disk.entries = [first]
             member.restart()
         return cluster
 
-    def found(self, member: int = 1) -> Member:
-        """Make the one voter that `init` leaves behind."""
-        founder = self.add(member)
-        founder.disk.hard_state, entries = found_cluster(peer(member))
-        founder.disk.entries = list(entries)
-        founder.restart()
-        return founder
+    def bootstrap(self, member: int = 1) -> Member:
+        """Add the single voter that `init` creates."""
+        first_member = self.add(member)
+        first_member.disk.hard_state, entries = bootstrap_cluster(peer(member))
+        first_member.disk.entries = list(entries)
+        first_member.restart()
+        return first_member
 
     def add(self, member: int, generation: int = 0) -> Member:
-        """Put an empty directory into the world."""
-        made = Member(MemberId(member), nonce_of(member, generation), self.config)
-        self.members[member] = made
-        return made
+        """Add a member with an empty data directory. Each `generation` has a different nonce."""
+        added = Member(MemberId(member), nonce_of(member, generation), self.config)
+        self.members[member] = added
+        return added
 
-    # ------------------------------------------------------------ acting
+    # ------------------------------------------------------------ actions
 
     def step(self, member: int, event: Event) -> Update:
-        """Let one core take in an event and do what it says."""
-        at = self.members[member]
-        update = at.core.step(event)
-        at.core.check()
-        self._perform(at, update)
-        self._check(at)
-        if self.reads_at_once:
+        """Pass an event to a member's core, execute the update and check the invariants."""
+        node = self.members[member]
+        update = node.core.step(event)
+        node.core.check()
+        self._perform(node, update)
+        self._check(node)
+        if self.auto_read_logs:
             self.read_logs(member)
         return update
 
     def read_logs(self, member: int) -> None:
-        """Read what a core asked of its log on disk."""
-        at = self.members[member]
-        while at.log_asked:
-            self.step(member, at.disk.read(at.log_asked.pop(0)))
+        """Serve the member's pending requests to read its log from disk."""
+        node = self.members[member]
+        while node.log_read_requests:
+            self.step(member, node.disk.read(node.log_read_requests.pop(0)))
 
-    def _perform(self, at: Member, update: Update) -> None:
+    def _perform(self, node: Member, update: Update) -> None:
         if update.write is not None:
-            at.disk.pending.append((update.write, []))
-        self._send(at, update.messages)
-        if update.messages_after_sync and at.disk.pending:
-            at.disk.pending[-1][1].extend(update.messages_after_sync)
+            node.disk.pending.append((update.write, []))
+        self._send(node, update.messages)
+        if update.messages_after_sync and node.disk.pending:
+            node.disk.pending[-1][1].extend(update.messages_after_sync)
         else:
-            self._send(at, update.messages_after_sync)
-        at.reads.extend(update.reads_ready)
-        at.changes.extend(update.changes)
-        at.snapshots_asked.extend(update.send_snapshot)
-        at.log_asked.extend(update.read_log)
-        at.refused_count += update.refused
+            self._send(node, update.messages_after_sync)
+        node.reads.extend(update.reads_ready)
+        node.changes.extend(update.changes)
+        node.snapshot_requests.extend(update.send_snapshot)
+        node.log_read_requests.extend(update.read_log)
+        node.dropped_proposal_count += update.proposal_dropped
         if update.role is not None:
-            at.roles.append(update.role)
+            node.roles.append(update.role)
         if update.install_snapshot is not None:
-            at.install = update.install_snapshot
+            node.install = update.install_snapshot
         for entry in update.committed:
-            self._apply(at, entry)
+            self._apply(node, entry)
         if update.committed:
-            self.step(at.id, Applied(at.applied_through))
+            self.step(node.id, Applied(node.applied_through))
 
-    def _apply(self, at: Member, entry: Entry) -> None:
-        assert at.applied_through + 1 == entry.index, "applied in order, each once"
-        assert at.disk.holds(entry.index), "applied before it was durable here (SAFETY 15)"
-        raw = self.chosen.setdefault(entry.index, entry.raw)
-        assert raw == entry.raw, f"two histories at {entry.index}"
-        at.applied[entry.index] = entry.raw
-        at.applied_through = entry.index
+    def _apply(self, node: Member, entry: Entry) -> None:
+        assert node.applied_through + 1 == entry.index, "entry applied out of order"
+        assert node.disk.holds(entry.index), "entry applied before it was durable (safety rule 15)"
+        raw = self.applied_entries.setdefault(entry.index, entry.raw)
+        assert raw == entry.raw, f"different entries applied at index {entry.index}"
+        node.applied[entry.index] = entry.raw
+        node.applied_through = entry.index
         if entry.kind is EntryKind.CONFIGURATION:
-            at.configuration = (entry.id, decode_configuration(entry.payload))
+            node.configuration = (entry.id, decode_configuration(entry.payload))
 
-    def _send(self, at: Member, messages: Iterable[Outgoing]) -> None:
+    def _send(self, node: Member, messages: Iterable[Outgoing]) -> None:
         for outgoing in messages:
-            self._check_sent(at, outgoing.message)
+            self._check_sent(node, outgoing.message)
             message = outgoing.message
-            if self.through_bytes:
+            if self.serialize_messages:
                 message = decode_message(encode_message(message))
                 assert message == outgoing.message
-            self.network.append(Flight(at.id, outgoing.to, at.nonce, message))
+            self.network.append(InFlightMessage(node.id, outgoing.to, node.nonce, message))
 
-    def tick(self, member: int, draw: float = 0.0) -> None:
-        self.step(member, Tick(draw))
+    def tick(self, member: int, jitter: float = 0.0) -> None:
+        self.step(member, Tick(jitter))
 
     def tick_all(self, count: int = 1) -> None:
-        """Let time pass for everybody; timeouts differ by member."""
+        """Tick every running member `count` times. Election timeouts differ by member."""
         for _ in range(count):
             for member in sorted(self.members):
                 if self.members[member].up:
-                    self.tick(member, draw=(member % 7) / 10)
+                    self.tick(member, jitter=(member % 7) / 10)
 
     def sync(self, member: int, count: int | None = None) -> None:
-        """Finish the oldest `count` writes (all if None), and let go what waited for them."""
-        at = self.members[member]
-        while at.disk.pending and count != 0:
-            write, waiting = at.disk.pending.popleft()
-            at.disk.write(write)
-            self._send(at, waiting)
+        """Complete the oldest `count` writes (all if None) and send the messages that waited."""
+        node = self.members[member]
+        while node.disk.pending and count != 0:
+            write, waiting = node.disk.pending.popleft()
+            node.disk.write(write)
+            self._send(node, waiting)
             self.step(member, Persisted(write.token))
             count = None if count is None else count - 1
 
-    def deliver(self, position: int = 0, *, keep: bool = False) -> Flight | None:
-        """Deliver the message at `position`; `keep` leaves a copy on its way."""
+    def deliver(self, position: int = 0, *, keep: bool = False) -> InFlightMessage | None:
+        """Deliver the message at `position` and return it, or None if it cannot be delivered.
+
+        With `keep`, a copy stays in the network.
+        """
         flight = self.network[position] if keep else self.network.pop(position)
         target = self.members.get(flight.to)
-        if target is None or not target.up or (flight.sender, flight.to) in self.cut:
+        if target is None or not target.up or (flight.sender, flight.to) in self.cut_links:
             return None
         self.step(flight.to, Received(flight.message, flight.nonce))
         return flight
 
     def drop(self, *, sender: int = 0, to: int = 0, kind: type[Message] | None = None) -> int:
-        """Lose messages on their way; 0 and None mean all."""
+        """Drop the matching messages and return their number. 0 and None match everything."""
         kept = [
             f
             for f in self.network
@@ -354,31 +362,31 @@ class Cluster:
         self.network = kept
         return lost
 
-    def settle(self, rounds_max: int = 10_000, *, sync: bool = True) -> None:
-        """Deliver and sync everything that is on its way, in order, until it is quiet."""
+    def run_until_idle(self, rounds_max: int = 10_000, *, sync: bool = True) -> None:
+        """Deliver all messages and sync all writes, in order, until none are left."""
         for _ in range(rounds_max):
             if sync:
                 for member in sorted(self.members):
-                    if self.members[member].up and member not in self.hung:
+                    if self.members[member].up and member not in self.manual_sync:
                         self.sync(member)
             if self.network:
                 self.deliver()
-            elif not sync or not self._writing():
+            elif not sync or not self._has_pending_writes():
                 return
-        raise AssertionError("the cluster never comes to rest")
+        raise AssertionError("the cluster did not become idle")
 
-    def _writing(self) -> bool:
-        working = [m for m in self.members.values() if m.up and m.id not in self.hung]
+    def _has_pending_writes(self) -> bool:
+        working = [m for m in self.members.values() if m.up and m.id not in self.manual_sync]
         return any(member.disk.pending for member in working)
 
     def isolate(self, member: int) -> None:
-        """Cut a member off, both ways."""
+        """Cut all links to and from a member."""
         for other in self.members:
             if other != member:
-                self.cut |= {(member, other), (other, member)}
+                self.cut_links |= {(member, other), (other, member)}
 
     def heal(self) -> None:
-        self.cut.clear()
+        self.cut_links.clear()
 
     def crash(self, member: int, survived_count: int = 0) -> None:
         self.members[member].crash(survived_count)
@@ -387,130 +395,134 @@ class Cluster:
         self.members[member].restart()
 
     def elect(self, member: int) -> None:
-        """Make `member` the leader by letting only its time pass, and settle."""
+        """Make `member` the leader by ticking only that member."""
         for _ in range(3 * self.config.election_ticks):
             if self.members[member].core.role is Role.LEADER:
                 return
-            for other in self.members.values():  # nobody else has heard a leader lately
+            for other in self.members.values():  # expire the other members' leader leases
                 if other.id != member and other.up and other.core.role is not Role.LEADER:
                     other.core._s.contact_at = -self.config.election_ticks
             self.tick(member)
-            self.settle()
+            self.run_until_idle()
         assert self.members[member].core.role is Role.LEADER
 
-    def snapshot_of(self, member: int) -> SnapshotMeta:
-        """Describe the applied state of a member."""
-        at = self.members[member]
-        id_, configuration = at.configuration or at.core.committed_configuration
-        raw_id = self._id_at(at, at.applied_through)
+    def snapshot_meta(self, member: int) -> SnapshotMeta:
+        """Return snapshot metadata for the member's applied state."""
+        node = self.members[member]
+        id_, configuration = node.configuration or node.core.committed_configuration
+        raw_id = self._id_at(node, node.applied_through)
         return SnapshotMeta(raw_id, configuration, b"digest", id_)
 
-    def _id_at(self, at: Member, index: int) -> EntryId:
-        if at.disk.snapshot is not None and at.disk.snapshot.id.index == index:
-            return at.disk.snapshot.id
-        return next(entry.id for entry in at.disk.entries if entry.index == index)
+    def _id_at(self, node: Member, index: int) -> EntryId:
+        if node.disk.snapshot is not None and node.disk.snapshot.id.index == index:
+            return node.disk.snapshot.id
+        return next(entry.id for entry in node.disk.entries if entry.index == index)
 
     def install(self, member: int) -> None:
-        """Make the snapshot that was asked for durable and swap it in."""
-        at = self.members[member]
-        meta = at.install
+        """Persist and install the snapshot that the member's core has accepted."""
+        node = self.members[member]
+        meta = node.install
         assert meta is not None
-        at.install = None
-        at.disk.snapshot = meta
-        at.applied_through = meta.id.index
-        at.configuration = (meta.configuration_id, meta.configuration)
+        node.install = None
+        node.disk.snapshot = meta
+        node.applied_through = meta.id.index
+        node.configuration = (meta.configuration_id, meta.configuration)
         self.step(member, SnapshotPersisted(meta))
 
     def take_snapshot(self, member: int, *, keep_count: int = 0) -> None:
-        """Write a snapshot of the applied state and cut the log behind it."""
-        at = self.members[member]
-        meta = self.snapshot_of(member)
-        at.disk.snapshot = meta
+        """Snapshot the applied state and compact the log, keeping `keep_count` applied entries."""
+        node = self.members[member]
+        meta = self.snapshot_meta(member)
+        node.disk.snapshot = meta
         through = Index(max(0, meta.id.index - keep_count))
-        at.disk.cut(through)
-        self.step(member, LogCut(through))
+        node.disk.compact(through)
+        self.step(member, LogCompacted(through))
 
-    def forget(self, member: int, *, keep_count: int = 0) -> None:
-        """Let what is applied leave memory, but for the last entries; the disk keeps it."""
-        at = self.members[member]
-        self.step(member, LogCut(Index(max(0, at.applied_through - keep_count))))
+    def evict(self, member: int, *, keep_count: int = 0) -> None:
+        """Evict all but `keep_count` applied entries from memory. They stay on disk."""
+        node = self.members[member]
+        self.step(member, LogCompacted(Index(max(0, node.applied_through - keep_count))))
 
     def send_snapshot(self, member: int, *, ok: bool = True) -> None:
-        """Carry out the oldest transfer that a leader asked for; it arrives verified, or not."""
-        at = self.members[member]
-        asked = at.snapshots_asked.pop(0)
-        target = self.members.get(asked.to)
+        """Run the leader's oldest requested snapshot transfer, which succeeds if `ok` is true."""
+        node = self.members[member]
+        request = node.snapshot_requests.pop(0)
+        target = self.members.get(request.to)
         if ok and target is not None and target.up:
-            if at.disk.snapshot is None or at.disk.snapshot.id.index < asked.index_min:
+            if node.disk.snapshot is None or node.disk.snapshot.id.index < request.index_min:
                 self.take_snapshot(member)
-            assert at.disk.snapshot is not None
-            assert at.disk.snapshot.id.index >= asked.index_min
-            self.hand_snapshot(at.disk.snapshot, at, asked.to)
-        self.step(member, SnapshotSent(asked.to, ok))
+            assert node.disk.snapshot is not None
+            assert node.disk.snapshot.id.index >= request.index_min
+            self.deliver_snapshot(node.disk.snapshot, node, request.to)
+        self.step(member, SnapshotSent(request.to, ok))
 
-    def hand_snapshot(self, meta: SnapshotMeta, source: Member, to: int) -> None:
-        """Tell a member that a snapshot of `source` has arrived whole."""
+    def deliver_snapshot(self, meta: SnapshotMeta, source: Member, to: int) -> None:
+        """Notify member `to` that a complete snapshot has arrived from `source`."""
         message = InstallSnapshot(source.id, source.core.term, meta)
         self.step(to, Received(message, source.nonce))
 
-    # ------------------------------------------------------------ what must always hold
+    # ------------------------------------------------------------ invariants
 
-    def _check_sent(self, at: Member, message: Message) -> None:
-        """No message says more than the disk holds (SAFETY 20)."""
-        durable = at.disk.hard_state
-        assert message.term <= durable.term, "a term left before it was durable"
+    def _check_sent(self, node: Member, message: Message) -> None:
+        """Assert that the message reports only durable state (safety rule 20)."""
+        durable = node.disk.hard_state
+        assert message.term <= durable.term, "term sent before it was durable"
         if isinstance(message, VoteResponse) and message.granted:
-            key = (message.term, at.id)
+            key = (message.term, node.id)
             if durable.term == message.term:
                 self.votes.setdefault(key, durable.vote)
                 assert self.votes[key] == durable.vote, "two votes in one term"
-        if isinstance(message, AppendResponse) and not message.refused:
-            assert at.disk.holds(message.index), "acknowledged before it was durable"
+        if isinstance(message, AppendResponse) and not message.rejected:
+            assert node.disk.holds(message.index), "acknowledged before it was durable"
 
-    def _check(self, at: Member) -> None:
-        core = at.core
-        assert core.commit >= at.commit_seen, "the commit index fell"
-        if core.role is Role.LEADER and core.commit > at.commit_seen > 0:
+    def _check(self, node: Member) -> None:
+        core = node.core
+        assert core.commit >= node.commit_seen, "the commit index decreased"
+        if core.role is Role.LEADER and core.commit > node.commit_seen > 0:
             self._check_quorum(core)
-        at.commit_seen = core.commit
+        node.commit_seen = core.commit
         if core.role is Role.LEADER:
-            assert self.leaders.setdefault(core.term, at.id) == at.id, "two leaders in one term"
+            assert self.leaders.setdefault(core.term, node.id) == node.id, "two leaders in one term"
             self._check_complete(core)
 
     def _check_quorum(self, core: Core) -> None:
-        """What a leader commits is on the synced disks of a quorum."""
+        """Assert that a quorum has synced the entry at the leader's commit index."""
         if core.commit <= core.base.index:
             return
         entry = core.entries_after(Index(core.commit - 1))[0]
-        _, now = core.configuration
-        for group in (now.voters, now.voters_outgoing):
+        _, configuration = core.configuration
+        for group in (configuration.voters, configuration.voters_outgoing):
             disks = [self.members[p.id].disk for p in group if p.id in self.members]
             held_count = sum(1 for disk in disks if disk.holds_entry(entry))
             assert not group or 2 * held_count > len(group), f"{entry.id} is not on a majority"
 
     def _check_complete(self, core: Core) -> None:
-        """A leader has all that was applied anywhere in its term or before (Raft 5.4)."""
+        """Assert that a leader has every applied entry of its term or earlier (Raft 5.4)."""
         tail = core.entries_after(core.base.index)
-        mine: dict[int, bytes] = {entry.index: entry.raw for entry in tail}
+        leader_entries: dict[int, bytes] = {entry.index: entry.raw for entry in tail}
         last = core.last.index
-        for index in range(core.base.index + 1, max(self.chosen, default=0) + 1):
-            chosen = self.chosen[index]
+        for index in range(core.base.index + 1, max(self.applied_entries, default=0) + 1):
+            chosen = self.applied_entries[index]
             if index <= last:
-                assert mine[index] == chosen or self._newer(chosen, core), f"lost {index}"
+                assert leader_entries[index] == chosen or self._has_later_term(chosen, core), (
+                    f"lost {index}"
+                )
             else:
-                assert self._newer(chosen, core), f"lost {index}"
+                assert self._has_later_term(chosen, core), f"lost {index}"
 
     @staticmethod
-    def _newer(raw: bytes, core: Core) -> bool:
-        """Say whether an entry may be of a term after this leader's."""
+    def _has_later_term(raw: bytes, core: Core) -> bool:
+        """Return whether an encoded entry has a later term than the leader."""
         return int.from_bytes(raw[5:13], "little") > core.term
 
 
-def led(voters: int = 3, *, config: CoreConfig = CONFIG, learners: tuple[int, ...] = ()) -> Cluster:
-    """Return a quiet cluster that member 1 leads in term 2."""
-    cluster = Cluster.of(voters, learners=learners, config=config)
+def cluster_with_leader(
+    voters: int = 3, *, config: CoreConfig = CONFIG, learners: tuple[int, ...] = ()
+) -> Cluster:
+    """Return an idle cluster in which member 1 is the leader of term 2."""
+    cluster = Cluster.with_voters(voters, learners=learners, config=config)
     cluster.elect(1)
-    cluster.settle()
+    cluster.run_until_idle()
     return cluster
 
 

@@ -1,9 +1,7 @@
-"""Golden transcripts: a command, a line of dashes, and what it must print.
+"""Golden transcript files: blocks of a command, a line of dashes and the expected output.
 
-Set REWRITE=1 to write down what the code prints now. Commit the difference
-only if you can say why every changed line changed.
-
-A line that begins with # is the story told to the reader.
+Lines that start with # are comments. Set REWRITE=1 to replace the expected output with the actual
+output. Commit the result only if you can explain every changed line.
 """
 
 import os
@@ -20,12 +18,14 @@ def check_transcript(path: Path, handle: Callable[[str, list[str]], str]) -> Non
         if not rest:
             rewritten.append(block)
             continue
-        command, *written = rest
-        assert "REWRITE" in os.environ or written[:1] == ["----"], f"{path.name}: no ---- {command}"
-        name, *words = command.split()
-        actual = handle(name, words).strip("\n")
+        command, *expected = rest
+        assert "REWRITE" in os.environ or expected[:1] == ["----"], (
+            f"{path.name}: no ---- {command}"
+        )
+        name, *args = command.split()
+        actual = handle(name, args).strip("\n")
         if "REWRITE" not in os.environ:
-            assert "\n".join(written[1:]) == actual, f"{path.name}: {command}"
+            assert "\n".join(expected[1:]) == actual, f"{path.name}: {command}"
         rewritten.append("\n".join([*comments, command, "----", actual]).rstrip("\n"))
     if "REWRITE" in os.environ:
         path.write_text("\n\n".join(rewritten) + "\n")

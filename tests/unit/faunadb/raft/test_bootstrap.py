@@ -1,12 +1,12 @@
-"""With what a core begins: a log, a snapshot, or both; and how it ends its log."""
+"""Tests for starting a Raft core from a log and a snapshot, and for bootstrapping a cluster."""
 
 import msgspec
 import pytest
 
-from faunadb.raft import Core, CoreConfig, found_cluster, restore
-from faunadb.raft.core import recovered_cluster
+from faunadb.raft import Core, CoreConfig, bootstrap_cluster, restore
+from faunadb.raft.core import force_new_cluster
 from faunadb.raft.entries import (
-    NOTHING,
+    NO_ENTRY,
     Configuration,
     Entry,
     EntryId,
@@ -20,7 +20,7 @@ from faunadb.raft.entries import (
     decode_configuration,
 )
 from faunadb.raft.events import (
-    LogCut,
+    LogCompacted,
     LogRead,
     Proposed,
     ReadLog,
@@ -32,13 +32,13 @@ from faunadb.raft.events import (
 from faunadb.raft.messages import (
     InstallSnapshot,
 )
-from support.raft.cluster import CONFIG, Cluster, core, led, nonce_of, peer
+from support.raft.cluster import CONFIG, Cluster, cluster_with_leader, core, nonce_of, peer
 
 ONE = MemberId(1)
 
 
 def meta(term: int, index: int) -> SnapshotMeta:
-    _, configuration = core(Cluster.of(3), 1).configuration
+    _, configuration = core(Cluster.with_voters(3), 1).configuration
     first = EntryId(Term(1), Index(1))
     return SnapshotMeta(EntryId(Term(term), Index(index)), configuration, b"d", first)
 
@@ -51,29 +51,28 @@ HARD = HardState(Term(5), MemberId(0), Index(3))
 
 
 @pytest.mark.parametrize(
-    ("entries", "base", "kept", "void"),
+    ("entries", "base", "kept", "stale_from"),
     [
         ([], (4, 10), [], None),
-        ([(4, 8), (4, 9)], (4, 10), [], None),  # all before the snapshot
+        ([(4, 8), (4, 9)], (4, 10), [], None),  # the snapshot covers all entries
         ([(4, 11), (5, 12)], (4, 10), [11, 12], None),
-        ([(4, 9), (4, 10), (5, 11)], (4, 9), [10, 11], None),  # the first is the base
+        ([(4, 9), (4, 10), (5, 11)], (4, 9), [10, 11], None),  # the first entry becomes the base
         ([(3, 9), (3, 10), (3, 11)], (4, 10), [], 11),  # contradicts the snapshot
         ([(3, 11)], (4, 10), [], 11),
     ],
 )
-def test_a_log_that_contradicts_its_snapshot_is_void(
-    entries: list[tuple[int, int]], base: tuple[int, int], kept: list[int], void: int | None
+def test_restore_discards_log_that_contradicts_snapshot(
+    entries: list[tuple[int, int]], base: tuple[int, int], kept: list[int], stale_from: int | None
 ) -> None:
-    """A crash between installation and truncation leaves such a log behind."""
+    """A crash between installing a snapshot and truncating the log leaves such a log."""
     found = restore(HARD, meta(4, 10), [data(*e) for e in entries], applied=Index(10))
 
     assert EntryId(Term(base[0]), Index(base[1])) == found.base
     assert kept == [entry.index for entry in found.entries]
-    assert void == found.void_from
+    assert stale_from == found.stale_from
 
 
-def test_the_void_tail_is_written_down_as_void() -> None:
-    """With the first write after the restart."""
+def test_first_write_after_restart_truncates_stale_tail() -> None:
     found = restore(HARD, meta(4, 10), [data(3, 11)], applied=Index(10))
     restarted = Core(CONFIG, ONE, nonce_of(1), found)
 
@@ -83,18 +82,17 @@ def test_the_void_tail_is_written_down_as_void() -> None:
     assert update.write.truncate_from == 11
 
 
-def test_a_whole_log_keeps_its_beginning() -> None:
-    """Nothing was cut, so nothing stands for it."""
-    _, first = found_cluster(peer(1))
+def test_restore_keeps_first_entry_of_uncompacted_log() -> None:
+    _, first = bootstrap_cluster(peer(1))
     snapshot = msgspec.structs.replace(meta(1, 1), id=first[0].id)
     found = restore(HARD, snapshot, [*first, data(2, 2)], applied=Index(1))
 
-    assert found.base == NOTHING
+    assert found.base == NO_ENTRY
     assert [1, 2] == [entry.index for entry in found.entries]
 
 
-def test_missing_entries_are_noticed() -> None:
-    """A gap between snapshot and log, a log without a beginning, a state that is too old."""
+def test_restore_detects_missing_entries() -> None:
+    """Covers a gap after the snapshot, a log without a start and a state older than the log."""
     with pytest.raises(AssertionError, match="missing"):
         restore(HARD, meta(4, 10), [data(4, 12)], applied=Index(10))
     with pytest.raises(AssertionError, match="no beginning"):
@@ -103,17 +101,17 @@ def test_missing_entries_are_noticed() -> None:
         restore(HARD, meta(4, 10), [], applied=Index(3))
 
 
-def test_a_machine_that_is_further_back_than_memory_is_given_the_disk() -> None:
-    """All of it, in order; only then does the member ask to lead."""
-    _, first = found_cluster(peer(1))
+def test_entries_missing_from_memory_are_applied_from_disk() -> None:
+    """The member applies all of them in order before it campaigns."""
+    _, first = bootstrap_cluster(peer(1))
     stored = [*first, *(data(1, index) for index in range(2, 9))]
-    log = [first[0], *(entry.hollow() for entry in stored[1:6]), *stored[6:]]
+    log = [first[0], *(entry.as_stub() for entry in stored[1:6]), *stored[6:]]
     hard = HardState(Term(1), MemberId(0), Index(8))
     restarted = Core(CONFIG, ONE, nonce_of(1), restore(hard, None, log, applied=Index(2)))
     assert (6, {ONE}) == (restarted.base.index, {p.id for p in restarted.configuration[1].voters})
 
-    (asked,) = restarted.step(Tick(0.0)).read_log
-    assert ReadLog(ONE, Index(2)) == asked
+    (request,) = restarted.step(Tick(0.0)).read_log
+    assert ReadLog(ONE, Index(2)) == request
     for _ in range(3 * CONFIG.election_ticks):
         assert restarted.step(Tick(0.0)).committed == ()
     assert Role.FOLLOWER is restarted.role
@@ -127,10 +125,10 @@ def test_a_machine_that_is_further_back_than_memory_is_given_the_disk() -> None:
     assert Role.CANDIDATE is restarted.role
 
 
-def test_a_snapshot_overtakes_what_is_read() -> None:
-    """Entries from before it come too late, and no more are asked for."""
-    _, first = found_cluster(peer(1))
-    log = [first[0], *(data(1, index).hollow() for index in range(2, 9))]
+def test_snapshot_supersedes_pending_log_read() -> None:
+    """The result of the read is ignored, and no further read is requested."""
+    _, first = bootstrap_cluster(peer(1))
+    log = [first[0], *(data(1, index).as_stub() for index in range(2, 9))]
     hard = HardState(Term(1), MemberId(0), Index(8))
     restarted = Core(CONFIG, ONE, nonce_of(1), restore(hard, None, log, applied=Index(1)))
     assert restarted.step(Tick(0.0)).read_log
@@ -144,9 +142,8 @@ def test_a_snapshot_overtakes_what_is_read() -> None:
     assert 20 == restarted.base.index
 
 
-def test_a_snapshot_that_the_log_contains_only_raises_the_commit_index() -> None:
-    """Nothing is installed, and the machine gets the entries."""
-    cluster = led()
+def test_snapshot_covered_by_log_only_advances_commit_index() -> None:
+    cluster = cluster_with_leader()
     cluster.step(1, Proposed([b"x"]))
     cluster.deliver()
     cluster.sync(2)
@@ -159,12 +156,12 @@ def test_a_snapshot_that_the_log_contains_only_raises_the_commit_index() -> None
     assert [3] == [entry.index for entry in update.committed]
 
 
-def test_a_candidate_that_gets_a_snapshot_installs_it() -> None:
-    """It knows less than what is committed, so it cannot win; the rest of its log is void."""
-    cluster = led()
+def test_candidate_installs_snapshot_and_steps_down() -> None:
+    """It lacks committed entries and cannot win. The rest of its log is truncated."""
+    cluster = cluster_with_leader()
     cluster.isolate(3)
     disk = cluster.members[3].disk
-    disk.entries.append(data(2, 3))  # a tail that nobody else has
+    disk.entries.append(data(2, 3))  # a tail that no other member has
     disk.entries.append(data(2, 4))
     cluster.crash(3)
     cluster.restart(3)
@@ -185,9 +182,9 @@ def test_a_candidate_that_gets_a_snapshot_installs_it() -> None:
     assert core(cluster, 3).last == snapshot.id
 
 
-def test_a_snapshot_takes_the_configuration_with_it() -> None:
-    """And the entry that brought it, for compare-and-set."""
-    cluster = Cluster.of(3)
+def test_snapshot_carries_configuration_and_its_entry_id() -> None:
+    """Membership changes need the entry ID for compare-and-set."""
+    cluster = Cluster.with_voters(3)
     cluster.add(4)
     snapshot = meta(2, 9)
     message = InstallSnapshot(ONE, Term(2), snapshot)
@@ -202,34 +199,33 @@ def test_a_snapshot_takes_the_configuration_with_it() -> None:
     assert core(cluster, 4).base == snapshot.id
 
 
-def test_a_snapshot_without_the_entry_of_its_configuration_is_refused() -> None:
-    """Members would disagree about what compare-and-set compares."""
-    cluster = Cluster.of(3)
-    snapshot = msgspec.structs.replace(meta(2, 9), configuration_id=NOTHING)
+def test_snapshot_without_configuration_id_is_rejected() -> None:
+    """Without the ID, members would disagree on the value that compare-and-set expects."""
+    cluster = Cluster.with_voters(3)
+    snapshot = msgspec.structs.replace(meta(2, 9), configuration_id=NO_ENTRY)
 
-    with pytest.raises(AssertionError, match="names the entry"):
+    with pytest.raises(AssertionError, match="has no configuration_id"):
         core(cluster, 2).step(Received(InstallSnapshot(ONE, Term(2), snapshot), nonce_of(1)))
 
 
-def test_the_log_is_cut_only_behind_what_was_applied() -> None:
-    """Whatever the shell asks for."""
-    cluster = led()
+def test_compaction_stops_at_applied_index() -> None:
+    cluster = cluster_with_leader()
     cluster.step(1, Proposed([b"x"]))
 
-    core(cluster, 1).step(LogCut(Index(99)))
+    core(cluster, 1).step(LogCompacted(Index(99)))
 
     assert core(cluster, 1).base.index == core(cluster, 1).applied == 2
     assert [3] == [entry.index for entry in core(cluster, 1).entries_after(Index(2))]
 
 
-def test_committed_entries_are_handed_out_in_bounded_pieces() -> None:
-    """At least one, no more than asked, none that is not committed."""
-    cluster = led()
+def test_committed_after_returns_bounded_batches() -> None:
+    """A batch has only committed entries, and at least one even if that exceeds the byte limit."""
+    cluster = cluster_with_leader()
     for payload in (b"a" * 50, b"b" * 50, b"c" * 50):
         cluster.step(1, Proposed([payload]))
     leader = core(cluster, 1)
 
-    def piece(index: int, through: int, entries: int, size: int) -> list[int]:
+    def batch(index: int, through: int, entries: int, size: int) -> list[int]:
         found = leader.committed_after(
             Index(index), Index(through), entries_max=entries, bytes_max=size
         )
@@ -237,45 +233,44 @@ def test_committed_entries_are_handed_out_in_bounded_pieces() -> None:
 
     assert leader.commit < leader.last.index
     commit = leader.commit
-    assert [*range(1, commit + 1)] == piece(0, 99, 99, 1 << 20)
-    assert [] == piece(commit, 99, 99, 1 << 20)
-    assert [1] == piece(0, 99, 1, 1 << 20) == piece(0, 99, 99, 1) == piece(0, 1, 99, 1 << 20)
+    assert [*range(1, commit + 1)] == batch(0, 99, 99, 1 << 20)
+    assert [] == batch(commit, 99, 99, 1 << 20)
+    assert [1] == batch(0, 99, 1, 1 << 20) == batch(0, 99, 99, 1) == batch(0, 1, 99, 1 << 20)
 
 
-def test_a_survivor_leads_alone_and_keeps_its_tail() -> None:
-    """Everything in its log is committed by the configuration with one voter behind it."""
+def test_force_new_cluster_commits_survivors_whole_log() -> None:
+    """The survivor appends a single-voter configuration, which commits all earlier entries."""
     tail = tuple(Entry.make(Term(4), Index(at), EntryKind.DATA, b"tail") for at in (1, 2, 3))
     old = HardState(Term(5), MemberId(3), Index(1))
-    me = Peer(MemberId(2), "b", nonce_of(2))
-    hard_state, begun = recovered_cluster(me, old, Index(3), MemberId(7), [b"closed"])
+    own_peer = Peer(MemberId(2), "b", nonce_of(2))
+    hard_state, new_entries = force_new_cluster(own_peer, old, Index(3), MemberId(7), [b"closed"])
 
     assert HardState(Term(6), MemberId(2), Index(5)) == hard_state
-    assert [(6, 4), (6, 5)] == [(entry.term, entry.index) for entry in begun]
-    alone = Configuration(voters=(me,), highest_member_id=MemberId(7))
-    assert alone == decode_configuration(begun[0].payload)
-    found = restore(hard_state, None, (*tail, *begun), applied=Index(0), joined=True)
+    assert [(6, 4), (6, 5)] == [(entry.term, entry.index) for entry in new_entries]
+    alone = Configuration(voters=(own_peer,), highest_member_id=MemberId(7))
+    assert alone == decode_configuration(new_entries[0].payload)
+    found = restore(hard_state, None, (*tail, *new_entries), applied=Index(0), joined=True)
     survivor = Core(CoreConfig(), MemberId(2), nonce_of(2), found)
     assert (5, alone) == (survivor.commit, survivor.configuration[1])
     assert [1, 2, 3, 4, 5] == [e.index for e in survivor.step(Tick(0.5)).committed]
 
 
-def test_a_cluster_is_founded_with_one_committed_configuration() -> None:
-    """Index 1, term 1; its founder leads from the first tick and the first sync on."""
-    hard_state, entries = found_cluster(peer(1))
+def test_bootstrap_creates_one_committed_configuration() -> None:
+    """The entry has term 1 and index 1. The member leads as soon as it has ticked and synced."""
+    hard_state, entries = bootstrap_cluster(peer(1))
 
     assert HardState(Term(1), ONE, Index(1)) == hard_state
     assert [(1, 1, EntryKind.CONFIGURATION)] == [(e.term, e.index, e.kind) for e in entries]
     cluster = Cluster()
-    cluster.found()
+    cluster.bootstrap()
     cluster.tick(1)
-    cluster.settle()
+    cluster.run_until_idle()
     assert core(cluster, 1).role is Role.LEADER
     assert core(cluster, 1).own_term_committed
 
 
-def test_status_shows_what_a_leader_knows() -> None:
-    """Progress by member; nothing elsewhere."""
-    cluster = led(2, learners=(3,))
+def test_only_leader_reports_peer_progress() -> None:
+    cluster = cluster_with_leader(2, learners=(3,))
 
     views = core(cluster, 1).progress()
 

@@ -1,6 +1,6 @@
-"""A seeded storm over a whole cluster; `Cluster` checks every step of it.
+"""Seeded random fault injection tests for Raft. `Cluster` checks the invariants at every step.
 
-RAFT_SEEDS=N tries more seeds, RAFT_SEED=S only one; a failing seed names itself.
+Set RAFT_SEEDS=N to run N seeds, or RAFT_SEED=S to run only one. The test ID shows the seed.
 """
 
 import os
@@ -15,18 +15,17 @@ STEPS = 3000
 
 
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + COUNT))
-def test_storm(seed: int) -> None:
-    """Nothing that was promised is lost, and when the faults stop the cluster lives."""
+def test_random_faults(seed: int) -> None:
+    """No committed entry is lost, and the cluster recovers when the faults stop."""
     Chaos(seed).run(STEPS)
 
 
-def test_the_same_seed_gives_the_same_run() -> None:
-    """A seed that failed can be looked at again."""
+def test_same_seed_reproduces_run() -> None:
     runs = [Chaos(3), Chaos(3)]
     for run in runs:
         run.run(STEPS)
 
-    assert runs[0].cluster.chosen == runs[1].cluster.chosen
+    assert runs[0].cluster.applied_entries == runs[1].cluster.applied_entries
 
 
 @pytest.mark.parametrize(
@@ -36,6 +35,6 @@ def test_the_same_seed_gives_the_same_run() -> None:
         164,  # the same, in a joint configuration
     ],
 )
-def test_seeds_that_failed(seed: int) -> None:
-    """What was found once stays found."""
+def test_regression_seeds(seed: int) -> None:
+    """Each of these seeds once exposed a bug."""
     Chaos(seed).run(STEPS)

@@ -1,4 +1,4 @@
-"""Bytes of peers: what is written is read back, and everything else is `Malformed`."""
+"""Tests for Raft message encoding: valid messages round-trip, and others raise `Malformed`."""
 
 import contextlib
 import os
@@ -10,7 +10,7 @@ import pytest
 from faunadb.errors import Malformed
 from faunadb.raft.entries import (
     ENTRY_HEADER,
-    NOTHING,
+    NO_ENTRY,
     Configuration,
     Entry,
     EntryId,
@@ -70,7 +70,7 @@ MESSAGES: list[Message] = [
     VoteResponse(ONE, FIVE, granted=False),
     AppendEntries(ONE, FIVE, id_(4, 9), Index(8), BLOCK),
     AppendResponse(ONE, FIVE, Index(9)),
-    AppendResponse(ONE, FIVE, Index(9), refused=True, hint=id_(3, 7)),
+    AppendResponse(ONE, FIVE, Index(9), rejected=True, hint=id_(3, 7)),
     Heartbeat(ONE, FIVE, Index(8), 2**52, 0),
     HeartbeatResponse(ONE, FIVE, 7, 3),
     InstallSnapshot(ONE, FIVE, META),
@@ -82,29 +82,27 @@ MESSAGES: list[Message] = [
 
 
 @pytest.mark.parametrize("message", MESSAGES, ids=lambda m: type(m).__name__)
-def test_round_trip(message: Message) -> None:
-    """A message comes back as it was, from bytes and from a view of them."""
+def test_message_round_trips(message: Message) -> None:
     encoded = encode_message(message)
 
     assert message == decode_message(encoded)
     assert message == decode_message(memoryview(encoded))
 
 
-def test_every_message_of_the_union_is_tried_here() -> None:
-    """Nobody adds a message without a sample for the fuzzers."""
+def test_every_message_type_has_a_sample() -> None:
+    """The fuzz tests need a sample of each message type."""
     assert set(Message.__args__) == {type(message) for message in MESSAGES}
 
 
-def test_random_bytes_are_malformed_or_a_message() -> None:
-    """No input raises anything but `Malformed`."""
+def test_random_bytes_decode_or_raise_malformed() -> None:
     rng = random.Random(1)
     for _ in range(FUZZ):
         with contextlib.suppress(Malformed):
             decode_message(rng.randbytes(rng.randrange(64)))
 
 
-def test_damaged_messages_are_malformed_or_a_message() -> None:
-    """Neither truncated nor altered bytes get past the decoder with a broken block."""
+def test_damaged_messages_decode_or_raise_malformed() -> None:
+    """A truncated or altered message never passes the decoder with an invalid entry block."""
     rng = random.Random(2)
     samples = [encode_message(message) for message in MESSAGES]
     for _ in range(FUZZ):
@@ -122,25 +120,25 @@ def test_damaged_messages_are_malformed_or_a_message() -> None:
     "block",
     [
         b"\0" * 5,  # half a header
-        ENTRY_HEADER.pack(9, 1, 5, 10),  # a payload that is not there
+        ENTRY_HEADER.pack(9, 1, 5, 10),  # missing payload
         ENTRY_HEADER.pack(2**32 - 1, 1, 5, 10),
-        ENTRY_HEADER.pack(0, 77, 5, 10),  # a kind of the future
-        entry(5, 11).raw,  # leaves one out
+        ENTRY_HEADER.pack(0, 77, 5, 10),  # unknown entry kind
+        entry(5, 11).raw,  # skips an index
         entry(5, 10).raw + entry(5, 10).raw,
         entry(3, 10).raw,  # older than the entry before it
         entry(6, 10).raw,  # of a term that the sender has not reached
     ],
 )
-def test_lying_blocks_are_malformed(block: bytes) -> None:
-    """Entries follow `prev` one by one, and their terms lie between its term and the sender's."""
+def test_invalid_entry_block_is_malformed(block: bytes) -> None:
+    """Entries must follow `prev` consecutively, with terms between its term and the sender's."""
     message = AppendEntries(ONE, FIVE, id_(4, 9), Index(8), block)
 
     with pytest.raises(Malformed):
         decode_message(msgspec.msgpack.encode(message))
 
 
-def test_a_block_with_a_broken_configuration_is_malformed() -> None:
-    """The core need not fear the configuration in an entry that came through the decoder."""
+def test_block_with_invalid_configuration_is_malformed() -> None:
+    """The core relies on the decoder to validate configuration entries."""
     broken = Entry.make(FIVE, Index(10), EntryKind.CONFIGURATION, b"\x90")
     message = AppendEntries(ONE, FIVE, id_(4, 9), Index(8), broken.raw)
 
@@ -161,24 +159,22 @@ def test_a_block_with_a_broken_configuration_is_malformed() -> None:
     ],
 )
 def test_numbers_out_of_range_are_malformed(fields: object) -> None:
-    """Terms, indexes and counts fit 63 bits and are not negative; ids begin at 1."""
+    """Terms, indexes and counts are non-negative and fit in 63 bits. Member IDs start at 1."""
     with pytest.raises(Malformed):
         decode_message(msgspec.msgpack.encode(fields))
 
 
-def test_a_message_over_the_limit_is_malformed() -> None:
-    """Nothing is decoded before its size is known to be bearable."""
+def test_oversized_message_is_malformed() -> None:
     with pytest.raises(Malformed):
         decode_message(bytes(MESSAGE_BYTES_MAX + 1))
 
 
 def test_configurations_round_trip() -> None:
-    """The payload of a CONFIGURATION entry gives the configuration back."""
     assert CONFIGURATION == decode_configuration(encode_configuration(CONFIGURATION))
 
 
 def test_damaged_configurations_are_malformed() -> None:
-    """No payload raises anything but `Malformed`, also one that names a member twice."""
+    """Decoding raises only `Malformed`. Listing a member twice is malformed too."""
     twice = msgspec.msgpack.encode([[[1, "m1", b""], [1, "m1", b""]]])
     with pytest.raises(Malformed):
         decode_configuration(twice)
@@ -194,14 +190,13 @@ def test_damaged_configurations_are_malformed() -> None:
 @pytest.mark.parametrize(
     "block", [b"\0" * 5, ENTRY_HEADER.pack(9, 1, 5, 10), ENTRY_HEADER.pack(0, 9, 5, 10)]
 )
-def test_split_refuses_what_join_never_wrote(block: bytes) -> None:
-    """Cut-off and unknown entries are refused."""
+def test_split_entries_rejects_truncated_and_unknown_entries(block: bytes) -> None:
     with pytest.raises(Malformed):
         split_entries(block)
 
 
-def test_split_undoes_join() -> None:
-    """Entries come back with their ids and payloads; a gap between them is refused."""
+def test_split_entries_inverts_join_entries() -> None:
+    """IDs and payloads are preserved, and a gap between entries is rejected."""
     entries = (entry(4, 10, b"a"), entry(5, 11, b"bc"))
 
     assert entries == split_entries(join_entries(entries))
@@ -212,15 +207,15 @@ def test_split_undoes_join() -> None:
 
 def test_ids_are_ordered_by_term_first() -> None:
     """A higher term is newer than any index (Raft 5.4.1)."""
-    assert NOTHING < id_(1, 9) < id_(2, 1) < id_(2, 2)
+    assert NO_ENTRY < id_(1, 9) < id_(2, 1) < id_(2, 2)
 
 
-def test_a_configuration_names_its_members() -> None:
-    """Whoever votes in either group is a voter; everybody is listed once, by id."""
+def test_joint_configuration_lists_each_member_once() -> None:
+    """Members are sorted by ID, and a member of either voter group is a voter."""
     one, two, three = (Peer(MemberId(n), f"m{n}", b"n" * 16) for n in (1, 2, 3))
     joint = Configuration(voters=(two, three), voters_outgoing=(one, two))
 
-    assert (one, two, three) == joint.everyone()
+    assert (one, two, three) == joint.all_peers()
     assert one == joint.peer(MemberId(1))
     assert joint.peer(MemberId(9)) is None
     assert joint.is_voter(MemberId(1))

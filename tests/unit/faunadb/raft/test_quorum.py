@@ -1,4 +1,4 @@
-"""Majority arithmetic against an answer by brute force."""
+"""Property tests that compare the quorum calculations with a brute-force model."""
 
 from collections.abc import Mapping
 from itertools import combinations
@@ -18,7 +18,7 @@ VOTES = st.dictionaries(MEMBERS, st.booleans())
 
 def majorities(group: frozenset[MemberId]) -> list[frozenset[MemberId]]:
     size = len(group) // 2 + 1
-    return [frozenset(chosen) for chosen in combinations(sorted(group), size)]
+    return [frozenset(members) for members in combinations(sorted(group), size)]
 
 
 def reached_by_quorum(
@@ -32,10 +32,9 @@ def reached_by_quorum(
 
 @settings(max_examples=300)
 @given(VOTERS, OUTGOING, REACHED)
-def test_joint_value_is_the_highest_that_both_majorities_reached(
+def test_joint_value_is_highest_value_both_majorities_reached(
     voters: frozenset[MemberId], outgoing: frozenset[MemberId], reached: dict[MemberId, int]
 ) -> None:
-    """Trying every majority of both groups gives the same value."""
     groups = [group for group in (voters, outgoing) if group]
     expected = max(v for v in range(21) if reached_by_quorum(groups, reached, v))
 
@@ -44,15 +43,15 @@ def test_joint_value_is_the_highest_that_both_majorities_reached(
 
 @settings(max_examples=300)
 @given(VOTERS, OUTGOING, VOTES)
-def test_joint_tally_agrees_with_every_way_to_complete_the_vote(
+def test_joint_tally_matches_all_completions_of_vote(
     voters: frozenset[MemberId], outgoing: frozenset[MemberId], votes: dict[MemberId, bool]
 ) -> None:
-    """Won or lost is what no further vote can change."""
+    """An election is won or lost only when the outstanding votes cannot change the result."""
     groups = [group for group in (voters, outgoing) if group]
 
     def won(default: bool) -> bool:
-        said = {m: int(votes.get(m, default)) for m in map(MemberId, range(1, 10))}
-        return reached_by_quorum(groups, said, 1)
+        completed = {m: int(votes.get(m, default)) for m in map(MemberId, range(1, 10))}
+        return reached_by_quorum(groups, completed, 1)
 
     expected = Tally.WON if won(default=False) else Tally.PENDING
     if not won(default=True):
@@ -63,18 +62,18 @@ def test_joint_tally_agrees_with_every_way_to_complete_the_vote(
 
 @given(VOTERS, REACHED)
 def test_two_majorities_overlap(voters: frozenset[MemberId], reached: dict[MemberId, int]) -> None:
-    """A value that one majority reached is seen by every other majority."""
+    """Every majority contains a member that has reached the majority value."""
     value = majority_value(voters, reached)
 
     for majority in majorities(voters):
         assert max(reached.get(member, 0) for member in majority) >= value
 
 
-def test_strangers_do_not_count() -> None:
-    """Learners and removed members change neither what is committed nor who is elected."""
+def test_non_voters_do_not_count() -> None:
+    """Learners and removed members affect neither commits nor elections."""
     voters = {MemberId(1), MemberId(2), MemberId(3)}
-    strangers = {MemberId(8): 9, MemberId(9): 9}
+    non_voters = {MemberId(8): 9, MemberId(9): 9}
 
-    assert majority_value(voters, {MemberId(1): 9, **strangers}) == 0
+    assert majority_value(voters, {MemberId(1): 9, **non_voters}) == 0
     yes = {MemberId(1): True, MemberId(8): True, MemberId(9): True}
     assert majority_tally(voters, yes) is Tally.PENDING

@@ -1,35 +1,38 @@
-"""Which attempt serves which read."""
+"""Tests for the queue that assigns reads to ReadIndex rounds.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 from faunadb.raft.entries import MemberId
-from faunadb.raft.reads import ROUNDS, ReadQueue, Waiting
+from faunadb.raft.reads import START_ROUND_MAX, QueuedRead, ReadQueue
 
 
-def read(token: int, asked_at: int = 0) -> Waiting:
-    return Waiting(MemberId(0), token, asked_at)
+def read(token: int, queued_at: int = 0) -> QueuedRead:
+    return QueuedRead(MemberId(0), token, queued_at)
 
 
-def tokens(reads: list[Waiting]) -> list[int]:
+def tokens(reads: list[QueuedRead]) -> list[int]:
     return [waiting.token for waiting in reads]
 
 
-def test_an_attempt_serves_what_came_before_it() -> None:
-    """And nothing that came after its first message left (SAFETY 7)."""
+def test_round_serves_only_reads_queued_before_it() -> None:
+    """A read that arrives after the round's first message must wait (safety rule 7)."""
     queue = ReadQueue()
-    queue.ask(read(1))
+    queue.add(read(1))
     first = queue.begin()
-    queue.ask(read(2))
+    queue.add(read(2))
 
     assert [1] == tokens(queue.confirm(first))
     assert [2] == tokens(queue.waiting)
     assert not queue.running
 
 
-def test_a_later_attempt_serves_earlier_reads_too() -> None:
-    """A late answer to the first attempt does not serve reads of the second (etcd #20418)."""
+def test_late_confirmation_does_not_serve_later_round() -> None:
+    """A late response to the first round serves no reads of the second (etcd #20418)."""
     queue = ReadQueue()
-    queue.ask(read(1))
+    queue.add(read(1))
     first = queue.begin()
-    queue.ask(read(2))
+    queue.add(read(2))
     second = queue.begin()
 
     assert first < second
@@ -38,22 +41,22 @@ def test_a_later_attempt_serves_earlier_reads_too() -> None:
     assert [2] == tokens(queue.confirm(second))
 
 
-def test_an_attempt_that_nobody_made_serves_nothing() -> None:
-    """An answer to the earlier life of a process has a number that was not drawn here."""
+def test_unknown_round_serves_nothing() -> None:
+    """A response to a previous process has a round number that this process did not use."""
     queue = ReadQueue()
-    queue.count_from(0.5)
-    queue.ask(read(1))
+    queue.randomize_round(0.5)
+    queue.add(read(1))
     number = queue.begin()
 
-    assert number == ROUNDS // 2 + 1
+    assert number == START_ROUND_MAX // 2 + 1
     assert not queue.confirm(number + 1)
     assert queue.running
 
 
-def test_a_heartbeat_may_be_numbered_without_covering_reads() -> None:
-    """Before the first entry of a term has committed, no round serves a read."""
+def test_round_can_start_without_covering_reads() -> None:
+    """No round serves reads until the first entry of the term has committed."""
     queue = ReadQueue()
-    queue.ask(read(1))
+    queue.add(read(1))
 
     queue.begin(cover=False)
 
@@ -62,14 +65,14 @@ def test_a_heartbeat_may_be_numbered_without_covering_reads() -> None:
 
 
 def test_reads_expire_by_age() -> None:
-    """Those that stand behind an attempt and those that wait."""
+    """Expiry applies both to reads in a running round and to reads that wait for one."""
     queue = ReadQueue()
-    queue.ask(read(1, 10))
+    queue.add(read(1, 10))
     queue.begin()
-    queue.ask(read(2, 11))
-    queue.ask(read(3, 20))
+    queue.add(read(2, 11))
+    queue.add(read(3, 20))
     queue.begin()
-    queue.ask(read(4, 30))
+    queue.add(read(4, 30))
 
     assert [1, 2] == tokens(queue.expire(20))
     assert [3, 4] == tokens(queue.expire(31))

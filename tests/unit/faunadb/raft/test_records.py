@@ -1,4 +1,4 @@
-"""Entries leave the cluster as records and come back as they were, or not at all."""
+"""Tests for the checksummed record format in which log entries are exported."""
 
 import pytest
 from hypothesis import given, settings
@@ -19,24 +19,27 @@ def entry(index: int, term: int = 1, payload: bytes = b"x") -> Entry:
     st.lists(st.tuples(st.sampled_from(EntryKind), st.binary(max_size=80)), max_size=6),
     st.integers(1, 40),
 )
-def test_records_come_back_however_they_are_cut(
+def test_records_round_trip_across_any_chunk_boundary(
     first: int, content: list[tuple[EntryKind, bytes]], step: int
 ) -> None:
-    """The pieces of a stream end anywhere."""
     entries = [
-        Entry.make(Term(3), Index(first + at), kind, payload)
-        for at, (kind, payload) in enumerate(content)
+        Entry.make(Term(3), Index(first + offset), kind, payload)
+        for offset, (kind, payload) in enumerate(content)
     ]
     block = encode_records(entries)
     reader = RecordReader()
-    found = [e for at in range(0, len(block), step) for e in reader.feed(block[at : at + step])]
+    decoded = [
+        e
+        for offset in range(0, len(block), step)
+        for e in reader.feed(block[offset : offset + step])
+    ]
 
-    assert entries == found == decode_records(block)
+    assert entries == decoded == decode_records(block)
     assert reader.is_between_records
 
 
-def test_a_record_is_what_the_page_says() -> None:
-    """The layout of docs/admin-api.md, byte for byte."""
+def test_record_layout_matches_documentation() -> None:
+    """The layout is specified in docs/reference/admin-api.md."""
     block = encode_records([entry(5, 2, b"abc")])
 
     assert "020000000000000005000000000000000103000000616263" == block[:-4].hex()
@@ -44,11 +47,10 @@ def test_a_record_is_what_the_page_says() -> None:
 
 @settings(deadline=None)
 @given(st.data())
-def test_no_flipped_bit_passes(data: st.DataObject) -> None:
-    """Whatever bit is flipped: another entry is never taken for the one that was sent."""
+def test_any_flipped_bit_is_detected(data: st.DataObject) -> None:
     block = bytearray(encode_records([entry(1), entry(2, payload=b"abc" * 9), entry(3)]))
-    at = data.draw(st.integers(0, len(block) - 1))
-    block[at] ^= 1 << data.draw(st.integers(0, 7))
+    offset = data.draw(st.integers(0, len(block) - 1))
+    block[offset] ^= 1 << data.draw(st.integers(0, 7))
     with pytest.raises(Malformed):
         decode_records(bytes(block))
 
@@ -56,15 +58,14 @@ def test_no_flipped_bit_passes(data: st.DataObject) -> None:
 @pytest.mark.parametrize(
     "entries", [[entry(1), entry(3)], [entry(2), entry(2)], [entry(1, 4), entry(2, 3)]]
 )
-def test_records_are_consecutive(entries: list[Entry]) -> None:
-    """A hole, a repetition and a falling term are refused."""
+def test_records_must_be_consecutive(entries: list[Entry]) -> None:
+    """A gap, a duplicate and a decreasing term are rejected."""
     with pytest.raises(Malformed):
         decode_records(encode_records(entries))
 
 
 @given(st.binary(max_size=100))
-def test_any_bytes_are_refused_or_read(block: bytes) -> None:
-    """The decoder is total."""
+def test_arbitrary_bytes_decode_or_raise_malformed(block: bytes) -> None:
     try:
         decode_records(block)
     except Malformed:

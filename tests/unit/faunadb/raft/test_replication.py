@@ -1,4 +1,4 @@
-"""How entries reach the others, and what a leader refuses."""
+"""Tests for log replication, flow control and proposal limits."""
 
 import random
 
@@ -27,34 +27,34 @@ from faunadb.raft.messages import (
     HeartbeatResponse,
     VoteResponse,
 )
-from support.raft.cluster import CONFIG, core, led, nonce_of
+from support.raft.cluster import CONFIG, cluster_with_leader, core, nonce_of
 
 ONE, TWO, THREE = MemberId(1), MemberId(2), MemberId(3)
 
 
-def test_learners_do_not_count() -> None:
-    """Three disks of five have it, and it is not committed: two of them are learners'."""
-    cluster = led(3, learners=(4, 5))
+def test_learners_do_not_count_towards_commit() -> None:
+    """Three of five members have the entry, but two of them are learners."""
+    cluster = cluster_with_leader(3, learners=(4, 5))
     cluster.step(1, Proposed([b"x"]))
     cluster.drop(to=2)
     cluster.drop(to=3)
-    cluster.settle()
+    cluster.run_until_idle()
 
     assert core(cluster, 5).last.index == 3
     assert core(cluster, 1).commit == 2
 
 
-def test_replayed_appends_never_shorten_a_log() -> None:
-    """Stale, doubled and disordered (PySyncObj 0.3.17: 38 to 60 applied entries lost per run)."""
+def test_replayed_appends_never_shorten_log() -> None:
+    """PySyncObj 0.3.17 lost 38 to 60 applied entries per run to stale or reordered appends."""
     rng = random.Random(5)
-    cluster = led(config=msgspec.structs.replace(CONFIG, append_bytes_max=60))
+    cluster = cluster_with_leader(config=msgspec.structs.replace(CONFIG, append_bytes_max=60))
     sent: list[AppendEntries] = []
     for n in range(60):
         cluster.step(1, Proposed([b"%d" % n] * rng.randrange(1, 4)))
         sent += [f.message for f in cluster.network if isinstance(f.message, AppendEntries)]
         if n % 3 == 0:
-            cluster.settle()
-    cluster.settle()
+            cluster.run_until_idle()
+    cluster.run_until_idle()
     last = core(cluster, 2).last
 
     for message in rng.choices(sent, k=2000):
@@ -62,9 +62,9 @@ def test_replayed_appends_never_shorten_a_log() -> None:
         assert last == core(cluster, 2).last
 
 
-def test_an_empty_append_commits_no_more_than_it_proves() -> None:
-    """What lies behind its `prev` may be of another history (Raft 5.3)."""
-    cluster = led()
+def test_empty_append_does_not_commit_beyond_prev() -> None:
+    """Entries after `prev` may come from a different leader (Raft 5.3)."""
+    cluster = cluster_with_leader()
     cluster.step(1, Proposed([b"stale", b"stale"]))
     cluster.deliver()
     cluster.sync(2)
@@ -77,9 +77,9 @@ def test_an_empty_append_commits_no_more_than_it_proves() -> None:
     assert core(cluster, 2).commit == 2
 
 
-def test_all_peers_get_the_same_bytes() -> None:
-    """Entries are joined once per step, whoever is equally far shares them."""
-    cluster = led()
+def test_peers_share_one_encoded_block() -> None:
+    """Entries are encoded once per step for all peers at the same position."""
+    cluster = cluster_with_leader()
 
     cluster.step(1, Proposed([b"x", b"y"]))
 
@@ -92,107 +92,105 @@ def test_all_peers_get_the_same_bytes() -> None:
     ("limits", "expected"),
     [({"inflight_messages_max": 3}, 3), ({"inflight_bytes_max": 200}, 2)],
 )
-def test_a_slow_peer_is_sent_only_so_much(limits: dict[str, int], expected: int) -> None:
-    """The window closes by messages or by bytes, and opens with acknowledgements."""
+def test_inflight_limits_throttle_slow_peer(limits: dict[str, int], expected: int) -> None:
+    """The message or byte limit closes the window, and acknowledgements reopen it."""
     config = msgspec.structs.replace(CONFIG, **limits)
-    cluster = led(config=config)
+    cluster = cluster_with_leader(config=config)
     for _ in range(10):
         cluster.step(1, Proposed([b"x" * 100]))
 
     waiting = [f for f in cluster.network if f.to == 2 and isinstance(f.message, AppendEntries)]
     assert expected == len(waiting)
 
-    cluster.settle()
+    cluster.run_until_idle()
     assert core(cluster, 2).commit == core(cluster, 1).last.index
 
 
 def test_uncommitted_bytes_are_bounded() -> None:
-    """Beyond the limit proposals are refused whole; what is alone may be larger than it."""
-    cluster = led(config=msgspec.structs.replace(CONFIG, uncommitted_bytes_max=100))
+    """Proposals beyond the limit are dropped, but a single proposal may exceed it."""
+    cluster = cluster_with_leader(config=msgspec.structs.replace(CONFIG, uncommitted_bytes_max=100))
     cluster.step(1, Proposed([b"x" * 500]))
     assert core(cluster, 1).last.index == 3
     assert core(cluster, 1).uncommitted_bytes > 500
 
     cluster.step(1, Proposed([b"y"]))
-    assert cluster.members[1].refused_count == 1
+    assert cluster.members[1].dropped_proposal_count == 1
 
-    cluster.settle()
+    cluster.run_until_idle()
     assert core(cluster, 1).uncommitted_bytes == 0
     cluster.step(1, Proposed([b"y"]))
     assert core(cluster, 1).last.index == 4
 
 
-def test_only_a_leader_takes_proposals() -> None:
-    """Others say that they dropped them; no proposal is no event."""
-    cluster = led()
+def test_only_leader_accepts_proposals() -> None:
+    """A follower reports the proposal as dropped. An empty proposal has no effect."""
+    cluster = cluster_with_leader()
 
-    assert cluster.step(2, Proposed([b"x"])).refused
+    assert cluster.step(2, Proposed([b"x"])).proposal_dropped
     assert EMPTY is cluster.step(1, Proposed([]))
 
 
-def test_what_was_read_for_another_place_is_not_sent() -> None:
-    """The peer is elsewhere by now: it is read again from there."""
-    cluster = led()
+def test_log_read_for_wrong_position_is_not_sent() -> None:
+    """The leader reads again from the peer's current position."""
+    cluster = cluster_with_leader()
     cluster.crash(3)
     for _ in range(2):
         cluster.step(1, Proposed([b"x"] * 8))
-        cluster.settle()
-    cluster.forget(1)
-    cluster.reads_at_once = False
+        cluster.run_until_idle()
+    cluster.evict(1)
+    cluster.auto_read_logs = False
     cluster.restart(3)
-    while not cluster.members[1].log_asked:
+    while not cluster.members[1].log_read_requests:
         cluster.tick(1)
-        cluster.settle()
-    (asked,) = cluster.members[1].log_asked
-    assert ReadLog(THREE, Index(2)) == asked
-    elsewhere = cluster.members[1].disk.read(ReadLog(THREE, Index(6)))
+        cluster.run_until_idle()
+    (request,) = cluster.members[1].log_read_requests
+    assert ReadLog(THREE, Index(2)) == request
+    stale_read = cluster.members[1].disk.read(ReadLog(THREE, Index(6)))
 
-    update = cluster.step(1, elsewhere)
+    update = cluster.step(1, stale_read)
 
-    assert (asked,) == update.read_log
+    assert (request,) == update.read_log
     assert [] == cluster.network
-    cluster.step(1, LogRead(TWO, Index(2), None, ()))  # nobody asked for it
-    assert [] == cluster.members[1].snapshots_asked
+    cluster.step(1, LogRead(TWO, Index(2), None, ()))  # an unrequested result
+    assert [] == cluster.members[1].snapshot_requests
 
 
-def test_what_was_sent_before_it_left_memory_is_probed_again() -> None:
-    """Nobody knows the term of the last entry that was sent, so the logs are compared anew."""
-    cluster = led(config=msgspec.structs.replace(CONFIG, inflight_messages_max=1))
+def test_peer_is_probed_again_after_sent_entries_are_evicted() -> None:
+    """The term of the last entry sent is no longer in memory, so the logs are compared again."""
+    cluster = cluster_with_leader(config=msgspec.structs.replace(CONFIG, inflight_messages_max=1))
     for _ in range(3):
         cluster.step(1, Proposed([b"x"] * 4))
         cluster.drop(to=3)
-        cluster.settle()
-    cluster.forget(1, keep_count=4)
+        cluster.run_until_idle()
+    cluster.evict(1, keep_count=4)
 
     for _ in range(2 * CONFIG.heartbeat_ticks):
         cluster.tick(1)
-        cluster.settle()
+        cluster.run_until_idle()
 
     assert core(cluster, 1).commit == core(cluster, 3).commit == 14
-    assert [] == cluster.members[1].snapshots_asked
+    assert [] == cluster.members[1].snapshot_requests
 
 
-def test_a_lost_log_is_noticed() -> None:
-    """A commit index beyond the log means that the disk forgot what it had acknowledged."""
-    cluster = led()
+def test_follower_detects_lost_log() -> None:
+    """A commit index beyond the log means that the disk lost acknowledged entries."""
+    cluster = cluster_with_leader()
     heartbeat = Heartbeat(ONE, Term(2), Index(99), 1, 0)
 
     with pytest.raises(AssertionError, match="lost entries"):
         core(cluster, 2).step(Received(heartbeat, nonce_of(1)))
 
 
-def test_nothing_costs_nothing() -> None:
-    """An event without consequence returns the one empty update."""
-    cluster = led()
+def test_event_without_effect_returns_shared_empty_update() -> None:
+    cluster = cluster_with_leader()
 
     assert EMPTY is cluster.step(2, Tick(0.5))
     assert EMPTY is cluster.step(1, Received(VoteResponse(TWO, Term(1), granted=True), nonce_of(2)))
     assert EMPTY is cluster.step(2, Received(HeartbeatResponse(ONE, Term(2), 1, 0), nonce_of(1)))
 
 
-def test_answers_of_strangers_of_this_term_are_ignored() -> None:
-    """Only peers of the configuration have progress."""
-    cluster = led()
+def test_responses_from_non_members_are_ignored() -> None:
+    cluster = cluster_with_leader()
     for message in (
         AppendResponse(MemberId(9), Term(2), Index(2)),
         HeartbeatResponse(MemberId(9), Term(2), 1, 0),

@@ -1,10 +1,10 @@
-"""Every script tells a story of some members, and the core plays its part in it to the word."""
+"""Golden transcript tests for the Raft core. `support.raft.script` documents the commands."""
 
 from pathlib import Path
 
 import pytest
 
-from support.raft.script import Story
+from support.raft.script import TranscriptCluster
 from support.raft.transcripts import check_transcript
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
@@ -12,5 +12,4 @@ SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_script(path: Path) -> None:
-    """The members say and write what the script says."""
-    check_transcript(path, Story().handle)
+    check_transcript(path, TranscriptCluster().handle)

@@ -1,4 +1,4 @@
-"""Leadership is handed over on purpose."""
+"""Tests for leadership transfer."""
 
 from faunadb.raft.entries import (
     MemberId,
@@ -8,53 +8,51 @@ from faunadb.raft.events import (
     DiskState,
     Proposed,
     Role,
-    TransferAsked,
+    TransferRequested,
 )
 from faunadb.raft.messages import (
     TimeoutNow,
 )
-from support.raft.cluster import CONFIG, Cluster, core, led
+from support.raft.cluster import CONFIG, Cluster, cluster_with_leader, core
 
 TWO = MemberId(2)
 
 
-def test_a_transfer_needs_a_voter() -> None:
-    """To a learner, a stranger, itself, or with nobody else there: nothing happens."""
-    cluster = led(2, learners=(3,))
+def test_transfer_requires_another_voter() -> None:
+    """A transfer to a learner, a non-member or the leader itself has no effect."""
+    cluster = cluster_with_leader(2, learners=(3,))
     for to in (1, 3, 9):
-        assert EMPTY is cluster.step(1, TransferAsked(MemberId(to)))
-    assert EMPTY is cluster.step(2, TransferAsked())
+        assert EMPTY is cluster.step(1, TransferRequested(MemberId(to)))
+    assert EMPTY is cluster.step(2, TransferRequested())
     assert core(cluster, 1).transferring_to == 0
 
-    alone = Cluster()
-    alone.found()
-    alone.tick(1)
-    alone.settle()
-    assert EMPTY is alone.step(1, TransferAsked())
+    single = Cluster()
+    single.bootstrap()
+    single.tick(1)
+    single.run_until_idle()
+    assert EMPTY is single.step(1, TransferRequested())
 
 
-def test_a_transfer_waits_until_the_successor_has_everything() -> None:
-    """Only then it is told to campaign."""
-    cluster = led()
+def test_transfer_waits_until_target_has_caught_up() -> None:
+    cluster = cluster_with_leader()
     cluster.step(1, Proposed([b"x"]))
-    cluster.step(1, TransferAsked(TWO))
+    cluster.step(1, TransferRequested(TWO))
     assert not [f for f in cluster.network if isinstance(f.message, TimeoutNow)]
 
-    cluster.settle()
+    cluster.run_until_idle()
 
     assert core(cluster, 2).role is Role.LEADER
     assert core(cluster, 2).term == 3
 
 
-def test_the_successor_is_a_voter_that_is_heard_and_has_most() -> None:
-    """One that hangs or is silent is passed over."""
-    cluster = led(5)
+def test_transfer_skips_stalled_and_unresponsive_voters() -> None:
+    cluster = cluster_with_leader(5)
     cluster.isolate(2)
     cluster.step(3, DiskState(10**9, 99))
     for _ in range(CONFIG.election_ticks):
         cluster.tick(1)
-        cluster.settle()
+        cluster.run_until_idle()
 
-    cluster.step(1, TransferAsked())
+    cluster.step(1, TransferRequested())
 
     assert core(cluster, 1).transferring_to == 4
