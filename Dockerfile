@@ -1,17 +1,17 @@
-# Two images from one file: faunadb (a member and its command line) and fauna-operator.
+# Builds two images: faunadb (the database and its command-line tool) and fauna-operator.
 #
 #   docker build --target faunadb -t faunadb .
 #   docker build --target fauna-operator -t fauna-operator .
 #
-# Both run as a user without rights and add neither pip nor a compiler to their base. The
-# dependencies are a layer of their own, decided by pyproject.toml and constraints.txt alone, so
-# that a change of code costs seconds. WORKSHOP_IMAGE builds and BASE_IMAGE runs; they need the
-# same Python at the same place. The base of the tests has no shell either.
+# Both run as an unprivileged user and add neither pip nor a compiler to the base image. The
+# dependencies are a separate layer that depends only on pyproject.toml and constraints.txt, so a
+# code change rebuilds in seconds. WORKSHOP_IMAGE is the build image and BASE_IMAGE is the runtime
+# image. They must have the same Python at the same path. The runtime image needs no shell.
 ARG WORKSHOP_IMAGE=docker.io/library/python:3.11-slim-bookworm
 ARG BASE_IMAGE=docker.io/library/python:3.11-slim-bookworm
 
 FROM ${WORKSHOP_IMAGE} AS workshop
-# How pip reaches its index where that is not the public one; absent from the images themselves.
+# Settings for a private package index. They are not stored in the final images.
 ARG PIP_INDEX_URL=
 ARG PIP_CERT=
 ENV PIP_INDEX_URL=${PIP_INDEX_URL} \
@@ -55,7 +55,7 @@ WORKDIR /
 FROM base AS faunadb
 COPY --from=server-dependencies /opt/fauna /opt/fauna
 COPY --from=code /code /opt/code
-# A volume mounted at /var/lib/faunadb takes over whose folder it is.
+# A Docker volume mounted at /var/lib/faunadb inherits the owner of this directory.
 COPY --from=code --chown=65532:65532 /data /var/lib
 EXPOSE 8443 8444 7500
 ENTRYPOINT ["faunadb"]

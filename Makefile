@@ -1,4 +1,4 @@
-# The few commands, the same for people and CI. `make` alone lists them.
+# Commands for developers and CI. `make` without arguments lists them.
 SHELL := /bin/bash
 PYTHON ?= /usr/bin/python3
 VENV := .venv
@@ -16,13 +16,13 @@ export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURD
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-run: requirements dev ## a local Kubernetes with the operator, a three-member FaunaCluster and sample data
+run: requirements dev ## start a local Kubernetes cluster with the operator, a FaunaCluster and sample data
 	@$(BIN)/python -m devcluster up
 
-down: ## take it down; the machine is as it was
+down: ## remove the local Kubernetes cluster
 	@$(PYTHON) -m devcluster down
 
-dev: $(VENV)/.installed ## the virtual environment with everything for development
+dev: $(VENV)/.installed ## create the virtual environment for development
 
 $(VENV)/.installed: pyproject.toml constraints.txt
 	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip)
@@ -65,18 +65,18 @@ process: dev ## one stage: members as real processes
 e2e: tools dev ## one stage: end-to-end tests on a real Kubernetes cluster
 	@$(PYTHON) tools/run_tests.py e2e
 
-sim: dev ## the simulator: SEEDS=n or EVENTS=n, JOBS=j; SEED=x TRACE=1 tells one (2: every event)
+sim: dev ## run the simulator with SEEDS=n or EVENTS=n; SEED=x TRACE=1 prints one run
 	@$(BIN)/python -m faunadb_sim $(if $(SEED),--seed $(SEED),$(if $(EVENTS),--events $(EVENTS),--seeds $(SEEDS))) \
 		$(if $(JOBS),--jobs $(JOBS)) $(if $(TRACE),--trace $(TRACE))
 
 mutation: dev ## apply each mutation in tests/mutation to a copy; its test must fail
 	@$(PYTHON) tools/run_tests.py mutation
 
-fuzz: dev ## each decoder of foreign bytes with INPUTS=100000 inputs
+fuzz: dev ## feed INPUTS=100000 random inputs to each decoder
 	@FAUNA_FUZZ=$(INPUTS) $(BIN)/python -m pytest -q -s -p no:cacheprovider tests/unit/faunadb/test_decoders.py \
-		tests/unit/faunadb/api/transport/test_server.py::test_random_bytes_never_hurt
+		tests/unit/faunadb/api/transport/test_server.py::test_random_bytes_do_not_affect_the_server
 
-fuzz-guided: dev ## each decoder for SECONDS_EACH=60, guided by coverage; ONLY=words, KEEP=1 keeps inputs
+fuzz-guided: dev ## coverage-guided fuzzing, SECONDS_EACH=60; ONLY=name selects, KEEP=1 saves inputs
 	@$(BIN)/python -c 'import atheris' 2>/dev/null || $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[fuzz]'
 	@$(BIN)/python -m fuzz.decoders --seconds $(SECONDS_EACH) $(if $(KEEP),--keep) $(ONLY)
 

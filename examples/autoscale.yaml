@@ -1,13 +1,13 @@
-# More members while there is much to read. Set maxVoters: 3 in the FaunaCluster, so that they answer
-# queries and do not vote: more voters make writes slower.
-# It needs a metrics server. A new member copies all data first, so it comes and goes slowly.
+# Adds members while the read load is high. It requires metrics-server. Set maxVoters: 3 in the
+# FaunaCluster so that the new members are read replicas, because more voters slow down writes.
+# A new member must copy all the data, so this autoscaler scales slowly.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: orders
 spec:
   scaleTargetRef: {apiVersion: fauna.dev/v1alpha1, kind: FaunaCluster, name: orders}
-  minReplicas: 3              # never below 3: two members are refused
+  minReplicas: 3              # at least 3, because a cluster cannot have two members
   maxReplicas: 9
   metrics:
     - type: Resource

@@ -1,5 +1,5 @@
-# One backup of the cluster `orders` now, and one every night. The Secret `s3` holds
-# access-key-id and secret-access-key; see docs/backups-kubernetes.md.
+# One immediate backup and a nightly schedule for the cluster `orders`. The Secret `s3` must have the
+# keys access-key-id and secret-access-key. See docs/how-to/backup.md.
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaBackup
 metadata:

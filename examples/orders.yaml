@@ -1,4 +1,4 @@
-# Three members on three nodes; one may be lost at any time.
+# Three members on three nodes. The cluster tolerates the loss of any one member.
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaCluster
 metadata:

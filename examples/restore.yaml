@@ -1,6 +1,6 @@
-# A majority was lost for ever: the member that has most goes on, and three grow from it.
-# kubectl get faunacluster orders -o jsonpath='{.metadata.uid}' says the uid. Refused while a
-# majority lives. What is lost is told in status.lostAtLeast; old volumes are put aside and kept.
+# Recovers from the permanent loss of a majority, using the member with the most complete log. It is
+# refused while the cluster has a leader. See docs/how-to/quorum-loss.md. Set clusterUID to the output of:
+#   kubectl get faunacluster orders -o jsonpath='{.metadata.uid}'
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaRestore
 metadata:
@@ -14,7 +14,7 @@ spec:
     clusterUID: 00000000-0000-0000-0000-000000000000
     acceptDataLoss: true
 ---
-# What is in a backup becomes a cluster of its own, under another id.
+# Restores a backup into a new cluster, which gets its own cluster ID.
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaRestore
 metadata:

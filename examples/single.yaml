@@ -1,4 +1,4 @@
-# One member, for a laptop or a test: it survives no loss.
+# One member, for development or tests. It has no fault tolerance.
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaCluster
 metadata:

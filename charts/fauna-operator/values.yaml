@@ -1,37 +1,37 @@
-# What may be chosen. values.schema.json says of each what it is for and what it may be.
+# Default values. docs/reference/helm-values.md describes each of them.
 image:
   repository: fauna-operator
-  tag: ""                   # the chart's appVersion
-  digest: ""                # wins over the tag
+  tag: ""
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
-replicas: 2                 # one leads, one waits for its Lease
-watchNamespaces: []         # empty: only the release's own namespace
-watchAllNamespaces: false   # a ClusterRole instead of Roles
+replicas: 2
+watchNamespaces: []
+watchAllNamespaces: false
 crds:
-  install: true             # they stay when the release is uninstalled; one release brings them
+  install: true
 rbac:
-  nodes: true               # may list nodes, by a ClusterRole: a lost node is told as such
+  nodes: true
 admissionPolicies:
-  enabled: true             # where the API server has them: Kubernetes 1.30
-  protectClusters: true     # no DELETE of a FaunaCluster with spec.deletionProtection
-  protectClaims: true       # no DELETE of a member's volume claim but by the operator
-  exemptNamespaceController: false  # true: deleting a namespace deletes what is protected, too
+  enabled: true
+  protectClusters: true
+  protectClaims: true
+  exemptNamespaceController: false
 resources:
   requests: {cpu: 50m, memory: 128Mi, ephemeral-storage: 64Mi}
   limits: {memory: 256Mi}
 podDisruptionBudget: true
 nodeSelector: {}
 tolerations: []
-affinity: {}                # empty: the replicas prefer different nodes and zones
+affinity: {}
 topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
-monitoring:                 # Auto: where the API exists; true: always; false: never
+monitoring:
   podMonitor: Auto
   prometheusRule: Auto
-  dashboard: false          # a ConfigMap that Grafana's sidecar finds by its label
+  dashboard: false
   scrapeInterval: 30s
-  labels: {}                # by which a Prometheus chooses PodMonitors and PrometheusRules
-  runbooks: docs/alerts    # where these pages are: a URL without the name of the page
+  labels: {}
+  runbooks: docs/runbooks

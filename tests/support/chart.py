@@ -1,4 +1,4 @@
-"""The chart as objects, by the helm of the tool cache."""
+"""Helpers that render the Helm chart with the `helm` from the tool cache."""
 
 import subprocess
 from pathlib import Path
@@ -25,16 +25,18 @@ def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
 def render(
     *settings: str, apis: tuple[str, ...] = (), kubernetes: str = KUBERNETES_VERSION
 ) -> list[Object]:
-    """The objects of a release with `--set` for each setting; raises what helm says."""
-    told = helm(
+    """Return the objects of a release, with one `--set` per setting. Raises ValueError if Helm
+    fails.
+    """
+    result = helm(
         *("template", RELEASE, str(CHART), "--namespace", NAMESPACE),
         *("--kube-version", kubernetes),
         *(word for each in settings for word in ("--set", each)),
         *(word for each in apis for word in ("--api-versions", each)),
     )
-    if told.returncode:
-        raise ValueError(told.stderr)
-    return [each for each in yaml.safe_load_all(told.stdout) if each]
+    if result.returncode:
+        raise ValueError(result.stderr)
+    return [each for each in yaml.safe_load_all(result.stdout) if each]
 
 
 def of_kind(objects: list[Object], kind: str) -> list[Object]:

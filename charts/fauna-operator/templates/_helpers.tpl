@@ -1,4 +1,4 @@
-{{/* The namespaces that are watched, by name; empty when it is all of them. */}}
+{{/* The watched namespaces, separated by commas. Empty if all namespaces are watched. */}}
 {{- define "fauna-operator.namespaces" -}}
 {{- if and .Values.watchAllNamespaces .Values.watchNamespaces -}}
 {{- fail "watchAllNamespaces watches every namespace: leave watchNamespaces empty" -}}
@@ -8,7 +8,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* A name for what has no namespace, so that two releases do not meet. */}}
+{{/* The name prefix of cluster-scoped objects, which is unique for each release. */}}
 {{- define "fauna-operator.global" -}}
 {{ .Release.Namespace }}-{{ .Release.Name }}
 {{- end -}}
@@ -37,7 +37,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 system:serviceaccount:{{ .Release.Namespace }}:{{ .Release.Name }}
 {{- end -}}
 
-{{/* "true" when an optional part is wanted: always, or Auto and its API exists. */}}
+{{/* "true" if an optional object is enabled, or is set to Auto and its API exists. */}}
 {{- define "fauna-operator.wanted" -}}
 {{- $wanted := index . 0 -}}
 {{- if or (eq (toString $wanted) "true") (and (eq (toString $wanted) "Auto") ((index . 1).Capabilities.APIVersions.Has (index . 2))) -}}
@@ -45,15 +45,15 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* What the operator may do in a namespace; a test compares it with what it does. */}}
+{{/* The operator's permissions in a namespace. A test compares them with its API calls. */}}
 {{- define "fauna-operator.rules" -}}
-- apiGroups: [fauna.dev]   # a restore makes the cluster for its data
+- apiGroups: [fauna.dev]   # a restore can create its target cluster
   resources: [faunaclusters]
   verbs: [get, list, watch, create]
 - apiGroups: [fauna.dev]
   resources: [faunarestores, faunascheduledbackups]
   verbs: [get, list, watch]
-- apiGroups: [fauna.dev]   # held by a finalizer until their data are deleted; schedules make them
+- apiGroups: [fauna.dev]   # schedules create and delete backups; patch manages the finalizer
   resources: [faunabackups]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [fauna.dev]
@@ -62,11 +62,11 @@ true
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, list, watch, create, delete]
-- apiGroups: [apps]   # the archive of a cluster's log
+- apiGroups: [apps]   # the log archiver
   resources: [deployments]
   verbs: [get, create, patch, delete]
 - apiGroups: [""]
-  resources: [persistentvolumeclaims, namespaces]   # is the store there, does the namespace end
+  resources: [persistentvolumeclaims, namespaces]   # to detect missing storage and namespace deletion
   verbs: [get]
 - apiGroups: [""]
   resources: [pods, persistentvolumeclaims]

@@ -50,7 +50,7 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
           ports: [{name: health, containerPort: 8080}]
-          startupProbe:   # on a node without time for it, starting takes longer than liveness waits
+          startupProbe:   # on a busy node, startup can take longer than the liveness probe allows
             httpGet: {path: /livez, port: health}
             periodSeconds: 1
             timeoutSeconds: 5

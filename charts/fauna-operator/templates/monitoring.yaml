@@ -16,7 +16,7 @@ spec:
   podMetricsEndpoints:
     - {port: health, path: /metrics, interval: {{ $monitoring.scrapeInterval }}}
 ---
-# Members show a certificate of their cluster's own authority, which a Prometheus does not know.
+# Members present a certificate from their cluster's own CA, which Prometheus does not trust.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

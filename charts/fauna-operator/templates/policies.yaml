@@ -8,7 +8,7 @@
     "name" "protect-clusters"
     "group" "fauna.dev" "version" "v1alpha1" "resource" "faunaclusters"
     "expression" "!has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection"
-    "message" "spec.deletionProtection is true: set it to false first if this cluster may really go") }}
+    "message" "spec.deletionProtection is true: set it to false before you delete this cluster") }}
 {{- end }}
 {{- if $policies.protectClaims }}
 {{- $chosen = append $chosen (dict
@@ -16,7 +16,7 @@
     "group" "" "version" "v1" "resource" "persistentvolumeclaims"
     "labelled" "fauna.dev/cluster"
     "expression" (printf "request.userInfo.username == '%s' || (has(oldObject.metadata.labels) && 'fauna.dev/quarantined' in oldObject.metadata.labels && oldObject.metadata.labels['fauna.dev/quarantined'] == 'true')" (include "fauna-operator.account" .))
-    "message" "this volume claim holds the data of a FaunaCluster's member: label it fauna.dev/quarantined=true first if its data may really go") }}
+    "message" "this PVC holds the data of a FaunaCluster member: to delete it and its data, first label it fauna.dev/quarantined=true") }}
 {{- end }}
 {{- range $chosen }}
 ---

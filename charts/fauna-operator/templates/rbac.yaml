@@ -67,7 +67,7 @@ subjects:
   {{ $subject }}
 {{- if .Values.rbac.nodes }}
 ---
-# nodes and volumes have no namespace; without this role a lost node is noticed only by its pods
+# Nodes and volumes are cluster-scoped. Without this role, a lost node is detected only through its pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

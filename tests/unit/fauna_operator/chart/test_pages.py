@@ -12,8 +12,8 @@ from fauna_operator.runtime.metrics import Metrics
 from support.chart import CHART, ROOT
 
 ALERTS = yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"][0]["rules"]
-PAGES = ROOT / "docs/alerts"
-METRICS = (ROOT / "docs/metrics.md").read_text()
+PAGES = ROOT / "docs/runbooks"
+METRICS = (ROOT / "docs/reference/metrics.md").read_text()
 DOCUMENTED = set(re.findall(r"^\| `(\w+)`", METRICS, re.MULTILINE))
 BOARDS = sorted((CHART / "dashboards").glob("*.json"))
 

@@ -1,6 +1,6 @@
-"""The chart's Role and what the operator asks for, in the model of a cluster.
+"""Checks that the chart's roles grant every permission that the operator uses on a fake cluster.
 
-The other direction, that no right is unused, needs a real API server's audit log: tests/e2e.
+tests/e2e/test_rbac.py checks the converse, that no permission is unused, with a real audit log.
 """
 
 import asyncio
@@ -10,56 +10,56 @@ from typing import Any
 import pytest
 
 from fauna_operator.clients.kube import PATHS
-from fauna_operator.controllers.cluster.reconciler import Cluster
-from fauna_operator.manager import watch
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, WATCHED_KINDS
 from support.chart import Object, of_kind, render
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, fresh, settle
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
-Right = tuple[str, str, str]  # group, resource, verb
+Permission = tuple[str, str, str]  # group, resource, verb
 
 
-def right(kind: str, verb: str, part: str = "") -> Right:
+def permission(kind: str, verb: str, part: str = "") -> Permission:
     base, plural = PATHS[kind]
     group = base.split("/")[2] if base.startswith("/apis/") else ""
     return group, plural + part, verb
 
 
-class Asked(World):
-    """A world that notes which rights were needed."""
+class RecordingEnvironment(ClusterEnvironment):
+    """A fake cluster that records the permission that each call needs."""
 
-    rights: set[Right]
+    permissions: set[Permission]
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
-        self.rights.add(right(kind, "get"))
+        self.permissions.add(permission(kind, "get"))
         return await super().get(kind, namespace, name)
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
-        self.rights.add(right(kind, "list"))
+        self.permissions.add(permission(kind, "list"))
         return await super().find(kind, namespace, selector)
 
     async def create(self, manifest: Object) -> Object:
-        self.rights.add(right(manifest["kind"], "create"))
+        self.permissions.add(permission(manifest["kind"], "create"))
         return await super().create(manifest)
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
-        self.rights.add(right(manifest["kind"], "patch", "/status" if status else ""))
+        self.permissions.add(permission(manifest["kind"], "patch", "/status" if status else ""))
         if (manifest["kind"], manifest["metadata"]["name"]) not in self.objects:
-            self.rights.add(right(manifest["kind"], "create"))
+            self.permissions.add(permission(manifest["kind"], "create"))
         return await super().patch(manifest, apply=apply, status=status)
 
     async def replace_status(self, resource: Object) -> Object:
-        self.rights.add(right(resource["kind"], "update", "/status"))
+        self.permissions.add(permission(resource["kind"], "update", "/status"))
         return await super().replace_status(resource)
 
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Mapping[str, Any], **more: Any
     ) -> None:
-        self.rights.add(right(kind, "delete"))
+        self.permissions.add(permission(kind, "delete"))
         await super().delete(kind, namespace, name, dict(preconditions), **more)
 
 
 @pytest.fixture(scope="module")
-def granted() -> set[Right]:
+def granted() -> set[Permission]:
     found = render()
     rules = [
         rule
@@ -76,43 +76,43 @@ def granted() -> set[Right]:
     }
 
 
-def lived() -> set[Right]:
-    """The rights of a life: formed, a volume lost, shrunk, and what was put aside deleted."""
-    world = Asked()
-    world.rights = set()
-    world.objects = fresh(replicas=3).objects
-    cluster = Cluster(world, world, (NAMESPACE, NAME))
-    asyncio.run(settle(world, cluster))
+def permissions_used() -> set[Permission]:
+    """Return the permissions used to bootstrap, replace a member, scale down and delete old
+    PVCs.
+    """
+    environment = RecordingEnvironment()
+    environment.permissions = set()
+    environment.objects = new_environment(replicas=3).objects
+    cluster = ClusterReconciler(environment, environment, (NAMESPACE, NAME))
+    asyncio.run(converge(environment, cluster))
     for kind, name in (("PersistentVolumeClaim", f"data-{NAME}-3"), ("Pod", f"{NAME}-3")):
-        del world.objects[kind, name]
-    asyncio.run(settle(world, cluster))
-    world.objects["FaunaCluster", NAME]["spec"]["replicas"] = 1
-    asyncio.run(settle(world, cluster))
-    for (kind, _), item in world.objects.items():
+        del environment.objects[kind, name]
+    asyncio.run(converge(environment, cluster))
+    environment.objects["FaunaCluster", NAME]["spec"]["replicas"] = 1
+    asyncio.run(converge(environment, cluster))
+    for (kind, _), item in environment.objects.items():
         if kind == "PersistentVolumeClaim" and "fauna.dev/delete-after" in item["metadata"].get(
             "annotations", {}
         ):
             item["metadata"]["annotations"]["fauna.dev/delete-after"] = "1"
-    asyncio.run(settle(world, cluster))
-    return world.rights
+    asyncio.run(converge(environment, cluster))
+    return environment.permissions
 
 
-def test_no_right_is_missing(granted: set[Right]) -> None:
-    """What the operator asks for in a whole life is in its roles."""
-    needed = lived()
+def test_roles_grant_every_permission_that_the_operator_uses(granted: set[Permission]) -> None:
+    needed = permissions_used()
     assert ("", "persistentvolumeclaims", "delete") in needed
     assert set() == needed - granted
 
 
-def test_what_is_watched_may_be_watched(granted: set[Right]) -> None:
-    """Each stream needs list and watch; what the second client lists needs list."""
-    needed = {right(kind, verb) for kind in watch.WATCHED for verb in ("list", "watch")}
-    needed |= {right(kind, "list") for kind in (*watch.LISTED, *watch.LABELLED)}
+def test_roles_allow_every_watch_and_list(granted: set[Permission]) -> None:
+    needed = {permission(kind, verb) for kind in WATCHED_KINDS for verb in ("list", "watch")}
+    needed |= {permission(kind, "list") for kind in (*CUSTOM_KINDS, *CHILD_KINDS)}
     assert set() == needed - granted
 
 
-def test_nothing_dangerous_is_granted(granted: set[Right]) -> None:
-    """No wildcard, no exec, no eviction, nothing secret cluster-wide, no write of a spec."""
+def test_nothing_dangerous_is_granted(granted: set[Permission]) -> None:
+    """The roles have no wildcard, exec, eviction, cluster-wide Secret access or write to a spec."""
     assert not [each for each in granted if "*" in each]
     assert not [
         each for each in granted if each[1] in ("pods/exec", "pods/eviction", "serviceaccounts")
@@ -120,10 +120,10 @@ def test_nothing_dangerous_is_granted(granted: set[Right]) -> None:
     assert not [each for each in granted if each[0] == "rbac.authorization.k8s.io"]
     spec = {verb for group, resource, verb in granted if resource == "faunaclusters"}
     assert not spec & {"update", "patch", "delete", "deletecollection"}
-    wide = {
+    cluster_wide = {
         resource
         for role in of_kind(render(), "ClusterRole")
         for rule in role["rules"]
         for resource in rule["resources"]
     }
-    assert {"nodes", "persistentvolumes"} == wide
+    assert {"nodes", "persistentvolumes"} == cluster_wide

@@ -1,4 +1,4 @@
-"""What `helm install` makes of the chart's values."""
+"""Tests of the objects that the Helm chart renders for different values."""
 
 import json
 import shutil
@@ -31,14 +31,12 @@ def default() -> list[Object]:
     return render()
 
 
-def test_lint_finds_nothing() -> None:
-    """`helm lint --strict` has nothing to say."""
-    told = helm("lint", "--strict", "--kube-version", KUBERNETES_VERSION, str(CHART))
-    assert (0, True) == (told.returncode, "0 chart(s) failed" in told.stdout), told.stdout
+def test_helm_lint_passes() -> None:
+    result = helm("lint", "--strict", "--kube-version", KUBERNETES_VERSION, str(CHART))
+    assert (0, True) == (result.returncode, "0 chart(s) failed" in result.stdout), result.stdout
 
 
-def test_a_slow_start_is_not_ended(default: list[Object]) -> None:
-    """Liveness judges an operator that has started; until then it has two minutes."""
+def test_startup_probe_allows_two_minutes(default: list[Object]) -> None:
     [deployment] = of_kind(default, "Deployment")
     [container] = deployment["spec"]["template"]["spec"]["containers"]
     startup, liveness = container["startupProbe"], container["livenessProbe"]
@@ -46,8 +44,7 @@ def test_a_slow_start_is_not_ended(default: list[Object]) -> None:
     assert 120 <= startup["periodSeconds"] * startup["failureThreshold"]
 
 
-def test_a_release_stays_in_its_namespace(default: list[Object]) -> None:
-    """By default the operator watches its own namespace, by a Role there."""
+def test_operator_watches_its_own_namespace_by_default(default: list[Object]) -> None:
     assert {RELEASE, f"{RELEASE}-lease"} == names(default, "Role")
     assert {NAMESPACE} == {each["metadata"]["namespace"] for each in of_kind(default, "Role")}
     assert {f"{NAMESPACE}-{RELEASE}-nodes"} == names(default, "ClusterRole")
@@ -55,12 +52,11 @@ def test_a_release_stays_in_its_namespace(default: list[Object]) -> None:
     assert not of_kind(render("rbac.nodes=false"), "ClusterRole")
 
 
-def test_other_namespaces_get_a_role_each() -> None:
-    """Each watched namespace has a Role, bound to the account of the release's namespace."""
+def test_each_watched_namespace_gets_a_role() -> None:
     found = render("watchNamespaces[0]=shop", "watchNamespaces[1]=bank")
 
-    rights = [each for each in of_kind(found, "Role") if each["metadata"]["name"] == RELEASE]
-    assert ["shop", "bank"] == [each["metadata"]["namespace"] for each in rights]
+    roles = [each for each in of_kind(found, "Role") if each["metadata"]["name"] == RELEASE]
+    assert ["shop", "bank"] == [each["metadata"]["namespace"] for each in roles]
     assert ["--namespace=shop", "--namespace=bank"] == namespace_arguments(found)
     subjects = [each["subjects"] for each in of_kind(found, "RoleBinding")]
     account = {"kind": "ServiceAccount", "name": RELEASE, "namespace": NAMESPACE}
@@ -72,8 +68,7 @@ def test_other_namespaces_get_a_role_each() -> None:
     assert [["shop", "bank"]] * 2 == selectors
 
 
-def test_cluster_wide_on_request() -> None:
-    """The same rights in a ClusterRole; the Lease stays where the release is."""
+def test_watching_all_namespaces_uses_a_cluster_role() -> None:
     found = render("watchAllNamespaces=true")
 
     [role] = [each for each in of_kind(render(), "Role") if each["metadata"]["name"] == RELEASE]
@@ -96,8 +91,7 @@ def pod(objects: list[Object]) -> dict[str, Any]:
     return spec
 
 
-def test_pods_are_restricted(default: list[Object]) -> None:
-    """Every field that the restricted Pod Security Standard asks for, and limits."""
+def test_pods_meet_the_restricted_pod_security_standard(default: list[Object]) -> None:
     spec = pod(default)
     [container] = spec["containers"]
     security = container["securityContext"]
@@ -112,8 +106,7 @@ def test_pods_are_restricted(default: list[Object]) -> None:
     assert "memory" in container["resources"]["limits"]
 
 
-def test_two_replicas_on_two_nodes(default: list[Object]) -> None:
-    """They prefer different nodes and zones, and a drain leaves one."""
+def test_replicas_have_anti_affinity_and_a_disruption_budget(default: list[Object]) -> None:
     terms = pod(default)["affinity"]["podAntiAffinity"]
     terms = terms["preferredDuringSchedulingIgnoredDuringExecution"]
     keys = {each["podAffinityTerm"]["topologyKey"] for each in terms}
@@ -123,8 +116,7 @@ def test_two_replicas_on_two_nodes(default: list[Object]) -> None:
     assert not of_kind(render("replicas=1"), "PodDisruptionBudget")  # it would block every drain
 
 
-def test_crds_are_those_of_the_source_and_stay(default: list[Object]) -> None:
-    """Each file of crds/ is in the release, kept on uninstall; without it if somebody else does."""
+def test_crds_match_the_source_and_are_kept_on_uninstall(default: list[Object]) -> None:
     found = {
         each["metadata"]["name"]: each for each in of_kind(default, "CustomResourceDefinition")
     }
@@ -138,18 +130,17 @@ def test_crds_are_those_of_the_source_and_stay(default: list[Object]) -> None:
     assert not of_kind(render("crds.install=false"), "CustomResourceDefinition")
 
 
-def test_a_package_carries_the_crds(tmp_path: Path) -> None:
-    """`helm package` follows the link to crds/; what it makes renders the same."""
+def test_packaged_chart_includes_the_crds(tmp_path: Path) -> None:
+    """`helm package` must follow the symbolic link to crds/."""
     assert 0 == helm("package", str(CHART), "--destination", str(tmp_path)).returncode
     [package] = tmp_path.glob("fauna-operator-*.tgz")
     arguments = ("--namespace", NAMESPACE, "--kube-version", KUBERNETES_VERSION)
-    told = [helm("template", RELEASE, str(of), *arguments).stdout for of in (CHART, package)]
-    assert told[0] == told[1]
-    assert "kind: CustomResourceDefinition" in told[1]
+    result = [helm("template", RELEASE, str(of), *arguments).stdout for of in (CHART, package)]
+    assert result[0] == result[1]
+    assert "kind: CustomResourceDefinition" in result[1]
 
 
-def test_the_image_by_tag_or_digest() -> None:
-    """The tag is the chart's version unless said otherwise; a digest wins."""
+def test_digest_overrides_tag_and_tag_defaults_to_app_version() -> None:
     digest = "sha256:" + 64 * "a"
     images = [
         pod(render(*settings))["containers"][0]["image"]
@@ -162,8 +153,7 @@ def test_the_image_by_tag_or_digest() -> None:
     assert ["r.example/op:0.1.0", "r.example/op:v2", f"r.example/op@{digest}"] == images
 
 
-def test_policies_where_the_server_has_them(default: list[Object]) -> None:
-    """Two policies on 1.30 and later, none before; each can be left out."""
+def test_admission_policies_need_kubernetes_1_30_and_are_optional(default: list[Object]) -> None:
     protect = {f"{NAMESPACE}-{RELEASE}-protect-{what}" for what in ("clusters", "claims")}
     assert protect == names(default, "ValidatingAdmissionPolicy")
     assert not of_kind(render(kubernetes="1.29.5"), "ValidatingAdmissionPolicy")
@@ -172,8 +162,7 @@ def test_policies_where_the_server_has_them(default: list[Object]) -> None:
     assert {f"{NAMESPACE}-{RELEASE}-protect-clusters"} == names(one, "ValidatingAdmissionPolicy")
 
 
-def test_the_exemption_is_a_condition() -> None:
-    """On request the policies do not match what the namespace controller deletes."""
+def test_namespace_controller_can_be_exempted_from_policies() -> None:
     policies = of_kind(
         render("admissionPolicies.exemptNamespaceController=true"), "ValidatingAdmissionPolicy"
     )
@@ -186,8 +175,7 @@ def test_the_exemption_is_a_condition() -> None:
     assert not [each for each in default if "matchConditions" in each["spec"]]
 
 
-def test_the_operator_itself_may_delete_claims() -> None:
-    """The policy names the account of this very release, and the label of what is put aside."""
+def test_pvc_policy_exempts_the_operator_and_quarantined_pvcs() -> None:
     policies = of_kind(render(), "ValidatingAdmissionPolicy")
     [claims] = [each["spec"] for each in policies if each["metadata"]["name"].endswith("claims")]
     [rule] = claims["matchConstraints"]["resourceRules"]
@@ -201,8 +189,7 @@ def test_the_operator_itself_may_delete_claims() -> None:
     assert "['fauna.dev/quarantined'] == 'true'" in validation["expression"]
 
 
-def test_optional_values_reach_the_pod() -> None:
-    """Where it runs, as what, and what it is labelled with."""
+def test_scheduling_values_and_metadata_reach_the_pod() -> None:
     found = render(
         *("nodeSelector.disk=fast", "tolerations[0].key=a", "tolerations[0].operator=Exists"),
         *("priorityClassName=high", "image.pullSecrets[0]=registry"),
@@ -224,8 +211,7 @@ def test_optional_values_reach_the_pod() -> None:
     assert deployment["spec"]["selector"]["matchLabels"].items() <= metadata["labels"].items()
 
 
-def test_monitoring_follows_its_apis(default: list[Object]) -> None:
-    """Auto makes PodMonitors and rules where their API exists; false never does."""
+def test_monitoring_objects_are_rendered_when_their_apis_exist(default: list[Object]) -> None:
     assert not of_kind(default, "PodMonitor")
     found = render(apis=MONITORING)
     assert {RELEASE, f"{RELEASE}-members"} == names(found, "PodMonitor")
@@ -243,8 +229,7 @@ def test_monitoring_follows_its_apis(default: list[Object]) -> None:
     assert all(url.startswith("https://example.org/a/Fauna") for url in urls)
 
 
-def test_the_dashboard_is_found_by_its_label() -> None:
-    """The ConfigMap holds each dashboard as JSON."""
+def test_dashboard_config_map_has_the_grafana_label() -> None:
     [found] = of_kind(render("monitoring.dashboard=true"), "ConfigMap")
     assert "1" == found["metadata"]["labels"]["grafana_dashboard"]
     assert {"cluster.json"} == set(found["data"])
@@ -264,23 +249,22 @@ REFUSED = [
 ]
 
 
-@pytest.mark.parametrize(("setting", "sentence"), REFUSED, ids=lambda given: str(given)[:30])
-def test_wrong_values_are_refused(setting: str, sentence: str) -> None:
-    """What cannot work is refused before anything is installed."""
-    with pytest.raises(ValueError, match=sentence.replace("(", r"\(")):
+@pytest.mark.parametrize(("setting", "message"), REFUSED, ids=lambda given: str(given)[:30])
+def test_invalid_values_are_rejected(setting: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message.replace("(", r"\(")):
         render(setting)
 
 
-def test_names_that_yaml_takes_for_something_else() -> None:
-    """Namespaces and releases may be called `no`, `on` or `123`; a parent chart switches us on."""
-    words = (*("template", "123", str(CHART), "--namespace", "no"), "--set", "enabled=true")
+def test_names_that_look_like_numbers_or_booleans_stay_strings() -> None:
+    """A namespace or release may be named `no`, `on` or `123`."""
+    arguments = (*("template", "123", str(CHART), "--namespace", "no"), "--set", "enabled=true")
     settings = ("watchNamespaces={on,1e3}", "image.pullSecrets={123}", "priorityClassName=123")
-    told = helm(
-        *(*words, "--kube-version", KUBERNETES_VERSION, "--api-versions", MONITORING[0]),
+    result = helm(
+        *(*arguments, "--kube-version", KUBERNETES_VERSION, "--api-versions", MONITORING[0]),
         *(word for each in settings for word in ("--set-string", each)),
     )
-    assert 0 == told.returncode, told.stderr
-    objects = [each for each in yaml.safe_load_all(told.stdout) if each]
+    assert 0 == result.returncode, result.stderr
+    objects = [each for each in yaml.safe_load_all(result.stdout) if each]
     [deployment] = of_kind(objects, "Deployment")
     pod = deployment["spec"]["template"]["spec"]
     assert ["123", "123", [{"name": "123"}]] == [
@@ -291,18 +275,17 @@ def test_names_that_yaml_takes_for_something_else() -> None:
     }
     for each in objects:
         metadata = each["metadata"]
-        told_names = [
+        rendered_names = [
             metadata["name"],
             metadata.get("namespace", ""),
             *metadata.get("labels", {}).values(),
         ]
-        assert {str} == {type(name) for name in told_names}, each
+        assert {str} == {type(name) for name in rendered_names}, each
         for subject in each.get("subjects", ()):
             assert ["123", "no"] == [subject["name"], subject["namespace"]]
 
 
 def test_every_value_is_described() -> None:
-    """values.yaml and its schema name the same values, and the schema has a sentence for each."""
     values = yaml.safe_load((CHART / "values.yaml").read_text())
     properties = SCHEMA["properties"]
     assert set(values) == set(properties) - {"enabled", "global"}  # for parent charts
@@ -315,24 +298,25 @@ def test_every_value_is_described() -> None:
 
 
 @pytest.mark.parametrize(
-    ("setting", "said"),
+    ("setting", "expected"),
     [
         ("replicas=2", f"watches {NAMESPACE}."),
         ("watchAllNamespaces=true", "watches all namespaces."),
-        ("crds.install=false", "apply those of the folder crds/ yourself"),
+        ("crds.install=false", "apply the files in crds/ yourself"),
         ("rbac.nodes=false", "nodes cannot be listed"),
         ("replicas=1", "nothing is repaired"),
     ],
 )
-def test_notes_say_what_follows(setting: str, said: str, tmp_path: Path) -> None:
-    """After the install a person reads what is watched, and what was given up."""
+def test_install_notes_explain_the_chosen_values(
+    setting: str, expected: str, tmp_path: Path
+) -> None:
     copy = tmp_path / "chart"
     shutil.copytree(CHART, copy, ignore=shutil.ignore_patterns("crds"))
     notes = (copy / "templates/NOTES.txt").read_text()  # helm prints them only with a server
     (copy / "templates/_notes.tpl").write_text(f'{{{{ define "notes" }}}}{notes}{{{{ end }}}}')
-    (copy / "templates/notes.yaml").write_text('told: {{ include "notes" . | quote }}')
-    told = helm(
+    (copy / "templates/notes.yaml").write_text('notes: {{ include "notes" . | quote }}')
+    result = helm(
         *("template", RELEASE, str(copy), "--namespace", NAMESPACE, "--set", setting),
         *("--show-only", "templates/notes.yaml", "--kube-version", KUBERNETES_VERSION),
     )
-    assert said in yaml.safe_load(told.stdout)["told"]
+    assert expected in yaml.safe_load(result.stdout)["notes"]
