@@ -1,6 +1,9 @@
-"""The operator: it looks, decides, and acts, and only the deciding knows what is right.
+"""The Kubernetes operator, which manages FaunaClusters and their backups and restores.
 
-    wiring → reconcile → observe | plan | act | status → render | kube | database | pki → model
+Each controller observes the current state, computes a plan with a pure function, and then acts on
+it. Imports point one way:
 
-Start reading at `plan/rules.py`.
+    manager → controllers → runtime → clients → pki | render → model
+
+Start reading at `controllers/cluster/plan/__init__.py`, which lists the planning rules in order.
 """

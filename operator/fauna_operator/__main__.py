@@ -1,4 +1,4 @@
-"""The command line of the operator: `run` reconciles, `plan` tells what it would do next."""
+"""The `fauna-operator` command: `run` starts the operator and `plan` previews its next step."""
 
 import asyncio
 import logging
@@ -18,30 +18,46 @@ from fauna_operator.controllers.cluster.observe import observe
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.errors import OperatorError
 from fauna_operator.manager.leader_election import LeaseLost
-from fauna_operator.manager.watch import run as run_operator
+from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
 from fauna_operator.settings import Settings, identity
 
-USAGE, UNAVAILABLE = 64, 69  # sysexits
+USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h
 
 
 @click.group()
 @click.version_option(package_name="faunadb-kubernetes")
 def main() -> None:
-    """Run FaunaClusters on Kubernetes: create, heal, scale, and upgrade them."""
+    """Kubernetes operator that creates, repairs, scales and upgrades FaunaClusters."""
 
 
 @main.command()
-@click.option("--namespace", multiple=True, help="Watch only this namespace; may be repeated.")
-@click.option("--kubeconfig", type=click.Path(), help="Outside of a pod: this kubeconfig.")
-@click.option("--lease-namespace", default=None, help="Where the Lease is; default: the pod's.")
-@click.option("--lease-name", default="fauna-operator", show_default=True)
 @click.option(
-    "--health-port", default=8080, show_default=True, help="/livez, /readyz and /metrics."
+    "--namespace",
+    multiple=True,
+    help="Namespace to watch. May be repeated. Default: all namespaces.",
 )
-@click.option("--log-format", default="text", show_default=True, help="text or json.")
-@click.option("--verbose", is_flag=True, help="Log what kopf and the clients do, too.")
+@click.option("--kubeconfig", type=click.Path(), help="Kubeconfig file. Required outside a pod.")
+@click.option(
+    "--lease-namespace",
+    default=None,
+    help="Namespace of the leader election Lease. Default: the pod's namespace.",
+)
+@click.option(
+    "--lease-name",
+    default="fauna-operator",
+    show_default=True,
+    help="Name of the leader election Lease.",
+)
+@click.option(
+    "--health-port",
+    default=8080,
+    show_default=True,
+    help="Port that serves /livez, /readyz and /metrics.",
+)
+@click.option("--log-format", default="text", show_default=True, help="Log format: text or json.")
+@click.option("--verbose", is_flag=True, help="Include the debug log of kopf's watches.")
 def run(
     *,
     namespace: tuple[str, ...],
@@ -52,7 +68,10 @@ def run(
     log_format: str,
     verbose: bool,
 ) -> None:
-    """Take the Lease, then reconcile until it is lost."""
+    """Run the operator.
+
+    Waits to become the leader, then reconciles until it is terminated or loses the Lease.
+    """
     settings = Settings(
         namespaces=namespace,
         kubeconfig=kubeconfig,
@@ -64,52 +83,55 @@ def run(
     )
     problems = settings.problems()
     if problems:
-        _stop("\n".join(problems), USAGE)
-    _log(json=log_format == "json", verbose=verbose)
+        _exit("\n".join(problems), USAGE)
+    _configure_logging(json=log_format == "json", verbose=verbose)
     run_program(run_operator(settings))
 
 
 @main.command(name="plan")
 @click.argument("name")
-@click.option("--namespace", default="default", show_default=True)
-@click.option("--kubeconfig", type=click.Path(exists=True), help="Outside of a pod.")
-def explain(name: str, namespace: str, kubeconfig: str | None) -> None:
-    """Print what the operator would do next for a FaunaCluster, and do nothing."""
+@click.option("--namespace", default="default", show_default=True, help="Namespace of the cluster.")
+@click.option(
+    "--kubeconfig", type=click.Path(exists=True), help="Kubeconfig file. Required outside a pod."
+)
+def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
+    """Print the operator's next step for the FaunaCluster NAME, without changing anything."""
 
-    async def look() -> str:
-        async with await connect(kubeconfig) as client, AdminSession() as lines:
+    async def describe_plan() -> str:
+        async with await connect(kubeconfig) as client, AdminSession() as session:
             kube = Kube(client)
             resource = await kube.get("FaunaCluster", namespace, name)
             if resource is None:
-                return f"there is no FaunaCluster {namespace}/{name}"
+                return f"FaunaCluster {namespace}/{name} not found"
             desired, now = Desired.from_resource(resource), time.time()
-            observed = await observe(kube, AdminClient(lines), resource, desired, now=now)
+            observed = await observe(kube, AdminClient(session), resource, desired, now=now)
             return str(plan(desired, observed, now))
 
     try:
-        click.echo(asyncio.run(look()))
-    except OperatorError as failed:
-        _stop(str(failed), UNAVAILABLE)
+        click.echo(asyncio.run(describe_plan()))
+    except OperatorError as error:
+        _exit(str(error), UNAVAILABLE)
 
 
 def run_program(program: Coroutine[Any, Any, None]) -> None:
-    """Run the operator; what ends it becomes a sentence and an exit code."""
-    problem: BaseException | None = None
+    """Run `program`, turning an expected failure into a one-line message and an exit code."""
+    failure: BaseException | None = None
     try:
         uvloop.run(program)
-    except* (LeaseLost, WatchStalled, OperatorError) as ended:
-        problem = ended
-    while isinstance(problem, BaseExceptionGroup):
-        problem = problem.exceptions[0]
-    if problem is not None:  # to stop while it is handled would bury the exit in a group
-        _stop(str(problem), UNAVAILABLE if isinstance(problem, OperatorError) else 1)
+    except* (LeaseLost, WatchStalled, OperatorError) as errors:
+        failure = errors
+    while isinstance(failure, BaseExceptionGroup):
+        failure = failure.exceptions[0]
+    # Exit here: inside `except*`, the SystemExit would be wrapped in an exception group.
+    if failure is not None:
+        _exit(str(failure), UNAVAILABLE if isinstance(failure, OperatorError) else 1)
 
 
-class JsonLines(logging.Formatter):
-    """One line of JSON per record."""
+class JsonFormatter(logging.Formatter):
+    """Formats each log record as one line of JSON."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return a record as JSON: time, level, logger, message, and the traceback if any."""
+        """Return the record's time, level, logger, message and any traceback as JSON."""
         fields = {
             "time": record.created,
             "level": record.levelname.lower(),
@@ -121,15 +143,15 @@ class JsonLines(logging.Formatter):
         return msgspec.json.encode(fields).decode()
 
 
-def _log(*, json: bool, verbose: bool) -> None:
+def _configure_logging(*, json: bool, verbose: bool) -> None:
     handler = logging.StreamHandler()
     plain = "%(asctime)s %(levelname)-7s %(name)s: %(message)s"
-    handler.setFormatter(JsonLines() if json else logging.Formatter(plain))
+    handler.setFormatter(JsonFormatter() if json else logging.Formatter(plain))
     logging.basicConfig(level=logging.INFO, handlers=[handler])
     logging.getLogger("kopf").setLevel(logging.DEBUG if verbose else logging.WARNING)
 
 
-def _stop(message: str, code: int) -> NoReturn:
+def _exit(message: str, code: int) -> NoReturn:
     click.echo(message, err=True)
     sys.exit(code)
 

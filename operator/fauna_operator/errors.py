@@ -1,25 +1,25 @@
-"""What can go wrong while looking or acting, told apart by what the loop does next.
+"""Errors from the Kubernetes API and from members, classified by how to handle them.
 
-    Stale         somebody changed the thing first; look again, at once
-    Refused       the other side understood and said no; say so in a condition, look again later
-    Unreachable   nobody answered in time; it may or may not have happened
+    Stale         the object changed after it was read; observe again and retry
+    Refused       the request was rejected; report it in a condition and retry later
+    Unreachable   no usable response arrived; the request may or may not have taken effect
 
-A broken invariant is none of these. It is an AssertionError.
+A violated invariant is a bug and raises `AssertionError` instead.
 """
 
 import re
 
 
 class OperatorError(Exception):
-    """Base class; never raised itself."""
+    """The base class of these errors. It is never raised directly."""
 
 
 class Stale(OperatorError):
-    """The object is not the one that was observed: 409, 412, or gone."""
+    """The object has changed or disappeared since it was observed (HTTP 404, 409, 410 or 412)."""
 
 
 class Refused(OperatorError):
-    """The Kubernetes API or a member refused; the message is theirs."""
+    """The Kubernetes API or a member rejected the request. `code` is its status or error code."""
 
     def __init__(self, message: str, *, code: str = "") -> None:
         super().__init__(message)
@@ -27,13 +27,13 @@ class Refused(OperatorError):
 
 
 class Unreachable(OperatorError):
-    """No answer within the deadline: what was asked may have happened or not."""
+    """The request timed out or failed in transit or on the server, so its outcome is unknown."""
 
 
-def sentence(error: BaseException) -> str:
-    """Return what a client's error says, without addresses of our own memory; "" for nothing.
+def error_message(error: BaseException) -> str:
+    """Return a client error's message without the repr of its SSL context. It may be "".
 
-    >>> sentence(OSError("no way to n1:8444 ssl:<ssl.SSLContext object at 0x7e> [refused]"))
-    'no way to n1:8444 [refused]'
+    >>> error_message(OSError("cannot reach n1 ssl:<ssl.SSLContext object at 0x7e> [refused]"))
+    'cannot reach n1 [refused]'
     """
     return re.sub(r"ssl:<[^>]*> ", "", str(error))

@@ -1,7 +1,9 @@
-"""Who signs for whom? The cluster's own CA, and the leaves that members and the operator show.
+"""Certificate authority (CA) and certificate handling for mutual TLS within a cluster.
 
-Every leaf carries the cluster id as URI SAN, so that two clusters of one operator cannot talk to
-each other, and a member's leaf carries its DNS name. Dates are seconds since 1970.
+Each cluster has its own CA, which signs the certificates of its members, its backup Jobs and the
+operator. Every certificate carries the cluster ID as a URI subject alternative name (SAN), so that
+different clusters cannot connect to each other. A member's certificate also carries its DNS names.
+Times are Unix timestamps in seconds.
 """
 
 import ssl
@@ -20,18 +22,18 @@ from fauna_operator.model import Certificate
 
 CA_VALIDITY_DAYS = 3650
 CERTIFICATE_VALIDITY_DAYS = 90
-BACKDATED = timedelta(hours=1)  # clocks of nodes differ
+BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
 
 
 class KeyPair(msgspec.Struct, frozen=True):
-    """A certificate and its key, PEM."""
+    """A certificate and its private key, both PEM-encoded."""
 
     certificate: bytes
     key: bytes
 
 
 def create_ca(cluster: str, now: float) -> KeyPair:
-    """Make a CA that signs leaves only."""
+    """Create a self-signed CA that cannot sign intermediate CAs."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"{cluster} fauna CA")])
     start = datetime.fromtimestamp(now, UTC)
@@ -53,34 +55,35 @@ def create_ca(cluster: str, now: float) -> KeyPair:
 
 
 def issue(
-    authority: KeyPair, *, cluster_id: str, names: tuple[str, ...], now: float, role: str = ""
+    ca: KeyPair, *, cluster_id: str, names: tuple[str, ...], now: float, role: str = ""
 ) -> KeyPair:
-    """Issue a leaf for both ends of a connection; without `names` it is a client's only.
+    """Issue a certificate that is valid for client and server authentication.
 
-    A `role` limits what its bearer may ask of a member; without one it may ask everything.
+    `names` are the DNS names. Without any, the certificate is for client authentication only.
+    `role` restricts the admin API calls that its holder may make, and "" allows all of them.
     """
-    signer = x509.load_pem_x509_certificate(authority.certificate)
-    signer_key = serialization.load_pem_private_key(authority.key, password=None)
-    assert isinstance(signer_key, ec.EllipticCurvePrivateKey), "our authorities are P-256"
+    signer = x509.load_pem_x509_certificate(ca.certificate)
+    signer_key = serialization.load_pem_private_key(ca.key, password=None)
+    assert isinstance(signer_key, ec.EllipticCurvePrivateKey), "create_ca generates P-256 keys"
     key = ec.generate_private_key(ec.SECP256R1())
     start = datetime.fromtimestamp(now, UTC)
-    common = (names[0].split(".")[0] if names else role or "operator")[:64]
-    alternatives: list[x509.GeneralName] = [x509.DNSName(name) for name in names]
-    alternatives.append(x509.UniformResourceIdentifier(f"fauna://cluster/{cluster_id}"))
+    common_name = (names[0].split(".")[0] if names else role or "operator")[:64]
+    alternative_names: list[x509.GeneralName] = [x509.DNSName(name) for name in names]
+    alternative_names.append(x509.UniformResourceIdentifier(f"fauna://cluster/{cluster_id}"))
     if role:
-        alternatives.append(x509.UniformResourceIdentifier(f"fauna://role/{role}"))
+        alternative_names.append(x509.UniformResourceIdentifier(f"fauna://role/{role}"))
     purposes = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if names:
         purposes.append(ExtendedKeyUsageOID.SERVER_AUTH)
     certificate = (
         x509.CertificateBuilder()
-        .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common)]))
+        .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)]))
         .issuer_name(signer.subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(start - BACKDATED)
         .not_valid_after(start + timedelta(days=CERTIFICATE_VALIDITY_DAYS))
-        .add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
+        .add_extension(x509.SubjectAlternativeName(alternative_names), critical=False)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(sign_certificates=False), critical=True)
@@ -94,13 +97,13 @@ def issue(
 
 
 def fingerprint(certificate: bytes) -> str:
-    """Return the SHA-256 of a PEM certificate, 64 hex digits."""
+    """Return the SHA-256 fingerprint of a PEM certificate as 64 hex digits."""
     return x509.load_pem_x509_certificate(certificate).fingerprint(hashes.SHA256()).hex()
 
 
-def inspect(leaf: bytes, authority: bytes) -> Certificate:
-    """Read what a stored leaf says. Raises `ValueError` for bytes that are not a certificate."""
-    certificate = x509.load_pem_x509_certificate(leaf)
+def inspect(pem: bytes, ca: bytes) -> Certificate:
+    """Parse a stored certificate and its CA. Raises `ValueError` if either is not valid PEM."""
+    certificate = x509.load_pem_x509_certificate(pem)
     extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     hosts = extension.value.get_values_for_type(x509.DNSName)
     uris = extension.value.get_values_for_type(x509.UniformResourceIdentifier)
@@ -108,32 +111,36 @@ def inspect(leaf: bytes, authority: bytes) -> Certificate:
         cluster_id=uris[0].rpartition("/")[2] if uris else "",
         hosts=tuple(hosts),
         not_after=certificate.not_valid_after_utc.timestamp(),
-        ca_fingerprint=fingerprint(authority),
+        ca_fingerprint=fingerprint(ca),
     )
 
 
 def key_pair_error(pair: KeyPair, now: float) -> str:
-    """Return why nobody can use a pair that was brought to us, "" when it is good."""
+    """Return why a user-supplied key pair is unusable, or "" if it is valid.
+
+    The text is a predicate that follows the name of the Secret.
+    """
     try:
-        leaf = x509.load_pem_x509_certificate(pair.certificate)
+        certificate = x509.load_pem_x509_certificate(pair.certificate)
         key = serialization.load_pem_private_key(pair.key, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        return "holds no certificate and key in PEM"
-    if leaf.public_key() != key.public_key():
-        return "holds the key of another certificate"
-    if leaf.not_valid_after_utc.timestamp() < now:
-        return f"has expired, at {leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
+        return "does not contain a PEM-encoded certificate and key"
+    if certificate.public_key() != key.public_key():
+        return "contains a key that does not match its certificate"
+    if certificate.not_valid_after_utc.timestamp() < now:
+        expiry = certificate.not_valid_after_utc
+        return f"contains a certificate that expired at {expiry:%Y-%m-%d %H:%M} UTC"
     return ""
 
 
-def client_context(authority: bytes, leaf: KeyPair) -> ssl.SSLContext:
-    """Return what a caller of the admin API needs: trust in the CA, and its own leaf."""
-    context = ssl.create_default_context(cadata=authority.decode())
+def client_context(ca: bytes, client: KeyPair) -> ssl.SSLContext:
+    """Return a TLS context for the admin API that trusts only `ca` and presents `client`."""
+    context = ssl.create_default_context(cadata=ca.decode())
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    with tempfile.TemporaryDirectory() as folder:  # the standard library loads keys from files
-        path = Path(folder) / "leaf.pem"
+    with tempfile.TemporaryDirectory() as directory:  # `ssl` can load keys only from files
+        path = Path(directory) / "client.pem"
         path.touch(mode=0o600)
-        path.write_bytes(leaf.certificate + leaf.key)
+        path.write_bytes(client.certificate + client.key)
         context.load_cert_chain(path)
     return context
 

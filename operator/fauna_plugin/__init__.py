@@ -1,1 +1,1 @@
-"""`kubectl fauna`: what a person does with a FaunaCluster, in a word each."""
+"""The `kubectl fauna` plugin, for inspecting, querying, backing up and restoring clusters."""

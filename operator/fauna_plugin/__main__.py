@@ -1,4 +1,4 @@
-"""The commands of `kubectl fauna`. Each ends with 0, 1 (refused or failed) or 2 (usage)."""
+"""The commands of `kubectl fauna`. Exit codes: 0 for success, 1 for failure, 2 for bad usage."""
 
 import sys
 import time
@@ -8,96 +8,154 @@ from typing import Any, NoReturn
 import click
 
 from fauna_plugin import manifests, output
-from fauna_plugin.kubectl import Kubectl, Missing, Object, Refused
-from fauna_plugin.member_client import CLIENT_PORT, Door, root_secret, server_leaf, transfer
+from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
+from fauna_plugin.member_client import (
+    CLIENT_PORT,
+    QueryClient,
+    root_secret,
+    server_certificate,
+    transfer_leadership,
+)
 
 FAILED, USAGE = 1, 2
 POLL_S = 1.0
-AWAY_S_MAX = 60.0
-QUIET_S = 10.0  # while something is awaited a line is said at least so often
+API_OUTAGE_S_MAX = 60.0
+PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
 BACKUP, CLUSTER, RESTORE = (f"fauna{kind}s.fauna.dev" for kind in ("backup", "cluster", "restore"))
 PROMPT = "fql> "
 
 
-def _placed(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Take kubectl's `-n` and `--context` behind a command's name too, as people type them."""
+def _kubectl_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Accept `-n` and `--context` after the command name too, as kubectl does."""
 
-    def say(context: click.Context, option: click.Parameter, value: str) -> None:
+    def override(context: click.Context, option: click.Parameter, value: str) -> None:
         if value:
-            context.obj = context.obj.elsewhere(**{str(option.name): value})
+            context.obj = context.obj.with_options(**{str(option.name): value})
 
-    for flags, about in (
-        (("-n", "--namespace"), "Of the cluster."),
-        (("--context",), "Of the kubeconfig."),
+    for flags, help_text in (
+        (("-n", "--namespace"), "Namespace of the cluster."),
+        (("--context",), "Kubeconfig context to use."),
     ):
-        command = click.option(*flags, expose_value=False, callback=say, help=about)(command)
+        command = click.option(*flags, expose_value=False, callback=override, help=help_text)(
+            command
+        )
     return command
 
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"]})
-@click.option("-n", "--namespace", default="", help="Of the cluster; default: the context's.")
-@click.option("--context", "context_name", default="", help="Of the kubeconfig.")
-@click.option("--kubectl", "program", default="kubectl", envvar="KUBECTL", help="The program.")
+@click.option(
+    "-n",
+    "--namespace",
+    default="",
+    help="Namespace of the cluster. Default: that of the kubeconfig context.",
+)
+@click.option("--context", "context_name", default="", help="Kubeconfig context to use.")
+@click.option(
+    "--kubectl",
+    "program",
+    default="kubectl",
+    envvar="KUBECTL",
+    help="The kubectl executable to run. Default: $KUBECTL, or kubectl.",
+)
 @click.version_option(package_name="faunadb-kubernetes")
 @click.pass_context
 def commands(context: click.Context, namespace: str, context_name: str, program: str) -> None:
-    """Look at FaunaClusters, back them up, restore them, and ask them queries."""
+    """Inspect, query, back up and restore FaunaClusters."""
     context.obj = Kubectl(program, namespace, context_name)
 
 
 @commands.command()
 @click.argument("name", default="")
-@click.option("--wait", is_flag=True, help="Until it is ready; says what it waits for.")
-@_placed
+@click.option("--wait", is_flag=True, help="Wait until the cluster is ready, showing progress.")
+@_kubectl_options
 @click.pass_obj
 def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
-    """Show a cluster: members, what is not as it should be, what is being done, backups.
+    """Show a cluster's members, problems, current operation and backups.
 
-    Without NAME: all clusters of the namespace. Ends with 1 when clients cannot write.
+    Exits with 1 if the cluster NAME is not available for writes. Without NAME, lists all clusters
+    in the namespace.
     """
     if not name:
         found = kubectl.text("get", CLUSTER, "-o", "wide")
-        click.echo(found or "No FaunaCluster here: say the namespace with -n.\n", nl=False)
+        click.echo(found or "No FaunaCluster found. Use -n to select a namespace.\n", nl=False)
         return
     if wait:
-        _follow(lambda: kubectl.get(CLUSTER, name), output.is_ready)
+        _wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready)
     cluster = kubectl.get(CLUSTER, name)
     try:
-        backups, hidden = kubectl.find(BACKUP), ""
-    except Refused as refused:  # who may only see clusters still learns how this one is
-        backups, hidden = [], f"backups are not shown: {refused}"
+        backups, warning = kubectl.find(BACKUP), ""
+    except Refused as refused:  # the user may be allowed to read clusters but not backups
+        backups, warning = [], f"backups are not shown: {refused}"
     for line in output.cluster_lines(cluster, backups):
         click.echo(line)
-    if hidden:
-        click.echo(hidden, err=True)
+    if warning:
+        click.echo(warning, err=True)
     if not output.is_available(cluster):
         sys.exit(FAILED)
 
 
 @commands.command()
 @click.argument("cluster")
-@click.option("--name", default="", help="Of the FaunaBackup; default: the cluster's and the time.")
-@click.option("--verify", default="Checksum", type=click.Choice(["None", "Checksum", "Restore"]))
-@click.option("--no-wait", is_flag=True, help="Ask for it, and do not wait for its end.")
-@_placed
+@click.option(
+    "--name", default="", help="Name of the FaunaBackup. Default: the cluster name and a timestamp."
+)
+@click.option(
+    "--verify",
+    default="Checksum",
+    type=click.Choice(["None", "Checksum", "Restore"]),
+    show_default=True,
+    help="How to verify the backup: not at all, by reading it back, or by a test restore.",
+)
+@click.option(
+    "--no-wait", is_flag=True, help="Create the resource, print its name and exit without waiting."
+)
+@_kubectl_options
 @click.pass_obj
 def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: bool) -> None:
-    """Back a CLUSTER up to where its spec.backup.storage says."""
-    kubectl.get(CLUSTER, cluster)  # who mistypes a name reads so at once
-    _ask_for(kubectl, manifests.backup(name or _fresh(cluster), cluster, verify), wait=not no_wait)
+    """Back up CLUSTER to the storage in its spec.backup.storage."""
+    kubectl.get(CLUSTER, cluster)  # fail at once if the name is mistyped
+    _create_and_wait(
+        kubectl,
+        manifests.backup(name or _timestamped_name(cluster), cluster, verify),
+        wait=not no_wait,
+    )
 
 
 @commands.command()
 @click.argument("backup_name", metavar="[BACKUP]", default="")
-@click.option("--survivor", default="", help="Instead of a backup: this member, or auto.")
-@click.option("--in-place", default="", metavar="CLUSTER", help="Over this cluster.")
-@click.option("--to", default="", metavar="CLUSTER", help="Into a new cluster of this name.")
-@click.option("--like", default="", metavar="CLUSTER", help="With the spec of this one.")
-@click.option("--at-time", default="", help="Up to this time, such as 2026-11-22T10:00:00Z.")
-@click.option("--at-index", default=0, help="Up to this entry of the log.")
-@click.option("--accept-data-loss", is_flag=True, help="In place: do it, whatever is lost.")
-@click.option("--no-wait", is_flag=True, help="Ask for it, and do not wait for its end.")
-@_placed
+@click.option(
+    "--survivor",
+    default="",
+    metavar="MEMBER",
+    help="Recover from this member instead of a backup. 'auto' picks the most up-to-date one.",
+)
+@click.option(
+    "--in-place", default="", metavar="CLUSTER", help="Replace the data of this existing cluster."
+)
+@click.option(
+    "--to", default="", metavar="CLUSTER", help="Restore into a new cluster with this name."
+)
+@click.option(
+    "--spec-from",
+    default="",
+    metavar="CLUSTER",
+    help="With --to, copy the spec of this cluster. Default: the cluster that was backed up.",
+)
+@click.option(
+    "--target-time",
+    default="",
+    help="Replay the archived log up to this time, such as 2026-11-22T10:00:00Z.",
+)
+@click.option("--target-index", default=0, help="Replay the archived log up to this index.")
+@click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="Confirm an in-place restore, which discards all writes after the restore point.",
+)
+@click.option(
+    "--no-wait", is_flag=True, help="Create the resource, print its name and exit without waiting."
+)
+@_kubectl_options
 @click.pass_obj
 def restore(
     kubectl: Kubectl,
@@ -106,100 +164,116 @@ def restore(
     survivor: str,
     in_place: str,
     to: str,
-    like: str,
-    at_time: str,
-    at_index: int,
+    spec_from: str,
+    target_time: str,
+    target_index: int,
     accept_data_loss: bool,
     no_wait: bool,
 ) -> None:
-    """Bring data back from a BACKUP, or from the member that survived.
+    """Restore a cluster from BACKUP or from a surviving member.
 
-    In place it says what would be lost and does nothing, until --accept-data-loss is added.
+    Without --accept-data-loss, an in-place restore is a dry run: it reports what would be lost and
+    changes nothing.
     """
-    source = manifests.Source(backup_name, survivor, at_time, at_index)
+    source = manifests.RestoreSource(backup_name, survivor, target_time, target_index)
     problems = source.problems()
     if bool(in_place) == bool(to):
-        problems.append("say --in-place or --to, and not both")
+        problems.append("specify exactly one of --in-place and --to")
     if survivor and to:
-        problems.append("a survivor goes on in place: say --in-place")
+        problems.append("--survivor requires --in-place and cannot be used with --to")
     if problems:
-        _stop("\n".join(problems), USAGE)
+        _exit("\n".join(problems), USAGE)
     if to:
-        model = like or str(kubectl.get(BACKUP, backup_name)["spec"]["clusterRef"]["name"])
-        wanted = manifests.restore_to_new(_fresh(to), source, to, kubectl.get(CLUSTER, model))
+        template_name = spec_from or str(
+            kubectl.get(BACKUP, backup_name)["spec"]["clusterRef"]["name"]
+        )
+        manifest = manifests.restore_to_new(
+            _timestamped_name(to), source, to, kubectl.get(CLUSTER, template_name)
+        )
     else:
         cluster = kubectl.get(CLUSTER, in_place)
-        wanted = manifests.restore_in_place(
-            _fresh(in_place), source, cluster, accepted=accept_data_loss
+        manifest = manifests.restore_in_place(
+            _timestamped_name(in_place), source, cluster, accepted=accept_data_loss
         )
-    _ask_for(kubectl, wanted, wait=not no_wait)
+    _create_and_wait(kubectl, manifest, wait=not no_wait)
     if in_place and not accept_data_loss:
-        click.echo("Nothing was changed. Add --accept-data-loss to do it.")
+        click.echo("Nothing was changed. This was a dry run; add --accept-data-loss to restore.")
 
 
 @commands.command()
 @click.argument("name")
 @click.argument("member")
-@_placed
+@_kubectl_options
 @click.pass_obj
-def promote(kubectl: Kubectl, name: str, member: str) -> None:
-    """Make MEMBER of cluster NAME its leader, for instance before its leader's node is drained."""
+def transfer_leader(kubectl: Kubectl, name: str, member: str) -> None:
+    """Transfer the leadership of cluster NAME to MEMBER.
+
+    Use this, for example, before you drain the node that runs the current leader.
+    """
     cluster = kubectl.get(CLUSTER, name)
-    known = (cluster.get("status") or {}).get("members", ())
-    voters = {each["name"] for each in known if each.get("role") in ("Leader", "Voter")}
+    members = (cluster.get("status") or {}).get("members", ())
+    voters = {each["name"] for each in members if each.get("role") in ("Leader", "Voter")}
     leader = (cluster.get("status") or {}).get("leader", "")
     if member not in voters:
-        _stop(f"{member} is no voter of {name}: {', '.join(sorted(voters)) or 'none is known'}")
+        known = ", ".join(sorted(voters)) or "unknown"
+        _exit(f"{member} is not a voter of {name} (voters: {known})")
     if leader == member:
-        click.echo(f"{member} leads already")
+        click.echo(f"{member} is the leader already")
         return
     if not leader:
-        _stop(f"nobody leads {name}: there is nobody to ask")
-    now = transfer(kubectl, cluster, leader, int(member.rpartition("-")[2]))
-    click.echo(f"{now} leads; before, {leader} did")
+        _exit(f"cannot transfer leadership: {name} has no leader; see kubectl fauna status {name}")
+    new_leader = transfer_leadership(kubectl, cluster, leader, int(member.rpartition("-")[2]))
+    click.echo(f"{new_leader} is the leader now (previously {leader})")
 
 
 @commands.command()
 @click.argument("name")
 @click.argument("member", default="")
-@click.option("-f", "--follow", is_flag=True, help="Go on until interrupted.")
-@click.option("--tail", default=100, show_default=True, help="Lines of each member.")
-@click.option("--previous", is_flag=True, help="Of the container before the present one.")
-@_placed
+@click.option("-f", "--follow", is_flag=True, help="Stream new lines until interrupted.")
+@click.option("--tail", default=100, show_default=True, help="Number of recent lines per member.")
+@click.option("--previous", is_flag=True, help="Show the logs of the previous container.")
+@_kubectl_options
 @click.pass_obj
 def logs(
     kubectl: Kubectl, name: str, member: str, tail: int, *, follow: bool, previous: bool
 ) -> None:
-    """Show the logs of all members of cluster NAME, or of one."""
-    kubectl.get(CLUSTER, name)  # kubectl finds no pods of a mistyped name, and calls that well
-    chosen = [member] if member else ["-l", f"fauna.dev/cluster={name},fauna.dev/component=member"]
+    """Show the logs of all members of cluster NAME, or only those of MEMBER."""
+    kubectl.get(CLUSTER, name)  # `kubectl logs` would succeed on a selector without matches
+    selection = (
+        [member] if member else ["-l", f"fauna.dev/cluster={name},fauna.dev/component=member"]
+    )
     flags = ["--prefix", "--max-log-requests=31", f"--tail={tail}"]
     flags += [flag for flag, on in (("-f", follow), ("--previous", previous)) if on]
-    sys.exit(kubectl.follow("logs", *chosen, *flags))
+    sys.exit(kubectl.follow("logs", *selection, *flags))
 
 
 @commands.command()
 @click.argument("name")
-@click.option("-c", "--command", "query", default="", help="Ask this, print the answer, end.")
-@_placed
+@click.option(
+    "-c", "--command", "query", default="", help="Run this query, print the result and exit."
+)
+@_kubectl_options
 @click.pass_obj
 def shell(kubectl: Kubectl, name: str, query: str) -> None:
-    """Ask cluster NAME queries, with its root secret; each line is one. Ends with Ctrl-D."""
+    """Open an FQL shell on cluster NAME, using its root secret.
+
+    Each line is one query. Press Ctrl-D to exit.
+    """
     cluster = kubectl.get(CLUSTER, name)
-    secret, leaf = root_secret(kubectl, cluster), server_leaf(kubectl, cluster)
+    secret, certificate = root_secret(kubectl, cluster), server_certificate(kubectl, cluster)
     with kubectl.forward(f"service/{name}", CLIENT_PORT) as port:
-        door = Door(port, secret, leaf)
+        client = QueryClient(port, secret, certificate)
         try:
             if query:
-                text, good = door.ask(query)
+                text, succeeded = client.query(query)
                 click.echo(text)
-                sys.exit(0 if good else FAILED)
-            _converse(door)
+                sys.exit(0 if succeeded else FAILED)
+            _repl(client)
         finally:
-            door.close()
+            client.close()
 
 
-def _converse(door: Door) -> None:
+def _repl(client: QueryClient) -> None:
     while True:
         try:
             line = input(PROMPT if sys.stdin.isatty() else "")
@@ -207,11 +281,11 @@ def _converse(door: Door) -> None:
             click.echo()
             return
         if line.strip():
-            click.echo(door.ask(line)[0])
+            click.echo(client.query(line)[0])
 
 
-def _ask_for(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
-    """Create what is asked for, and follow it to its end."""
+def _create_and_wait(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
+    """Create a backup or restore and, with `wait`, follow it. Exits with 1 if it fails."""
     kind, name = manifest["kind"], manifest["metadata"]["name"]
     kubectl.create(manifest)
     click.echo(f"{kind} {name}", err=True)
@@ -219,57 +293,58 @@ def _ask_for(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
         click.echo(name)
         return
     plural = BACKUP if kind == "FaunaBackup" else RESTORE
-    ended = _follow(lambda: kubectl.get(plural, name), output.has_ended)
-    click.echo(f"{name}: {output.progress(ended)}")
-    if output.has_failed(ended):
+    finished = _wait_with_progress(lambda: kubectl.get(plural, name), output.has_ended)
+    click.echo(f"{name}: {output.progress(finished)}")
+    if output.has_failed(finished):
         sys.exit(FAILED)
 
 
-def _follow(look: Callable[[], Object], ended: Callable[[Object], bool]) -> Object:
-    """Say how far it is when that changes, and at least every ten seconds, until it ended.
+def _wait_with_progress(fetch: Callable[[], Object], is_done: Callable[[Object], bool]) -> Object:
+    """Poll a resource until `is_done`, printing its progress, and return its final version.
 
-    An API server that is away for less than a minute ends nothing: the work goes on.
+    API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
     """
-    began = heard = time.monotonic()
-    said, said_at = "", began
+    started_s = last_success_s = time.monotonic()
+    printed, printed_at_s = "", started_s
     while True:
         try:
-            found = look()
-        except Missing:
+            resource = fetch()
+        except NotFound:
             raise
         except Refused as refused:
-            if time.monotonic() - heard > AWAY_S_MAX:
-                raise Refused(f"{refused}\nWhat was asked for goes on; look again later.") from None
+            if time.monotonic() - last_success_s > API_OUTAGE_S_MAX:
+                hint = "Stopped waiting. The operation continues; check its status later."
+                raise Refused(f"{refused}\n{hint}") from None
             line = str(refused)
         else:
-            heard = time.monotonic()
-            if ended(found):
-                return found
-            line = output.progress(found)
+            last_success_s = time.monotonic()
+            if is_done(resource):
+                return resource
+            line = output.progress(resource)
         now = time.monotonic()
-        if line != said or now - said_at >= QUIET_S:
-            click.echo(f"[{now - began:5.0f} s] {line}", err=True)
-            said, said_at = line, now
+        if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
+            click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
+            printed, printed_at_s = line, now
         time.sleep(POLL_S)
 
 
-def _fresh(name: str) -> str:
+def _timestamped_name(name: str) -> str:
     return f"{name[:24]}-{time.strftime('%Y%m%d%H%M%S', time.gmtime())}"
 
 
-def _stop(message: str, code: int = FAILED) -> NoReturn:
+def _exit(message: str, code: int = FAILED) -> NoReturn:
     click.echo(message, err=True)
     sys.exit(code)
 
 
 def main(*arguments: Any) -> None:
-    """Run a command; a refusal is a sentence, not a traceback."""
+    """Run a command, printing expected errors as a message instead of a traceback."""
     try:
         commands(*arguments, prog_name="kubectl fauna")
-    except Missing as missing:
-        _stop(str(missing))
+    except NotFound as missing:
+        _exit(str(missing))
     except Refused as refused:
-        _stop(str(refused))
+        _exit(str(refused))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
-"""How does the plugin reach a Kubernetes? Through kubectl itself, so every way to log in works.
+"""Access to Kubernetes by running kubectl, so that all of its authentication methods work.
 
-House rule: kubectl's own words are what a person reads when it refuses. The trap: a plugin gets
-no flags of kubectl that stand before its name; namespace and context are options of ours.
+Error messages from kubectl are passed to the user unchanged.
+
+Note: kubectl does not pass its global flags to a plugin, so the plugin has its own options for the
+namespace and the context.
 """
 
 import json
@@ -13,56 +15,58 @@ from typing import Any
 
 Object = dict[str, Any]
 
-DEADLINE_S = 60
-FORWARDED = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+) ->")
+TIMEOUT_S = 60
+FORWARDED_PORT = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+) ->")
 
 
 class Refused(Exception):
-    """kubectl failed; the message is its own."""
+    """A kubectl command or a request to a member failed. The message is shown to the user."""
 
 
-class Missing(Refused):
-    """The object is not there."""
+class NotFound(Refused):
+    """The requested object does not exist."""
 
 
 class Kubectl:
-    """kubectl with a namespace and a context."""
+    """Runs kubectl with a fixed namespace and context. "" selects kubectl's default."""
 
     def __init__(self, program: str, namespace: str, context: str) -> None:
-        self._said = {"program": program, "namespace": namespace, "context": context}
-        self._common = [program, *(["--context", context] if context else [])]
-        self._where = ["--namespace", namespace] if namespace else []
+        self._options = {"program": program, "namespace": namespace, "context": context}
+        self._base_command = [program, *(["--context", context] if context else [])]
+        self._namespace_args = ["--namespace", namespace] if namespace else []
 
-    def elsewhere(self, **said: str) -> "Kubectl":
-        """Return the same with another `namespace` or `context`."""
-        return Kubectl(**{**self._said, **said})
+    def with_options(self, **overrides: str) -> "Kubectl":
+        """Return a copy with a different `namespace` or `context`."""
+        return Kubectl(**{**self._options, **overrides})
 
-    def text(self, *arguments: str, given: str | None = None) -> str:
-        """Run to the end and return what it printed. Raises `Refused` or `Missing`."""
-        words = [*self._common, *self._where, *arguments]
+    def text(self, *arguments: str, stdin: str | None = None) -> str:
+        """Run kubectl and return its standard output. Raises `Refused` or `NotFound`."""
+        command = [*self._base_command, *self._namespace_args, *arguments]
         try:
-            done = subprocess.run(  # noqa: S603 no shell, and kubectl by the caller's choice
-                words, input=given, capture_output=True, text=True, timeout=DEADLINE_S, check=False
+            process = subprocess.run(  # noqa: S603 - no shell, and the user chose the executable
+                command, input=stdin, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
             )
         except FileNotFoundError:
-            raise Refused(f"there is no {self._common[0]} on the PATH") from None
+            raise Refused(f"cannot run {self._base_command[0]}: executable not found") from None
         except subprocess.TimeoutExpired:
-            raise Refused(f"kubectl did not end within {DEADLINE_S} s") from None
-        if done.returncode:
-            said = done.stderr.strip() or f"kubectl ended with {done.returncode}"
-            raise (Missing if "(NotFound)" in said else Refused)(said)
-        return done.stdout
+            raise Refused(f"kubectl timed out after {TIMEOUT_S} s") from None
+        if process.returncode:
+            message = process.stderr.strip() or f"kubectl exited with code {process.returncode}"
+            raise (NotFound if "(NotFound)" in message else Refused)(message)
+        return process.stdout
 
     def get(self, kind: str, name: str) -> Object:
-        """Return an object. Raises `Missing`."""
+        """Return an object. Raises `NotFound` if it does not exist."""
         found: Object = json.loads(self.text("get", kind, name, "-o", "json"))
         return found
 
     def find(self, kind: str, selector: str = "") -> list[Object]:
-        """Return the objects of a namespace; [] where the kind is not known."""
-        chosen = ("-l", selector) if selector else ()
+        """List objects in the namespace. Returns [] if the kind's CRD is not installed."""
+        selector_args = ("-l", selector) if selector else ()
         try:
-            found: list[Object] = json.loads(self.text("get", kind, *chosen, "-o", "json"))["items"]
+            found: list[Object] = json.loads(self.text("get", kind, *selector_args, "-o", "json"))[
+                "items"
+            ]
         except Refused as refused:
             if "doesn't have a resource type" in str(refused):
                 return []
@@ -71,35 +75,35 @@ class Kubectl:
 
     def create(self, manifest: Object) -> Object:
         """Create an object and return it as stored."""
-        given = json.dumps(manifest)
-        made: Object = json.loads(self.text("create", "-f", "-", "-o", "json", given=given))
-        return made
+        stdin = json.dumps(manifest)
+        created: Object = json.loads(self.text("create", "-f", "-", "-o", "json", stdin=stdin))
+        return created
 
     def follow(self, *arguments: str) -> int:
-        """Let a person see a command's output as it comes; return its exit code."""
+        """Run kubectl with its output attached to the terminal, and return its exit code."""
         try:
-            words = [*self._common, *self._where, *arguments]
-            return subprocess.run(words, check=False).returncode  # noqa: S603
+            command = [*self._base_command, *self._namespace_args, *arguments]
+            return subprocess.run(command, check=False).returncode  # noqa: S603
         except KeyboardInterrupt:
             return 130
 
     @contextmanager
     def forward(self, target: str, port: int) -> Iterator[int]:
-        """Give a local port that leads to a port of a pod or Service, while the block runs."""
-        words: Sequence[str] = (
-            *(*self._common, *self._where, "port-forward", target, f":{port}"),
+        """Forward a local port to `port` of a pod or Service, and yield the local port."""
+        command: Sequence[str] = (
+            *(*self._base_command, *self._namespace_args, "port-forward", target, f":{port}"),
             *("--address", "127.0.0.1"),
         )
         process = subprocess.Popen(  # noqa: S603
-            words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+            command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
         )
         assert process.stdout is not None
         assert process.stderr is not None
         try:
-            found = FORWARDED.search(process.stdout.readline())
+            found = FORWARDED_PORT.search(process.stdout.readline())
             if found is None:
                 process.kill()
-                raise Refused(process.stderr.read().strip() or "kubectl port-forward ended")
+                raise Refused(process.stderr.read().strip() or "kubectl port-forward exited")
             yield int(found[1])
         finally:
             process.kill()

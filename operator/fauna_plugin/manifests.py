@@ -1,4 +1,4 @@
-"""What is asked of the operator? FaunaBackups and FaunaRestores, as a person writes them; pure."""
+"""Pure functions that build the FaunaBackup and FaunaRestore manifests the plugin creates."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -6,18 +6,19 @@ from typing import Any
 Object = dict[str, Any]
 
 API_VERSION = "fauna.dev/v1alpha1"
-NOT_COPIED = ("bootstrap", "deletionProtection", "paused")  # of a spec that another cluster gets
+# Spec fields that a new cluster does not inherit.
+NOT_COPIED = ("bootstrap", "deletionProtection", "paused")
 
 
 def backup(name: str, cluster: str, verify: str) -> Object:
-    """Return a FaunaBackup that goes where the cluster says."""
+    """Return a FaunaBackup that uses the cluster's backup storage."""
     spec = {"clusterRef": {"name": cluster}, "verify": verify}
     return _resource("FaunaBackup", name, spec)
 
 
 @dataclass(frozen=True)
-class Source:
-    """Where data come from: a backup or a survivor, and up to where."""
+class RestoreSource:
+    """The source of a restore: a backup with an optional target point, or a surviving member."""
 
     backup: str = ""
     survivor: str = ""  # a member's name, or auto
@@ -25,28 +26,30 @@ class Source:
     index: int = 0
 
     def problems(self) -> list[str]:
-        """Return what cannot be meant; [] when all is well."""
-        found = []
+        """Return one message for each invalid combination of options, or [] if there is none."""
+        problems = []
         if bool(self.backup) == bool(self.survivor):
-            found.append("name a backup, or say --survivor, and not both")
+            problems.append("specify exactly one of BACKUP and --survivor")
         if self.time and self.index:
-            found.append("--at-time and --at-index are two ways to say one thing")
+            problems.append("--target-time and --target-index are mutually exclusive")
         if self.survivor and (self.time or self.index):
-            found.append("a survivor keeps all that it has: no --at-time, no --at-index")
-        return found
+            problems.append("--survivor cannot be used with --target-time or --target-index")
+        return problems
 
     def as_spec(self) -> Object:
-        """Return `spec.source`."""
+        """Return the FaunaRestore's `spec.source`."""
         if self.survivor:
-            chosen = {"auto": True} if self.survivor == "auto" else {"name": self.survivor}
-            return {"survivingMember": chosen}
+            member = {"auto": True} if self.survivor == "auto" else {"name": self.survivor}
+            return {"survivingMember": member}
         point: Object = {"targetTime": self.time} if self.time else {}
         point |= {"targetIndex": self.index} if self.index else {}
         return {"backupName": self.backup, **point}
 
 
-def restore_in_place(name: str, source: Source, cluster: Object, *, accepted: bool) -> Object:
-    """Return a FaunaRestore over a cluster; without `accepted` one that only says what is lost."""
+def restore_in_place(
+    name: str, source: RestoreSource, cluster: Object, *, accepted: bool
+) -> Object:
+    """Return an in-place FaunaRestore. It is a dry run unless the data loss is `accepted`."""
     metadata = cluster["metadata"]
     spec: Object = {
         "source": source.as_spec(),
@@ -59,9 +62,9 @@ def restore_in_place(name: str, source: Source, cluster: Object, *, accepted: bo
     return _resource("FaunaRestore", name, spec)
 
 
-def restore_to_new(name: str, source: Source, cluster: str, like: Object) -> Object:
-    """Return a FaunaRestore that makes a new cluster with the spec of another one."""
-    spec = {key: value for key, value in like["spec"].items() if key not in NOT_COPIED}
+def restore_to_new(name: str, source: RestoreSource, cluster: str, spec_from: Object) -> Object:
+    """Return a FaunaRestore that creates `cluster` with the spec of the cluster `spec_from`."""
+    spec = {key: value for key, value in spec_from["spec"].items() if key not in NOT_COPIED}
     target = {"newCluster": {"name": cluster, "spec": spec}}
     return _resource("FaunaRestore", name, {"source": source.as_spec(), "target": target})
 

@@ -1,7 +1,7 @@
-"""How is a member asked? A query on its client port, a change on its admin port.
+"""Requests to members through `kubectl port-forward`: queries and leadership transfer.
 
-Both through a port of this machine that kubectl forwards. House rule: secrets and keys come from
-Secrets that the person may read; a key lies in a file for the moment in which it is loaded.
+All credentials come from Secrets, so the user's RBAC permissions decide what the plugin can do. A
+private key is written to a temporary file only for as long as it takes to load it.
 """
 
 import json
@@ -16,22 +16,22 @@ import httpx
 from fauna_plugin.kubectl import Kubectl, Object, Refused
 
 CLIENT_PORT, ADMIN_PORT = 8443, 8444
-DEADLINE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 def root_secret(kubectl: Kubectl, cluster: Object) -> str:
-    """Return the secret with which the first client got in."""
-    chosen = cluster["spec"].get("auth", {}).get("rootSecret", {})
-    name = chosen.get("name") or f"{cluster['metadata']['name']}-root"
+    """Return the cluster's root secret. Raises `Refused` if it cannot be read."""
+    reference = cluster["spec"].get("auth", {}).get("rootSecret", {})
+    name = reference.get("name") or f"{cluster['metadata']['name']}-root"
     data = kubectl.get("secret", name).get("data") or {}
-    key = chosen.get("key", "secret")
+    key = reference.get("key", "secret")
     if key not in data:
         raise Refused(f"Secret {name} has no key {key}")
     return b64decode(data[key]).decode().strip()
 
 
-def server_leaf(kubectl: Kubectl, cluster: Object) -> str:
-    """Return the certificate that vouches for the members to clients, PEM; "" for plain HTTP."""
+def server_certificate(kubectl: Kubectl, cluster: Object) -> str:
+    """Return the PEM certificate to trust on the client port, or "" if TLS is disabled."""
     name, tls = cluster["metadata"]["name"], cluster["spec"].get("tls", {})
     match tls.get("mode", "Disabled"):
         case "SelfSigned":
@@ -42,74 +42,79 @@ def server_leaf(kubectl: Kubectl, cluster: Object) -> str:
     return ""
 
 
-class Door:
-    """The client port of a cluster, at a port of this machine.
+class QueryClient:
+    """Sends FQL queries to a cluster's client port, which is forwarded to the local `port`.
 
-    `leaf` is the certificate that its members show, or the authority of it; "" for plain HTTP.
+    `certificate` is the members' server certificate or its CA, or "" for plain HTTP.
     """
 
-    def __init__(self, port: int, secret: str, leaf: str = "") -> None:
+    def __init__(self, port: int, secret: str, certificate: str = "") -> None:
         self._http = httpx.Client(
-            base_url=f"{'https' if leaf else 'http'}://127.0.0.1:{port}",
-            verify=_pinned(leaf) if leaf else False,
+            base_url=f"{'https' if certificate else 'http'}://127.0.0.1:{port}",
+            verify=_pinned_context(certificate) if certificate else False,
             headers={"Authorization": f"Bearer {secret}", "x-format": "simple"},
-            timeout=DEADLINE_S,
+            timeout=TIMEOUT_S,
             trust_env=False,
         )
 
-    def ask(self, query: str) -> tuple[str, bool]:
-        """Return the answer as text, and whether it is a value. Raises `Refused`."""
+    def query(self, query: str) -> tuple[str, bool]:
+        """Return the formatted result or error of a query, and whether the query succeeded.
+
+        Raises `Refused` if no valid response arrives.
+        """
         try:
-            answer = self._http.post("/query/1", json={"query": query}).json()
+            body = self._http.post("/query/1", json={"query": query}).json()
         except (httpx.HTTPError, ValueError) as error:
-            raise Refused(f"no answer: {error}") from error
-        if "error" in answer:
-            return answer.get("summary") or _told(answer["error"]), False
-        return json.dumps(answer.get("data"), indent=2, ensure_ascii=False), True
+            raise Refused(f"no valid response from the cluster: {error}") from error
+        if "error" in body:
+            return body.get("summary") or _format_error(body["error"]), False
+        return json.dumps(body.get("data"), indent=2, ensure_ascii=False), True
 
     def close(self) -> None:
         """Close the connection."""
         self._http.close()
 
 
-def transfer(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:
-    """Ask the leader to hand over to a member; return the name of who leads then."""
-    context = _context(kubectl.get("secret", f"{cluster['metadata']['name']}-member-tls-{to}"))
+def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:
+    """Transfer leadership from the pod `leader` to member ID `to`. Return the new leader's name."""
+    context = _admin_context(
+        kubectl.get("secret", f"{cluster['metadata']['name']}-member-tls-{to}")
+    )
     with (
         kubectl.forward(f"pod/{leader}", ADMIN_PORT) as port,
-        httpx.Client(verify=context, timeout=DEADLINE_S, trust_env=False) as http,
+        httpx.Client(verify=context, timeout=TIMEOUT_S, trust_env=False) as http,
     ):
         try:
-            answer = http.post(
+            response = http.post(
                 f"https://127.0.0.1:{port}/cluster/transfer",
                 json={"to": to},
                 extensions={"sni_hostname": leader},
             )
-            told: Any = answer.json()
+            body: Any = response.json()
         except (httpx.HTTPError, ValueError) as error:
-            raise Refused(f"{leader} did not answer: {error}") from error
-    if answer.status_code != httpx.codes.OK:
-        raise Refused(_told(told["error"]))
-    return str(told["leader"]["name"]).partition(".")[0]
+            raise Refused(f"no valid response from {leader}: {error}") from error
+    if response.status_code != httpx.codes.OK:
+        raise Refused(_format_error(body["error"]))
+    return str(body["leader"]["name"]).partition(".")[0]
 
 
-def _pinned(leaf: str) -> ssl.SSLContext:
-    """Believe this certificate and nobody else, whatever the forwarded port is called."""
-    context = ssl.create_default_context(cadata=leaf)
+def _pinned_context(certificate: str) -> ssl.SSLContext:
+    """Trust only this certificate. The hostname is not checked, because it is 127.0.0.1."""
+    context = ssl.create_default_context(cadata=certificate)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.check_hostname = False
     return context
 
 
-def _context(secret: Object) -> ssl.SSLContext:
+def _admin_context(secret: Object) -> ssl.SSLContext:
     data = {key: b64decode(value) for key, value in (secret.get("data") or {}).items()}
     context = ssl.create_default_context(cadata=data["ca.crt"].decode())
-    with tempfile.TemporaryDirectory() as folder:  # the library reads them from files only
+    with tempfile.TemporaryDirectory() as directory:  # `ssl` can load keys only from files
         for name in ("tls.crt", "tls.key"):
-            (Path(folder) / name).write_bytes(data[name])
-        context.load_cert_chain(Path(folder) / "tls.crt", Path(folder) / "tls.key")
+            (Path(directory) / name).write_bytes(data[name])
+        context.load_cert_chain(Path(directory) / "tls.crt", Path(directory) / "tls.key")
     return context
 
 
-def _told(error: Any) -> str:
+def _format_error(error: Any) -> str:
     return f"{error.get('code', 'error')}: {error.get('message', '')}"

@@ -1,9 +1,13 @@
-"""What do the members themselves say? The admin API of docs/reference/admin-api.md, over mutual TLS.
+"""The client for the members' admin API (docs/reference/admin-api.md), over mutual TLS.
 
-Members are called by pod IP and verified by DNS name; all are asked in parallel, each with its
-own deadline. House rule: what a call holds is bounded for all clusters together, or the memory of
-an operator grows with their number. Trap: no answer is not an answer; it never means "there is
-none".
+A member is addressed by its pod IP and verified against its DNS name. Each call has its own
+timeout, so members can be queried in parallel.
+
+Invariants: concurrent calls and response sizes are limited across all clusters. Otherwise the
+operator's memory use would grow with the number of clusters.
+
+Note: a missing response means that the member's state is unknown. It never means that the member or
+its data is gone.
 """
 
 import asyncio
@@ -13,22 +17,23 @@ from typing import Any, Protocol, Self
 import aiohttp
 import msgspec
 
-from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, sentence
+from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable, error_message
 from fauna_operator.model import MemberResponse
 from fauna_operator.pki import KeyPair, client_context, issue
 from fauna_operator.render.names import ADMIN_PORT
 
-ASK_DEADLINE_S = 2.0
-CHANGE_DEADLINE_S = 10.0  # a change answers when it is committed
-LEAF_RENEW_S = 30 * 86_400.0  # of its 90 days
-ANSWER_BYTES_MAX = 4 * 1024 * 1024  # 31 members need some 20 KiB
-# Of all clusters together. An open TLS connection takes 200 KiB, measured, so this is 10 MiB; with
-# a silent member in each of 200 clusters a round of questions still takes 8 s.
+STATUS_TIMEOUT_S = 2.0
+CHANGE_TIMEOUT_S = 10.0  # the response to a change is sent only after it has committed
+CERTIFICATE_AGE_S_MAX = 30 * 86_400.0  # the client certificate is valid for 90 days
+RESPONSE_BYTES_MAX = 4 * 1024 * 1024  # the status of a 31-member cluster is about 20 KiB
+# The limit on concurrent calls across all clusters. An open TLS connection was measured at 200 KiB,
+# so this allows about 10 MiB. With one unresponsive member in each of 200 clusters, querying all
+# members then takes 8 s.
 CALLS_MAX = 48
 
 
 class Address(msgspec.Struct, frozen=True):
-    """Where a member is, and by which name it is verified."""
+    """A member's admin endpoint. `host` is the DNS name that its certificate must carry."""
 
     member_id: int
     ip: str
@@ -37,68 +42,78 @@ class Address(msgspec.Struct, frozen=True):
 
 
 class AdminApi(Protocol):
-    """What the operator asks of members; the tests' model of a cluster implements it too."""
+    """The admin API of one cluster's members. The tests provide a fake implementation."""
 
     async def get_status(self, address: Address) -> MemberResponse:
-        """`GET /cluster`. Raises `Unreachable` or `Refused`."""
+        """Return a member's response to `GET /cluster`. Raises `Unreachable` or `Refused`."""
         ...
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
-        """`POST` a change. Raises `Stale`, `Refused`, or `Unreachable` (it may have happened)."""
+        """Send a change to a member.
+
+        Raises `Stale`, `Refused` or `Unreachable`. After `Unreachable`, the change may have been
+        applied.
+        """
         ...
 
-    def trust(self, authority: KeyPair, cluster_id: str, now: float) -> None:
-        """Believe this CA, and show a leaf of it that names this cluster."""
+    def trust(self, ca: KeyPair, cluster_id: str, now: float) -> None:
+        """Verify members against `ca`, and authenticate with a certificate that it signs."""
         ...
 
 
 class AdminSession:
-    """What the calls to the members of all clusters share, while the block runs."""
+    """The HTTP session and the concurrency limit that all `AdminClient`s share."""
 
     def __init__(self, calls_max: int = CALLS_MAX) -> None:
-        self.free = asyncio.Semaphore(calls_max)
+        self.slots = asyncio.Semaphore(calls_max)
 
     async def __aenter__(self) -> Self:
-        # a new connection each time: pod IPs are used again by other pods
+        # Connections are not reused, because a pod's IP may be reassigned to another pod.
         connector = aiohttp.TCPConnector(force_close=True, limit=0)
-        self.session = aiohttp.ClientSession(
+        self.http = aiohttp.ClientSession(
             connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trust_env=False
         )
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.session.close()
+        await self.http.close()
 
 
 class AdminClient:
-    """The members of one cluster, over the network."""
+    """The network implementation of `AdminApi` for one cluster."""
 
-    def __init__(self, lines: AdminSession) -> None:
-        self._lines = lines
+    def __init__(self, session: AdminSession) -> None:
+        self._session = session
         self._trusted: tuple[bytes, str] | None = None
         self._trusted_at = 0.0
         self._context: Any = None
 
-    def trust(self, authority: KeyPair, cluster_id: str, now: float) -> None:
-        """Believe this CA, and show a leaf of it that names this cluster."""
-        known = (authority.certificate, cluster_id)
-        age_s = now - self._trusted_at  # below 0 the clock was ahead: that leaf is not valid yet
-        if known != self._trusted or not 0 <= age_s <= LEAF_RENEW_S:
-            leaf = issue(authority, cluster_id=cluster_id, names=(), now=now)
-            self._context = client_context(authority.certificate, leaf)
-            self._trusted, self._trusted_at = known, now
+    def trust(self, ca: KeyPair, cluster_id: str, now: float) -> None:
+        """Trust `ca`, and issue a new client certificate if the CA or the ID changed or it is
+        old.
+        """
+        trusted = (ca.certificate, cluster_id)
+        # A negative age means that the clock has jumped back, so the certificate may not be valid
+        # yet.
+        age_s = now - self._trusted_at
+        if trusted != self._trusted or not 0 <= age_s <= CERTIFICATE_AGE_S_MAX:
+            certificate = issue(ca, cluster_id=cluster_id, names=(), now=now)
+            self._context = client_context(ca.certificate, certificate)
+            self._trusted, self._trusted_at = trusted, now
 
     async def get_status(self, address: Address) -> MemberResponse:
-        """`GET /cluster`. Raises `Unreachable` or `Refused`."""
-        text = await self._call("GET", address, "/cluster", None, ASK_DEADLINE_S)
+        """Return a member's response to `GET /cluster`. Raises `Unreachable` or `Refused`."""
+        text = await self._call("GET", address, "/cluster", None, STATUS_TIMEOUT_S)
         try:
             return msgspec.json.decode(text, type=MemberResponse)
         except msgspec.DecodeError as error:
-            raise Refused(f"its answer is not of the admin API: {error}") from error
+            raise Refused(
+                f"the member's response is not a valid admin API status: {error}"
+            ) from error
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
-        """`POST` a change. Raises `Stale`, `Refused`, or `Unreachable` (it may have happened)."""
-        await self._call("POST", address, path, body, CHANGE_DEADLINE_S)
+        """Send a change to a member. See `AdminApi.post` for the errors."""
+        await self._call("POST", address, path, body, CHANGE_TIMEOUT_S)
 
     async def _call(
         self,
@@ -106,15 +121,15 @@ class AdminClient:
         address: Address,
         path: str,
         body: Mapping[str, Any] | None,
-        deadline_s: float,
+        timeout_s: float,
     ) -> bytes:
         if self._context is None:
-            raise Unreachable("there is no CA yet")
+            raise Unreachable("cannot connect to members before the cluster's CA exists")
         try:
             async with (
-                self._lines.free,
-                asyncio.timeout(deadline_s),  # who waits for a line is not late
-                self._lines.session.request(
+                self._session.slots,
+                asyncio.timeout(timeout_s),  # starts only after a slot is free
+                self._session.http.request(
                     method,
                     f"https://{_bracketed(address.ip)}:{address.port}{path}",
                     data=msgspec.json.encode(body) if body is not None else None,
@@ -123,33 +138,35 @@ class AdminClient:
                     server_hostname=address.host,
                 ) as response,
             ):
-                text = await response.content.read(ANSWER_BYTES_MAX)
+                text = await response.content.read(RESPONSE_BYTES_MAX)
                 if response.status == 200:
                     return text
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            raise Unreachable(sentence(error) or f"no answer within {deadline_s:g} s") from error
-        raise _translated(response.status, text)
+            raise Unreachable(
+                error_message(error) or f"no response within {timeout_s:g} s"
+            ) from error
+        raise _to_operator_error(response.status, text)
 
 
-class _Fault(msgspec.Struct):
+class _ErrorDetail(msgspec.Struct):
     code: str = ""
     message: str = ""
 
 
-class _Envelope(msgspec.Struct):
-    error: _Fault = msgspec.field(default_factory=_Fault)
+class _ErrorResponse(msgspec.Struct):
+    error: _ErrorDetail = msgspec.field(default_factory=_ErrorDetail)
 
 
-def _translated(status: int, text: bytes) -> OperatorError:
+def _to_operator_error(status: int, text: bytes) -> OperatorError:
     try:
-        fault = msgspec.json.decode(text, type=_Envelope).error
+        detail = msgspec.json.decode(text, type=_ErrorResponse).error
     except msgspec.DecodeError:
-        fault = _Fault(str(status), text[:200].decode(errors="replace"))
-    if fault.code in ("configuration_changed", "not_leader"):
-        return Stale(fault.message)
+        detail = _ErrorDetail(str(status), text[:200].decode(errors="replace"))
+    if detail.code in ("configuration_changed", "not_leader"):
+        return Stale(detail.message)
     if status >= 500:
-        return Unreachable(fault.message)
-    return Refused(fault.message, code=fault.code)
+        return Unreachable(detail.message)
+    return Refused(detail.message, code=detail.code)
 
 
 def _bracketed(ip: str) -> str:

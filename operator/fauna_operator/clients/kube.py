@@ -1,10 +1,13 @@
-"""How are Kubernetes objects read and written? A dozen kinds, five verbs, three kinds of error.
+"""The client for the Kubernetes API. Failures are raised as `Stale`, `Refused` or `Unreachable`.
 
-House rules: reads are never served from a cache (a stale list is how data is lost); a delete
-names the uid and the resourceVersion that were seen; every call has a deadline; who lives at
-another time than the API server does nothing.
-Trap: `kubernetes.aio.dynamic` would discover every API of the server at start; its `request`
-works without that, and the paths of a dozen kinds are known.
+Invariants:
+- Reads are never served from a cache, because acting on a stale list can destroy data.
+- A delete carries the UID and resourceVersion that were observed.
+- Every call has a timeout.
+- Responses are rejected while the local clock differs too much from the API server's.
+
+Note: `kubernetes.aio.dynamic` normally discovers every API of the server at startup. This module
+skips discovery by calling its `request` method with the fixed paths in `PATHS`.
 """
 
 import asyncio
@@ -21,18 +24,18 @@ from kubernetes.aio.dynamic import DynamicClient
 from kubernetes.aio.dynamic.exceptions import DynamicApiError
 from yaml import YAMLError
 
-from fauna_operator.errors import Refused, Stale, Unreachable, sentence
+from fauna_operator.errors import Refused, Stale, Unreachable, error_message
 
 Object = dict[str, Any]
 
-DEADLINE_S = 10.0
-# One pass reads ten things at once. An open TLS connection takes 200 KiB, measured: the hundred
-# that the client would open while many clusters are looked at cost 20 MiB, and are not faster.
+TIMEOUT_S = 10.0
+# One reconcile makes about ten reads in parallel, and an open TLS connection was measured at 200
+# KiB. The client's default of 100 connections would cost 20 MiB without being faster.
 CALLS_MAX = 16
-CONNECTIONS_MAX = 2 * CALLS_MAX  # the Lease has a `Kube` of its own, and waits for nobody
-CLOCK_OFF_S_MAX = 1_800.0  # half of what certificates are dated back by (pki.BACKDATED)
+CONNECTIONS_MAX = 2 * CALLS_MAX  # leader election has its own `Kube`, with its own slots
+CLOCK_SKEW_S_MAX = 1_800.0  # half of pki.BACKDATED
 FIELD_MANAGER = "fauna-operator"
-METADATA = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 PATHS = {
     "ConfigMap": ("/api/v1", "configmaps"),
     "Deployment": ("/apis/apps/v1", "deployments"),
@@ -55,72 +58,81 @@ PATHS = {
 
 
 class Kubernetes(Protocol):
-    """What the operator asks of an API server; the tests' model of one implements it too."""
+    """The Kubernetes API as the controllers use it. The tests provide a fake implementation."""
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
-        """Return an object as it is now, or None."""
+        """Return the current object, or None if it does not exist."""
         ...
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
-        """Return the objects of a namespace ("" for all, or for kinds without one)."""
+        """List objects by label selector. Use "" for all namespaces or a cluster-scoped kind."""
         ...
 
     async def create(self, manifest: Object) -> Object:
-        """Create an object. `Stale` when the name is taken."""
+        """Create an object. Raises `Stale` if it already exists."""
         ...
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
-        """Server-side apply, or merge; a `resourceVersion` inside is a precondition."""
+        """Patch an object, or its status, by server-side apply or else by JSON merge patch.
+
+        A `resourceVersion` in the manifest is a precondition.
+        """
         ...
 
     async def replace_status(self, resource: Object) -> Object:
-        """Write the whole status, if the resource is still the one that was read."""
+        """Replace the entire status. Raises `Stale` if the resource changed since it was read."""
         ...
 
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
     ) -> None:
-        """Delete the object with these `uid` and `resourceVersion`; gone is fine."""
+        """Delete an object if it matches `preconditions`. `force` skips the grace period.
+
+        Raises `Stale` if the object has changed or is already gone.
+        """
         ...
 
 
 class Kube:
-    """The real API server; whoever calls beyond `CALLS_MAX` waits, and its deadline with it."""
+    """The network implementation of `Kubernetes`.
+
+    At most `CALLS_MAX` calls run at once. A call's timeout starts when it gets a slot.
+    """
 
     def __init__(self, client: ApiClient) -> None:
         self._client = DynamicClient(client)  # type: ignore[no-untyped-call]
-        self._free = asyncio.Semaphore(CALLS_MAX)
+        self._slots = asyncio.Semaphore(CALLS_MAX)
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
-        """Return an object as it is now, or None."""
+        """Return the current object, or None if it does not exist."""
         try:
             return await self._call("get", _path(kind, namespace, name))
         except Stale:
             return None
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
-        """Return all objects; without a resourceVersion the list is never from a cache."""
+        """List objects. The request has no resourceVersion, so the result is never stale."""
         query = [("labelSelector", selector)] if selector else []
-        found = await self._call("get", _path(kind, namespace), query=query)
-        named = {"apiVersion": found["apiVersion"], "kind": kind}  # lists leave it out
-        return [{**item, **named} for item in found["items"]]
+        decoded = await self._call("get", _path(kind, namespace), query=query)
+        type_meta = {"apiVersion": decoded["apiVersion"], "kind": kind}  # list items omit these
+        return [{**item, **type_meta} for item in decoded["items"]]
 
-    async def survey(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
-        """Return the `metadata` of all objects, and nothing of what is in them."""
+    async def find_metadata(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
+        """List only the `metadata` of objects."""
         query = [("labelSelector", selector)] if selector else []
-        found = await self._call("get", _path(kind, namespace), query=query, accept=METADATA)
-        return [item["metadata"] for item in found["items"] or ()]  # null when there is none
+        decoded = await self._call("get", _path(kind, namespace), query=query, accept=METADATA_ONLY)
+        return [item["metadata"] for item in decoded["items"] or ()]  # null for an empty list
 
     async def create(self, manifest: Object) -> Object:
-        """Create an object. `Stale` when the name is taken."""
+        """Create an object. Raises `Stale` if it already exists."""
         path = _path(manifest["kind"], manifest["metadata"].get("namespace", ""))
         query = [("fieldManager", FIELD_MANAGER)]
-        if manifest["kind"] == "FaunaCluster":  # a person wrote its spec, in a restore
+        if manifest["kind"] == "FaunaCluster":  # its spec is user input from a FaunaRestore
             query.append(("fieldValidation", "Strict"))
         return await self._call("post", path, body=manifest, query=query)
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
-        """Server-side apply, or merge; a `resourceVersion` inside is a precondition."""
+        """Patch an object or its status. See `Kubernetes.patch`."""
         metadata = manifest["metadata"]
         path = _path(manifest["kind"], metadata.get("namespace", ""), metadata["name"])
         query = [("fieldManager", FIELD_MANAGER), *([("force", "true")] if apply else [])]
@@ -134,7 +146,7 @@ class Kube:
         )
 
     async def replace_status(self, resource: Object) -> Object:
-        """Write the whole status, if the resource is still the one that was read."""
+        """Replace the entire status. Raises `Stale` if the resource changed since it was read."""
         metadata = resource["metadata"]
         path = _path(resource["kind"], metadata["namespace"], metadata["name"])
         return await self._call("put", f"{path}/status", body=resource)
@@ -142,12 +154,12 @@ class Kube:
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
     ) -> None:
-        """Delete the object with these `uid` and `resourceVersion`; gone is fine."""
+        """Delete an object if it matches `preconditions`. See `Kubernetes.delete`."""
         body: Object = {
             "kind": "DeleteOptions",
             "apiVersion": "v1",
             "preconditions": preconditions,
-            "propagationPolicy": "Background",  # a Job would leave its pods behind, at work
+            "propagationPolicy": "Background",  # by default, a Job's pods would keep running
         }
         if force:
             body["gracePeriodSeconds"] = 0
@@ -163,9 +175,9 @@ class Kube:
         content_type: str = "application/json",
         accept: str = "application/json",
     ) -> Object:
-        """Make one call. A 404 is `Stale` too: what was meant is not there any more."""
+        """Send one request and return the decoded response. A 404 raises `Stale`."""
         try:
-            async with self._free, asyncio.timeout(DEADLINE_S):
+            async with self._slots, asyncio.timeout(TIMEOUT_S):
                 response = await self._client.request(
                     verb,
                     path,
@@ -177,22 +189,23 @@ class Kube:
                 )
                 text = await response.read()
         except DynamicApiError as error:
-            raise _translated(error) from None
+            raise _to_operator_error(error) from None
         except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            said = sentence(error) or type(error).__name__
-            raise Unreachable(f"{verb} {path}: {said}") from error
-        _insist_on_one_time(response.headers)
-        found: Object = msgspec.json.decode(text)
-        for item in (found, *(found.get("items") or ())):
-            # who set which field is half of an object, and is kept by the server if we leave it out
+            reason = error_message(error) or type(error).__name__
+            raise Unreachable(f"{verb} {path}: {reason}") from error
+        _check_clock_skew(response.headers)
+        decoded: Object = msgspec.json.decode(text)
+        for item in (decoded, *(decoded.get("items") or ())):
+            # managedFields is about half of an object's size, and the server keeps it when a write
+            # omits it.
             item.get("metadata", {}).pop("managedFields", None)
-        return found
+        return decoded
 
 
 async def connect(kubeconfig: str | None) -> ApiClient:
-    """Return a client by the kubeconfig named on purpose, or by the pod's service account.
+    """Return an API client for `kubeconfig`, or for the pod's service account if it is None.
 
-    Raises `Refused` when there is none that can be used.
+    Raises `Refused` if the configuration cannot be loaded.
     """
     configuration = Configuration(connection_pool_maxsize=CONNECTIONS_MAX)
     try:
@@ -203,25 +216,29 @@ async def connect(kubeconfig: str | None) -> ApiClient:
         else:
             config.load_incluster_config(configuration)  # type: ignore[no-untyped-call]
     except (config.ConfigException, YAMLError, TypeError, OSError) as error:
-        where = f"{kubeconfig} is no kubeconfig" if kubeconfig else "not in a pod; use --kubeconfig"
-        raise Refused(f"{where}: {error}") from error
+        problem = (
+            f"{kubeconfig} is not a valid kubeconfig"
+            if kubeconfig
+            else "not running in a pod; use --kubeconfig"
+        )
+        raise Refused(f"{problem}: {error}") from error
     return ApiClient(configuration)
 
 
-def _insist_on_one_time(headers: Mapping[str, str]) -> None:
-    """Believe no answer of another time. Raises `Unreachable`.
+def _check_clock_skew(headers: Mapping[str, str]) -> None:
+    """Raise `Unreachable` if the local clock is too far from the response's `Date` header.
 
-    Volumes and backups go by date, and certificates are valid by date: an operator on a node whose
-    clock is days ahead would delete what is still kept, and take the members' TLS away.
+    Retention and certificate validity depend on the clock. An operator whose clock is days ahead
+    would delete volumes and backups too early, and issue certificates that members reject.
     """
     if "Date" not in headers:
         return
-    off_s = time.time() - parsedate_to_datetime(headers["Date"]).timestamp()
-    if abs(off_s) > CLOCK_OFF_S_MAX:
-        where = "ahead of" if off_s > 0 else "behind"
+    skew_s = time.time() - parsedate_to_datetime(headers["Date"]).timestamp()
+    if abs(skew_s) > CLOCK_SKEW_S_MAX:
+        direction = "ahead of" if skew_s > 0 else "behind"
         raise Unreachable(
-            f"the clock of this node is {abs(off_s) / 60:.0f} minutes {where} that of the API "
-            "server: nothing is done until they agree"
+            f"the clock of this node is {abs(skew_s) / 60:.0f} minutes {direction} that of the API "
+            "server; reconciliation is suspended until the clocks are synchronized"
         )
 
 
@@ -231,7 +248,7 @@ def _path(kind: str, namespace: str = "", name: str = "") -> str:
     return f"{base}{scope}/{plural}" + (f"/{name}" if name else "")
 
 
-def _translated(error: Any) -> Exception:
+def _to_operator_error(error: Any) -> Exception:
     message = _message(error.body) or f"{error.status} {error.reason}"
     if error.status in (404, 409, 410, 412):
         return Stale(message)
@@ -242,7 +259,7 @@ def _translated(error: Any) -> Exception:
 
 def _message(body: str | bytes | None) -> str:
     try:
-        found = msgspec.json.decode(body or b"null")
+        decoded = msgspec.json.decode(body or b"null")
     except msgspec.DecodeError:
         return str(body)
-    return str(found.get("message", "")) if isinstance(found, Mapping) else ""
+    return str(decoded.get("message", "")) if isinstance(decoded, Mapping) else ""

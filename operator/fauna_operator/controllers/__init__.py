@@ -1,1 +1,5 @@
-"""The controllers, one package for each resource that the operator reconciles."""
+"""The five controllers: cluster, backup, restore, schedule and archive.
+
+Every controller package has the same four modules. `observe` reads the current state, `plan`
+decides what to do without any I/O, `act` writes to the API, and `reconciler` calls the other three.
+"""

@@ -1,1 +1,1 @@
-"""The operator process: watches, leader election, health endpoints and the watchdog."""
+"""The operator process: startup, leader election, watches, resync and health endpoints."""

@@ -1,7 +1,9 @@
-"""What does the operator answer on its health port? `/livez`, `/readyz`, and `/metrics`.
+"""The operator's HTTP endpoints `/livez`, `/readyz` and `/metrics`, and the watchdog task.
 
-House rule: `/livez` says what is true, so that a kubelet restarts an operator that only looks
-alive. The trap: a standby is ready too, or the second replica would never be rolled out.
+`/livez` fails when a watch has stalled, so that the kubelet restarts an operator that is running
+but no longer receives events.
+
+Note: a standby also reports ready. Otherwise a rollout of the second replica would never finish.
 """
 
 import asyncio
@@ -19,7 +21,7 @@ CHECK_S = 5.0
 
 @asynccontextmanager
 async def serve_health(port: int, watchdog: Watchdog, metrics: Metrics) -> AsyncIterator[int]:
-    """Answer on a port, 0 for any free one, until the context ends; gives the port."""
+    """Serve the endpoints while the context is open, and yield the port. 0 picks a free port."""
 
     async def live(_: web.Request) -> web.Response:
         stalled = watchdog.stalled(time.monotonic())
@@ -29,8 +31,8 @@ async def serve_health(port: int, watchdog: Watchdog, metrics: Metrics) -> Async
         return web.Response(text="leader" if metrics.is_leader else "standby")
 
     async def scrape(_: web.Request) -> web.Response:
-        kind = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8"}
-        return web.Response(body=metrics.text(), headers=kind)
+        headers = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8"}
+        return web.Response(body=metrics.text(), headers=headers)
 
     application = web.Application()
     application.add_routes(
@@ -40,14 +42,16 @@ async def serve_health(port: int, watchdog: Watchdog, metrics: Metrics) -> Async
     await runner.setup()
     try:
         await web.TCPSite(runner, port=port).start()
-        yield max(runner.addresses, key=_is_ipv4)[1]  # any free port is another one for IPv6
+        # With port 0, the IPv4 and IPv6 listeners get different ports.
+        yield max(runner.addresses, key=_is_ipv4)[1]
     finally:
         await runner.cleanup()
 
 
 async def run_watchdog(watchdog: Watchdog, check_s: float = CHECK_S) -> None:
-    """Return never. Raises `WatchStalled` when a stream was not heard in time."""
-    while not (stalled := watchdog.stalled(time.monotonic())):  # noqa: ASYNC110 silence tells nobody
+    """Poll the watchdog until a watch stalls, then raise `WatchStalled`."""
+    # a stall triggers no event
+    while not (stalled := watchdog.stalled(time.monotonic())):  # noqa: ASYNC110
         await asyncio.sleep(check_s)
     raise WatchStalled("; ".join(stalled))
 

@@ -1,10 +1,11 @@
-"""Who of several operators leads? Whoever renewed the Lease last, by compare-and-set.
+"""Leader election among operator replicas, by compare-and-set on a Kubernetes Lease.
 
-A lease of another is believed for `lease_s` of *our* monotonic clock since it last changed:
-clocks of two machines are never compared. Our own is lost when it could not be renewed for
-`renew_s`, which is shorter. An API server that does not answer is one failed attempt.
-(`kubernetes.aio.leaderelection` sends a request that its own client refuses in v37, lets
-connection errors out, and waits five minutes for an answer.)
+Another replica's Lease expires when it has not changed for `lease_s` on the local monotonic clock,
+so the clocks of two machines are never compared. The leader gives up when it has been unable to
+renew for `renew_s`, which is shorter. A request that times out counts as one failed attempt.
+
+`kubernetes.aio.leaderelection` is not used because, in version 37, it builds a request that its own
+client rejects, propagates connection errors, and waits five minutes for a response.
 """
 
 import asyncio
@@ -22,7 +23,11 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class LeaseTimings:
-    """As kube-controller-manager, but for `retry_s`: half of all idle calls were these."""
+    """Leader election timings.
+
+    The defaults are those of kube-controller-manager, except for a longer `retry_s`: renewals made
+    up half of an idle operator's API calls.
+    """
 
     lease_s: float = 15.0
     renew_s: float = 10.0
@@ -30,11 +35,11 @@ class LeaseTimings:
 
 
 class LeaseLost(Exception):
-    """Another operator may lead now: stop at once."""
+    """The Lease could not be renewed. Another replica may be the leader, so this one must stop."""
 
 
 class Lease:
-    """One candidate for one Lease."""
+    """One replica's participation in the leader election."""
 
     def __init__(
         self,
@@ -42,113 +47,122 @@ class Lease:
         namespace: str,
         name: str,
         identity: str,
-        durations: LeaseTimings = LeaseTimings(),
+        timings: LeaseTimings = LeaseTimings(),
     ) -> None:
-        self._durations = durations
+        self._timings = timings
         self._kube = kube
         self._namespace = namespace
         self._name = name
         self._identity = identity
-        self._seen: tuple[object, float] = (None, 0.0)  # what another wrote, and since when
-        self._written = ""  # the resourceVersion of our own last write, while nobody wrote after it
-        self._trouble = ""  # why the last attempt failed, as it was logged
+        # The other holder's identity and renewTime, and the monotonic time they were first
+        # observed.
+        self._observed: tuple[object, float] = (None, 0.0)
+        # The resourceVersion of this replica's last write, or "" if the Lease must be read first.
+        self._written_version = ""
+        self._last_error = ""  # the error of the last attempt, "" if it had none
 
     async def acquire(self) -> None:
-        """Return when the Lease is ours."""
-        while not await self._attempt(time.monotonic()):  # noqa: ASYNC110 nobody tells us
-            await asyncio.sleep(self._durations.retry_s)
+        """Wait until this replica holds the Lease."""
+        while not await self._attempt(time.monotonic()):  # noqa: ASYNC110 - not watched
+            await asyncio.sleep(self._timings.retry_s)
 
     async def hold(self) -> None:
-        """Renew until that fails for too long. Raises `LeaseLost`."""
-        until = time.monotonic() + self._durations.renew_s
-        while (left_s := until - time.monotonic()) > 0:
-            await asyncio.sleep(min(self._durations.retry_s, left_s))
+        """Keep renewing the Lease. Raises `LeaseLost` after `renew_s` without a renewal."""
+        deadline_s = time.monotonic() + self._timings.renew_s
+        while (remaining_s := deadline_s - time.monotonic()) > 0:
+            await asyncio.sleep(min(self._timings.retry_s, remaining_s))
             started = time.monotonic()
-            if await self._attempt(started, until - started):
-                until = started + self._durations.renew_s
+            if await self._attempt(started, deadline_s - started):
+                deadline_s = started + self._timings.renew_s
         raise LeaseLost(
-            f"{self._identity} could not renew its Lease for {self._durations.renew_s:g} s"
-            + (f": {self._trouble}" if self._trouble else "")
+            f"{self._identity} could not renew its Lease for {self._timings.renew_s:g} s"
+            + (f": {self._last_error}" if self._last_error else "")
         )
 
     async def release(self) -> None:
-        """Give the Lease back; after all work has ended, and only if it is still ours."""
+        """Release the Lease if this replica still holds it. Call only after all work has
+        stopped.
+        """
         try:
-            found = await self._kube.get("Lease", self._namespace, self._name)
-            if found and found.get("spec", {}).get("holderIdentity") == self._identity:
-                version = {"resourceVersion": found["metadata"]["resourceVersion"]}
+            lease = await self._kube.get("Lease", self._namespace, self._name)
+            if lease and lease.get("spec", {}).get("holderIdentity") == self._identity:
+                version = {"resourceVersion": lease["metadata"]["resourceVersion"]}
                 spec = {"holderIdentity": ""}
-                await self._kube.patch(self._manifest(version, spec, _stamp()), apply=False)
+                await self._kube.patch(self._manifest(version, spec, _timestamp()), apply=False)
         except OperatorError:
-            return  # then it runs out by itself
+            return  # the Lease will expire instead
 
-    async def _attempt(self, now_s: float, left_s: float = math.inf) -> bool:
-        """Take or renew the Lease if we may, within `left_s`."""
-        trouble, taken = "", False
+    async def _attempt(self, now_s: float, remaining_s: float = math.inf) -> bool:
+        """Try once to acquire or renew the Lease within `remaining_s`. Return whether it is
+        held.
+        """
+        failure, held = "", False
         try:
-            async with asyncio.timeout(min(self._durations.renew_s / 2, left_s)):
-                taken = await self._take(now_s)
+            async with asyncio.timeout(min(self._timings.renew_s / 2, remaining_s)):
+                held = await self._acquire_or_renew(now_s)
         except Stale:
-            log.debug("another candidate was faster")
+            log.debug("another replica updated the Lease first")
         except (OperatorError, TimeoutError) as error:
-            trouble = str(error) or "no answer in time"
-        if trouble and trouble != self._trouble:  # said once, not every two seconds
-            log.warning("cannot take or renew Lease %s: %s", self._name, trouble)
-        self._trouble = trouble
-        return taken
+            failure = str(error) or "the request timed out"
+        if failure and failure != self._last_error:  # log a repeated error only once
+            log.warning("cannot acquire or renew Lease %s: %s", self._name, failure)
+        self._last_error = failure
+        return held
 
-    async def _take(self, now_s: float) -> bool:
-        if self._written and await self._renewed():
+    async def _acquire_or_renew(self, now_s: float) -> bool:
+        if self._written_version and await self._try_fast_renew():
             return True
-        found = await self._kube.get("Lease", self._namespace, self._name)
-        stamp = _stamp()
-        if found is None:
-            made = await self._kube.create(self._manifest({}, {"acquireTime": stamp}, stamp))
-            self._written = made["metadata"]["resourceVersion"]
+        lease = await self._kube.get("Lease", self._namespace, self._name)
+        timestamp = _timestamp()
+        if lease is None:
+            created = await self._kube.create(
+                self._manifest({}, {"acquireTime": timestamp}, timestamp)
+            )
+            self._written_version = created["metadata"]["resourceVersion"]
             return True
-        spec = found.get("spec", {})
-        mine = spec.get("holderIdentity") == self._identity
-        if not mine and not self._expired(spec, now_s):
+        spec = lease.get("spec", {})
+        is_holder = spec.get("holderIdentity") == self._identity
+        if not is_holder and not self._expired(spec, now_s):
             return False
-        kept = {} if mine else {"acquireTime": stamp}
-        version = {"resourceVersion": found["metadata"]["resourceVersion"]}
-        stored = await self._kube.patch(self._manifest(version, kept, stamp), apply=False)
-        self._written = stored["metadata"]["resourceVersion"]
+        acquired = {} if is_holder else {"acquireTime": timestamp}
+        version = {"resourceVersion": lease["metadata"]["resourceVersion"]}
+        stored = await self._kube.patch(self._manifest(version, acquired, timestamp), apply=False)
+        self._written_version = stored["metadata"]["resourceVersion"]
         return True
 
-    async def _renewed(self) -> bool:
-        """Renew by one write, which fails unless ours was the last; then look before the next."""
-        version, self._written = {"resourceVersion": self._written}, ""
+    async def _try_fast_renew(self) -> bool:
+        """Renew without reading first. This fails if another replica has written since."""
+        version, self._written_version = {"resourceVersion": self._written_version}, ""
         try:
-            stored = await self._kube.patch(self._manifest(version, {}, _stamp()), apply=False)
+            stored = await self._kube.patch(self._manifest(version, {}, _timestamp()), apply=False)
         except Stale:
             return False
-        self._written = stored["metadata"]["resourceVersion"]
+        self._written_version = stored["metadata"]["resourceVersion"]
         return True
 
     def _expired(self, spec: Object, now_s: float) -> bool:
-        """Tell whether another's lease has not changed for its whole duration."""
+        """Return whether the Lease has no holder or has not changed for `lease_s`."""
         if not spec.get("holderIdentity"):
             return True
-        wrote = (spec.get("holderIdentity"), spec.get("renewTime"))
-        if wrote != self._seen[0]:
-            self._seen = (wrote, now_s)
-        return now_s - self._seen[1] > self._durations.lease_s
+        renewal = (spec.get("holderIdentity"), spec.get("renewTime"))
+        if renewal != self._observed[0]:
+            self._observed = (renewal, now_s)
+        return now_s - self._observed[1] > self._timings.lease_s
 
-    def _manifest(self, metadata: Object, spec: Object, stamp: str) -> Object:
+    def _manifest(self, metadata: Object, spec: Object, timestamp: str) -> Object:
         return {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {"name": self._name, "namespace": self._namespace, **metadata},
             "spec": {
                 "holderIdentity": self._identity,
-                "leaseDurationSeconds": max(1, int(self._durations.lease_s)),
-                "renewTime": stamp,
+                "leaseDurationSeconds": max(1, int(self._timings.lease_s)),
+                "renewTime": timestamp,
                 **spec,
             },
         }
 
 
-def _stamp() -> str:
+def _timestamp() -> str:
     now = datetime.fromtimestamp(time.time(), UTC)
     return now.isoformat(timespec="microseconds").replace("+00:00", "Z")

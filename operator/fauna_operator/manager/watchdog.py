@@ -1,9 +1,11 @@
-"""Is this operator still looking? A stream that dies silently looks like a quiet cluster.
+"""Detection of stalled watches, which would otherwise look like an absence of changes.
 
-A watch is alive when the API server answered a request of it within `WATCH_TIMEOUT_S`. kopf opens each
-stream anew every two minutes, and after 70 s without event or bookmark; so silence for longer
-means that nobody asks any more. The list of all resources, by another client, is held to
-`RELIST_TIMEOUT_S`. House rule: seconds here are monotonic. The trap: a standby watches nothing and lives.
+A watch is healthy if the API server has responded to one of its requests within `WATCH_TIMEOUT_S`.
+kopf reopens each watch every two minutes, and after 70 s without an event or bookmark, so a longer
+gap means that kopf has stopped sending requests. The periodic resync is tracked as the stream
+`RELIST`, with the limit `RELIST_TIMEOUT_S`. All times are monotonic seconds.
+
+Note: a standby has no watches and is therefore always healthy.
 """
 
 from collections.abc import Iterable
@@ -14,32 +16,32 @@ RELIST = "relist"
 
 
 class WatchStalled(Exception):
-    """A stream was not heard for too long: end the process, another one starts from nothing."""
+    """A watch or the resync has stalled. The process exits so that it is restarted."""
 
 
 class Watchdog:
-    """When each stream was last heard; empty until something is expected."""
+    """Tracks the last activity of each stream. Nothing is tracked until `expect` is called."""
 
     def __init__(self) -> None:
-        self._heard: dict[str, float] = {}
+        self._last_activity: dict[str, float] = {}
 
     def expect(self, streams: Iterable[str], now_s: float) -> None:
-        """Hold these streams, by the path that they watch, and the list to their limits."""
-        self._heard = dict.fromkeys((*streams, RELIST), now_s)
+        """Start tracking the resync and these watches, which are identified by their API paths."""
+        self._last_activity = dict.fromkeys((*streams, RELIST), now_s)
 
     def record_activity(self, stream: str, now_s: float) -> None:
-        """Note that a stream spoke; one that nobody expects is not noted."""
-        if stream in self._heard:
-            self._heard[stream] = now_s
+        """Record a response on a stream. Streams that are not tracked are ignored."""
+        if stream in self._last_activity:
+            self._last_activity[stream] = now_s
 
     def ages(self, now_s: float) -> dict[str, float]:
-        """Return the seconds since each stream was heard."""
-        return {stream: now_s - heard_s for stream, heard_s in self._heard.items()}
+        """Return the seconds since the last activity of each stream."""
+        return {stream: now_s - activity_s for stream, activity_s in self._last_activity.items()}
 
     def stalled(self, now_s: float) -> list[str]:
-        """Return a sentence for each stream that was not heard in time; [] when all is well."""
+        """Return one message for each stream that has exceeded its limit, or [] if none has."""
         return [
-            f"{stream} was not heard for {age_s:.0f} s"
+            f"{stream} has had no response for {age_s:.0f} s"
             for stream, age_s in self.ages(now_s).items()
             if age_s > (RELIST_TIMEOUT_S if stream == RELIST else WATCH_TIMEOUT_S)
         ]

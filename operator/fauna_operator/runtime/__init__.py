@@ -1,1 +1,4 @@
-"""Infrastructure shared by the controllers: work queues, change tracking, events and metrics."""
+"""Infrastructure shared by the controllers.
+
+It holds the reconciler base class, the work queue, change tracking, Kubernetes Events and metrics.
+"""

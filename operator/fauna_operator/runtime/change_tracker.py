@@ -1,10 +1,14 @@
-"""Did anything change since a cluster was last looked at? So that an idle one costs no API call.
+"""Per-cluster change counters, which let an idle cluster be reconciled without API calls.
 
-Every event of a watch and every list of the second client is noted here as (object, version); a
-version that is not the one we know counts one change for the cluster that the object belongs to.
-House rule: this only ever saves a look. Whatever is decided stands on a look of its own.
-The trap: versions are compared for being the same, never for being newer: an etcd that was restored
-counts from an earlier one.
+Every watch event and every resync reports an object with its resourceVersion. A version that
+differs from the known one increments the counter of the cluster that the object belongs to. A
+reconciler may reuse its last observation while that counter is unchanged.
+
+Invariants: a cached observation is only used to conclude that there is nothing to do. Every write
+is based on a fresh observation.
+
+Note: versions are compared only for equality, never for order, because a restored etcd continues
+from an earlier version.
 """
 
 import time
@@ -14,62 +18,73 @@ from collections.abc import Callable, Collection, Iterable
 Key = tuple[str, str]  # namespace, name
 ObjectRef = tuple[str, str, str]  # kind, namespace, name
 
-LIST_AGE_S_MAX = 180.0  # the API server was not heard for longer: nothing is known to be unchanged
+# The longest time for which a reconciler reuses an observation. It bounds the delay in noticing
+# what neither a watch nor the resync reports, such as a certificate that is due for renewal.
+CACHE_TTL_S = 6 * 3600.0
+LIST_AGE_S_MAX = 180.0  # if any list is older than this, the counters are not trusted
 
 
 class ChangeTracker:
-    """Counts changes by cluster; all names that it keeps are of objects that were there."""
+    """Counts the changes to each cluster's objects."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._known: dict[ObjectRef, tuple[str, Key]] = {}
         self._counts: Counter[Key] = Counter()
-        self._all = 0  # changes that concern every cluster
-        self._listed: dict[Key, float] = {}  # (kind, namespace) -> when it was last listed
+        self._global_count = 0  # changes that affect every cluster
+        self._listed_at_s: dict[Key, float] = {}  # (kind, namespace) -> time of the last list
 
     def expect(self, lists: Iterable[Key]) -> None:
-        """Hold these lists, of (kind, namespace), to `LIST_AGE_S_MAX`."""
-        self._listed = dict.fromkeys(lists, float("-inf"))
+        """Require each of these (kind, namespace) pairs to be listed every `LIST_AGE_S_MAX`."""
+        self._listed_at_s = dict.fromkeys(lists, float("-inf"))
 
-    def record(self, thing: ObjectRef, version: str, cluster: Key) -> bool:
-        """Note an object as it is; "" when it is gone. Tell whether that is a change."""
-        before = self._known.get(thing)
+    def record(self, ref: ObjectRef, version: str, cluster: Key) -> bool:
+        """Record an object's version ("" if it was deleted), and return whether it changed."""
+        before = self._known.get(ref)
         if (before or ("",))[0] == version:
             return False
         if version:
-            self._known[thing] = version, cluster
+            self._known[ref] = version, cluster
         else:
-            del self._known[thing]
-        self._count(cluster)
+            del self._known[ref]
+        self._increment(cluster)
         if before is not None and before[1] != cluster:
-            self._count(before[1])
+            self._increment(before[1])
         return True
 
-    def wrote(self, thing: ObjectRef, before: str, after: str) -> None:
-        """Note a write of our own that is news to nobody, unless somebody else wrote before it."""
-        known = self._known.get(thing)
-        if known is not None and known[0] == before:
-            self._known[thing] = after, known[1]
+    def record_own_write(self, ref: ObjectRef, before: str, after: str) -> None:
+        """Record the operator's own write from version `before` to `after` without counting it.
 
-    def record_list(self, kind: str, namespace: str, found: Collection[ObjectRef]) -> set[Key]:
-        """Note that these are all of a kind in a namespace ("" for all); return who lost one."""
-        self._listed[kind, namespace] = self._clock()
-        gone = {
-            thing: cluster
-            for thing, (_, cluster) in self._known.items()
-            if thing[0] == kind and namespace in ("", thing[1]) and thing not in found
+        Does nothing unless `before` is the known version, so that another writer's change is not
+        hidden.
+        """
+        known = self._known.get(ref)
+        if known is not None and known[0] == before:
+            self._known[ref] = after, known[1]
+
+    def record_list(self, kind: str, namespace: str, present: Collection[ObjectRef]) -> set[Key]:
+        """Record the complete list of a kind in a namespace ("" for all namespaces).
+
+        Known objects that are not in `present` count as deleted. Returns the clusters they belonged
+        to.
+        """
+        self._listed_at_s[kind, namespace] = self._clock()
+        deleted = {
+            ref: cluster
+            for ref, (_, cluster) in self._known.items()
+            if ref[0] == kind and namespace in ("", ref[1]) and ref not in present
         }
-        return {cluster for thing, cluster in gone.items() if self.record(thing, "", cluster)}
+        return {cluster for ref, cluster in deleted.items() if self.record(ref, "", cluster)}
 
     def count(self, cluster: Key) -> int | None:
-        """Return how often something of a cluster changed; None when that is not known."""
-        oldest = min(self._listed.values(), default=float("-inf"))
+        """Return the cluster's change count, or None if a list is too old to rule out changes."""
+        oldest = min(self._listed_at_s.values(), default=float("-inf"))
         if self._clock() - oldest > LIST_AGE_S_MAX:
             return None
-        return self._counts[cluster] + self._all
+        return self._counts[cluster] + self._global_count
 
-    def _count(self, cluster: Key) -> None:
+    def _increment(self, cluster: Key) -> None:
         if cluster[1]:
             self._counts[cluster] += 1
         else:
-            self._all += 1
+            self._global_count += 1

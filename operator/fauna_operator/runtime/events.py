@@ -1,8 +1,8 @@
-"""What should people be told, once for each change? Kubernetes Events with fixed reasons.
+"""Kubernetes Events for completed actions and for status transitions.
 
-Told are deeds, after they were done, and turns of status; never that something still is so. An
-Event is a courtesy: one that cannot be written is forgotten, and `REASON_MAX` of one reason in
-`WINDOW_S` are enough, because whoever reads them has seen it by then.
+An Event reports a change once and is not repeated while the state persists. Events are best effort:
+a failed write is ignored, and each cluster emits at most `EVENTS_PER_REASON_MAX` Events with the
+same reason in `WINDOW_S`.
 """
 
 import secrets
@@ -15,7 +15,6 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model.conditions import find_condition
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.errors import OperatorError
 from fauna_operator.model import (
@@ -28,26 +27,31 @@ from fauna_operator.model import (
     TransferLeadership,
     UpdateRestoreStatus,
 )
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import iso
 from fauna_operator.render import names
 
 CONTROLLER = "fauna.dev/fauna-operator"
-REASON_MAX = 10
+EVENTS_PER_REASON_MAX = 10
 WINDOW_S = 60.0
-NOTE_LETTERS_MAX = 1000
-OUTAGES = ("QuorumLost", "NoLeader", "Unreachable")
-CHANGES = {
+MESSAGE_CHARS_MAX = 1000
+OUTAGE_REASONS = ("QuorumLost", "NoLeader", "Unreachable")
+MEMBERSHIP_REASONS = {
     "add_learner": "MemberAdded",
     "promote": "MemberPromoted",
     "remove": "MemberRemoved",
     "swap": "MemberReplaced",
 }
 
-RESTORES = {"Fencing": "RestoreStarted", "Completed": "RestoreFinished", "Failed": "RestoreFailed"}
+RESTORE_REASONS = {
+    "Fencing": "RestoreStarted",
+    "Completed": "RestoreFinished",
+    "Failed": "RestoreFailed",
+}
 
 
 class Event(msgspec.Struct, frozen=True):
-    """One thing to tell."""
+    """The content of a Kubernetes Event."""
 
     reason: str
     message: str
@@ -55,17 +59,23 @@ class Event(msgspec.Struct, frozen=True):
 
 
 def event_for_action(desired: Desired, action: Action) -> Event | None:
-    """Return what to tell after an action was done; None for what nobody waits for."""
+    """Return the Event for a completed action, or None if the action is routine."""
     match action:
         case ChangeMembership():
-            out = f" for {desired.member(action.outgoing)}" if action.outgoing else ""
-            return Event(CHANGES[action.op], f"{action.op} {desired.member(action.member_id)}{out}")
+            replaced = f" for {desired.member(action.outgoing)}" if action.outgoing else ""
+            return Event(
+                MEMBERSHIP_REASONS[action.op],
+                f"{action.op} {desired.member(action.member_id)}{replaced}",
+            )
         case TransferLeadership():
-            who = f"{desired.member(action.leader)} to {desired.member(action.to)}"
-            return Event("LeaderTransferred", f"from {who}: {action.why}")
+            transfer = f"{desired.member(action.leader)} to {desired.member(action.to)}"
+            return Event("LeaderTransferred", f"from {transfer}: {action.why}")
         case Annotate() if names.DELETE_AFTER in action.annotations:
             until = iso(float(action.annotations.get(names.DELETE_AFTER) or 0))
-            return Event("VolumeQuarantined", f"{action.name} is kept until {until}")
+            return Event(
+                "VolumeQuarantined",
+                f"{action.name} is quarantined and will be deleted after {until}",
+            )
         case Delete(kind="PersistentVolumeClaim"):
             return Event("VolumeDeleted", f"{action.name}: {action.why}")
         case RecordTemplate(failed=True):
@@ -74,92 +84,111 @@ def event_for_action(desired: Desired, action: Action) -> Event | None:
 
 
 def event_for_restore(action: UpdateRestoreStatus) -> Event | None:
-    """Return what to tell when a FaunaRestore enters a phase that people wait for, or fear."""
-    told = action.status
-    reason = RESTORES.get(told.phase)
-    if reason is None or told.phase == action.request.status.phase:
+    """Return the Event for a FaunaRestore that starts, completes or fails. Otherwise None."""
+    status = action.status
+    reason = RESTORE_REASONS.get(status.phase)
+    if reason is None or status.phase == action.request.status.phase:
         return None
-    message = f"{action.request.name}: {told.message}"
+    message = f"{action.request.name}: {status.message}"
     return Event(reason, message, warning=reason != "RestoreFinished")
 
 
 def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Event]:
-    """Return what to tell when status turns from one to the other."""
-    return [*_outage(before, after), *_operation(before, after), *_members(before, after)]
+    """Return the Events for a change of a FaunaCluster's status from `before` to `after`."""
+    return [
+        *_outage_events(before, after),
+        *_operation_events(before, after),
+        *_member_events(before, after),
+    ]
 
 
-def _outage(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    was, now = find_condition(before, "Available"), find_condition(after, "Available")
-    lost = now.get("status") == "False" and now.get("reason") in OUTAGES
-    if lost and was.get("status") == "True":
-        yield Event("QuorumLost", f"{now['reason']}: {now.get('message', '')}", warning=True)
-    if now.get("status") == "True" and was.get("reason") in OUTAGES:
-        yield Event("QuorumRestored", str(now.get("message", "")))
+def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    previous, current = find_condition(before, "Available"), find_condition(after, "Available")
+    lost = current.get("status") == "False" and current.get("reason") in OUTAGE_REASONS
+    if lost and previous.get("status") == "True":
+        yield Event(
+            "QuorumLost", f"{current['reason']}: {current.get('message', '')}", warning=True
+        )
+    if current.get("status") == "True" and previous.get("reason") in OUTAGE_REASONS:
+        yield Event("QuorumRestored", str(current.get("message", "")))
 
 
-def _operation(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
-    was, now = before.get("operation") or {}, after.get("operation") or {}
-    rolled, rolls = was.get("type") == "Rollout", now.get("type") == "Rollout"
-    if rolls and not rolled and not now.get("blockedBy"):
-        yield Event("RolloutStarted", "members get another template, one after the other")
-    blocked = str(now.get("blockedBy", "")).partition(":")[0]
-    alone = blocked == "Unschedulable" and not rolls  # a new member without a node runs nothing yet
-    if rolled and (not now or alone) and not was.get("blockedBy"):
-        yield Event("RolloutFinished", "all members have the template that the spec asks for")
-    if blocked and blocked != str(was.get("blockedBy", "")).partition(":")[0]:
-        yield Event("StepBlocked", f"{now['type']} {now['step']}: {now['blockedBy']}", warning=True)
+def _operation_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    previous, current = before.get("operation") or {}, after.get("operation") or {}
+    was_rolling, is_rolling = previous.get("type") == "Rollout", current.get("type") == "Rollout"
+    if is_rolling and not was_rolling and not current.get("blockedBy"):
+        yield Event("RolloutStarted", "updating the members to a new pod template, one at a time")
+    blocked = str(current.get("blockedBy", "")).partition(":")[0]
+    # A new member that cannot be scheduled runs no template, so it does not delay the rollout's
+    # end.
+    only_unschedulable = blocked == "Unschedulable" and not is_rolling
+    if was_rolling and (not current or only_unschedulable) and not previous.get("blockedBy"):
+        yield Event("RolloutFinished", "all members run the current pod template")
+    if blocked and blocked != str(previous.get("blockedBy", "")).partition(":")[0]:
+        yield Event(
+            "StepBlocked",
+            f"{current['type']} {current['step']}: {current['blockedBy']}",
+            warning=True,
+        )
 
 
-def _members(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+def _member_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
     states = {member["name"]: member.get("state") for member in before.get("members") or ()}
     for member in after.get("members") or ():
         if member.get("state") == "Quarantined" and states.get(member["name"]) != "Quarantined":
-            message = f"{member['name']} stopped for good: kubectl logs tells why"
+            message = (
+                f"{member['name']} stopped and will not restart; see kubectl logs for the cause"
+            )
             yield Event("MemberQuarantined", message, warning=True)
 
 
 class EventRecorder:
-    """Writes the Events of one FaunaCluster."""
+    """Writes the Events of one FaunaCluster, with rate limiting."""
 
     def __init__(self, kube: Kubernetes) -> None:
         self._kube = kube
-        self._told: dict[str, deque[float]] = {}
+        self._emitted_at_s: dict[str, deque[float]] = {}
         self._leader = ""
 
     async def record_action(self, desired: Desired, action: Action) -> None:
-        """Tell that an action was done."""
+        """Emit the Event for a completed action, if it has one."""
         event = (
             event_for_restore(action)
             if isinstance(action, UpdateRestoreStatus)
             else event_for_action(desired, action)
         )
         if event is not None:
-            await self._tell(desired, event)
+            await self._emit(desired, event)
 
-    async def turn(
+    async def record_transition(
         self, desired: Desired, before: Mapping[str, Any], after: Mapping[str, Any]
     ) -> None:
-        """Tell how status turned; also who leads, across the time in which nobody did."""
+        """Emit the Events for a status change.
+
+        A change of leader is reported even if there was a period without a leader in between.
+        """
         for event in events_for_transition(before, after):
-            await self._tell(desired, event)
+            await self._emit(desired, event)
         leader = str(after.get("leader", ""))
         if leader and self._leader and leader != self._leader:
-            await self._tell(desired, Event("LeaderChanged", f"{self._leader} to {leader}"))
+            await self._emit(
+                desired, Event("LeaderChanged", f"leader changed from {self._leader} to {leader}")
+            )
         self._leader = leader or self._leader
 
-    async def _tell(self, desired: Desired, event: Event) -> None:
-        told, now_s = (
-            self._told.setdefault(event.reason, deque(maxlen=REASON_MAX)),
+    async def _emit(self, desired: Desired, event: Event) -> None:
+        emitted_at_s, now_s = (
+            self._emitted_at_s.setdefault(event.reason, deque(maxlen=EVENTS_PER_REASON_MAX)),
             time.monotonic(),
         )
-        if len(told) == REASON_MAX and now_s - told[0] < WINDOW_S:
+        if len(emitted_at_s) == EVENTS_PER_REASON_MAX and now_s - emitted_at_s[0] < WINDOW_S:
             return
-        told.append(now_s)
+        emitted_at_s.append(now_s)
         with suppress(OperatorError):
-            await self._kube.create(_event(desired, event, time.time()))
+            await self._kube.create(_cluster_event(desired, event, time.time()))
 
 
-def _event(desired: Desired, event: Event, now: float) -> Object:
+def _cluster_event(desired: Desired, event: Event, now: float) -> Object:
     return event_manifest(
         {"kind": names.KIND, "name": desired.name, "uid": desired.uid},
         desired.namespace,
@@ -176,8 +205,8 @@ def event_manifest(
     event: Event,
     now: float,
 ) -> Object:
-    """Return an Event about an object of ours: its `kind`, `name` and `uid`."""
-    stamp = datetime.fromtimestamp(now, UTC).isoformat(timespec="microseconds")
+    """Return an Event manifest. `regarding` has the `kind`, `name` and `uid` of its subject."""
+    timestamp = datetime.fromtimestamp(now, UTC).isoformat(timespec="microseconds")
     return {
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
@@ -186,12 +215,12 @@ def event_manifest(
             "namespace": namespace,
             "labels": dict(labels),
         },
-        "eventTime": stamp.replace("+00:00", "Z"),
+        "eventTime": timestamp.replace("+00:00", "Z"),
         "reportingController": CONTROLLER,
         "reportingInstance": CONTROLLER,
         "action": "Reconcile",
         "reason": event.reason,
         "type": "Warning" if event.warning else "Normal",
-        "note": event.message[:NOTE_LETTERS_MAX],
+        "note": event.message[:MESSAGE_CHARS_MAX],
         "regarding": {"apiVersion": names.API_VERSION, "namespace": namespace, **regarding},
     }

@@ -1,1 +1,5 @@
-"""The controller for a cluster's log archiver and backup client certificate."""
+"""The archive controller, a second reconcile loop for each FaunaCluster.
+
+It manages the log archiver, the client certificate for backups, and the backup-related parts of the
+cluster's status.
+"""

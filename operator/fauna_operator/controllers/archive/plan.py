@@ -1,8 +1,10 @@
-"""What does a cluster keep for its backups? A leaf for Jobs, an archive of its log; pure.
+"""The planner for a cluster's backup certificate and log archiver, and its backup status.
 
-None of it is anything that a member needs, so it has a loop of its own beside the cluster's.
-Trap: status of a FaunaCluster has two writers; this one adds `backup` and two conditions, by
-compare-and-set, and leaves every other word alone.
+Members depend on none of these, so they are reconciled separately from the cluster. All functions
+are pure.
+
+Note: the status of a FaunaCluster has two writers. This controller writes only `status.backup` and
+the conditions BackupHealthy and ArchiveHealthy, by compare-and-set, and preserves everything else.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,22 +12,27 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model.observed import RENEW_BEFORE_S
-from fauna_operator.controllers.backup.model import COMPLETED, ENDED, FAILED, SourceCluster
+from fauna_operator.controllers.backup.model import (
+    COMPLETED,
+    FAILED,
+    TERMINAL_PHASES,
+    SourceCluster,
+)
 from fauna_operator.controllers.backup.render import archive_deployment, tls_secret
 from fauna_operator.model import Apply, Certificate, Delete, Desired
 from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.observed import RENEW_BEFORE_S
 from fauna_operator.render.names import TEMPLATE_HASH
 
 Manifest = dict[str, Any]
 
-ROLE = "backup"  # members let it read, and nothing else
-HEALTHY, ARCHIVED = "BackupHealthy", "ArchiveHealthy"
+ROLE = "backup"  # members grant this certificate role read-only access
+BACKUP_HEALTHY, ARCHIVE_HEALTHY = "BackupHealthy", "ArchiveHealthy"
 
 
 class BackupSummary(msgspec.Struct, frozen=True):
-    """One FaunaBackup of the cluster."""
+    """The outcome of one of the cluster's FaunaBackups."""
 
     name: str
     phase: str
@@ -34,28 +41,28 @@ class BackupSummary(msgspec.Struct, frozen=True):
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """What is there."""
+    """The backup-related objects of a cluster, as read by one reconcile."""
 
     source: SourceCluster
     desired: Desired
-    authority: str | None = None  # fingerprint of the CA; None: there is none yet
-    leaf: Certificate | None = None
+    ca_fingerprint: str | None = None  # None until the CA exists
+    certificate: Certificate | None = None
     backups: tuple[BackupSummary, ...] = ()
-    archive: Manifest | None = None  # the Deployment
+    archiver: Manifest | None = None  # the archiver's Deployment
 
     @property
-    def archives(self) -> bool:
-        """Tell whether the log is to be archived."""
+    def archive_enabled(self) -> bool:
+        """Whether log archiving is enabled and has storage."""
         return self.desired.spec.backup.archive.enabled and self.source.storage is not None
 
     @property
-    def concerned(self) -> bool:
-        """Tell whether this cluster has, or will have, anything to do with backups."""
+    def uses_backups(self) -> bool:
+        """Whether the cluster has backup storage configured or has any FaunaBackup."""
         return self.source.storage is not None or bool(self.backups)
 
 
 class IssueBackupCertificate(msgspec.Struct, frozen=True, tag=True):
-    """Issue the leaf that Jobs show to members, and store it under `name`."""
+    """Issue the client certificate for backup and archiver pods into the Secret `name`."""
 
     name: str
     cluster_id: str
@@ -67,79 +74,87 @@ class IssueBackupCertificate(msgspec.Struct, frozen=True, tag=True):
 Action = IssueBackupCertificate | Apply | Delete
 
 
-def plan(around: Observation, now: float) -> tuple[Action, ...]:
-    """Return what is to be made, or taken away."""
-    source, leaf = around.source, around.leaf
-    if not around.concerned or around.authority is None or not source.cluster_id:
+def plan(observed: Observation, now: float) -> tuple[Action, ...]:
+    """Return the next actions: first a valid certificate, then the archiver. `now` is Unix time."""
+    source, certificate = observed.source, observed.certificate
+    if not observed.uses_backups or observed.ca_fingerprint is None or not source.cluster_id:
         return ()
-    good = (
-        leaf is not None
-        and (leaf.ca_fingerprint, leaf.cluster_id) == (around.authority, source.cluster_id)
-        and leaf.not_after - now > RENEW_BEFORE_S
+    valid = (
+        certificate is not None
+        and (certificate.ca_fingerprint, certificate.cluster_id)
+        == (observed.ca_fingerprint, source.cluster_id)
+        and certificate.not_after - now > RENEW_BEFORE_S
     )
-    if not good:
+    if not valid:
         return (IssueBackupCertificate(tls_secret(source.name), source.cluster_id),)
-    return _archive(around)
+    return _plan_archiver(observed)
 
 
-def _archive(around: Observation) -> tuple[Action, ...]:
-    """Keep the one pod that archives as it should be; it goes when nobody asks for it."""
-    live = around.archive
-    if around.archives and around.source.hosts:
-        wanted = archive_deployment(around.desired, around.source)
-        return () if _digest(live) == _digest(wanted) else (Apply(wanted),)
-    if live is None or around.archives:
+def _plan_archiver(observed: Observation) -> tuple[Action, ...]:
+    """Create or update the archiver's Deployment, or delete it if archiving is disabled."""
+    live = observed.archiver
+    if observed.archive_enabled and observed.source.hosts:
+        wanted = archive_deployment(observed.desired, observed.source)
+        return () if _template_hash(live) == _template_hash(wanted) else (Apply(wanted),)
+    if live is None or observed.archive_enabled:
         return ()
     metadata = live["metadata"]
-    seen = (metadata["uid"], metadata["resourceVersion"])
-    return (Delete("Deployment", metadata["name"], *seen, "spec.backup.archive is off"),)
+    preconditions = (metadata["uid"], metadata["resourceVersion"])
+    return (Delete("Deployment", metadata["name"], *preconditions, "log archiving is disabled"),)
 
 
-def _digest(manifest: Manifest | None) -> str:
+def _template_hash(manifest: Manifest | None) -> str:
     annotations = (manifest or {}).get("metadata", {}).get("annotations") or {}
     return str(annotations.get(TEMPLATE_HASH, ""))
 
 
-def told(
-    around: Observation, before: Mapping[str, Any], generation: int, now: float
+def updated_status(
+    observed: Observation, before: Mapping[str, Any], generation: int, now: float
 ) -> dict[str, Any] | None:
-    """Return the status of the cluster with what is ours in it; None when all is said."""
-    if not around.concerned:
+    """Return the cluster's status with the backup fields updated, or None if nothing changes."""
+    if not observed.uses_backups:
         return None
-    ours = {HEALTHY: _healthy(around.backups)}
-    if around.archives:
-        ours[ARCHIVED] = _archived(around.archive)
+    states = {BACKUP_HEALTHY: _backup_health(observed.backups)}
+    if observed.archive_enabled:
+        states[ARCHIVE_HEALTHY] = _archive_health(observed.archiver)
     entries = before.get("conditions") or []
-    fresh = conditions(ours, entries, generation, now)
-    others = [entry for entry in entries if entry["type"] not in (HEALTHY, ARCHIVED)]
-    places = {entry["type"]: index for index, entry in enumerate(entries)}
-    merged = sorted([*others, *fresh], key=lambda entry: places.get(entry["type"], len(places)))
-    backup = {**(before.get("backup") or {}), **_summary(around.backups)}
+    fresh = conditions(states, entries, generation, now)
+    others = [entry for entry in entries if entry["type"] not in (BACKUP_HEALTHY, ARCHIVE_HEALTHY)]
+    positions = {entry["type"]: index for index, entry in enumerate(entries)}
+    merged = sorted(
+        [*others, *fresh], key=lambda entry: positions.get(entry["type"], len(positions))
+    )
+    backup = {**(before.get("backup") or {}), **_summary(observed.backups)}
     wanted = {**before, "backup": backup, "conditions": merged}
     return None if wanted == before else wanted
 
 
 def _summary(backups: Iterable[BackupSummary]) -> dict[str, str]:
-    """Return the last of each kind; a backup that is gone stays in what was said before."""
-    found: dict[str, str] = {}
-    by_time = sorted(backups, key=lambda done: (done.completed_at, done.name))
-    for done in by_time:
-        if done.phase == COMPLETED:
-            found["lastSuccessfulName"] = done.name
-            found["lastSuccessfulTime"] = done.completed_at
-        elif done.phase == FAILED:
-            found["lastFailedName"] = done.name
-            found["lastFailedTime"] = done.completed_at
-    verified = [done.verified_at for done in by_time if done.verified_at]
-    return {**found, "lastVerifiedTime": max(verified)} if verified else found
+    """Return the latest successful, failed and verified backups.
+
+    A field without a matching backup is omitted, so that the caller keeps its previous value.
+    """
+    summary: dict[str, str] = {}
+    by_time = sorted(backups, key=lambda backup: (backup.completed_at, backup.name))
+    for backup in by_time:
+        if backup.phase == COMPLETED:
+            summary["lastSuccessfulName"] = backup.name
+            summary["lastSuccessfulTime"] = backup.completed_at
+        elif backup.phase == FAILED:
+            summary["lastFailedName"] = backup.name
+            summary["lastFailedTime"] = backup.completed_at
+    verified = [backup.verified_at for backup in by_time if backup.verified_at]
+    return {**summary, "lastVerifiedTime": max(verified)} if verified else summary
 
 
-def _healthy(backups: Iterable[BackupSummary]) -> ConditionState:
-    """Judge by the last backup that ended."""
-    ended = [done for done in backups if done.phase in ENDED and done.completed_at]
+def _backup_health(backups: Iterable[BackupSummary]) -> ConditionState:
+    """Return the BackupHealthy condition, which reflects the most recently finished backup."""
+    ended = [
+        backup for backup in backups if backup.phase in TERMINAL_PHASES and backup.completed_at
+    ]
     if not ended:
-        return "Unknown", "NoBackup", "no backup has ended yet"
-    last = max(ended, key=lambda done: (epoch(done.completed_at), done.name))
+        return "Unknown", "NoBackup", "no backup has finished yet"
+    last = max(ended, key=lambda backup: (epoch(backup.completed_at), backup.name))
     if last.phase == FAILED:
         return "False", "LastBackupFailed", f"FaunaBackup {last.name} failed"
     if not last.verified_at:
@@ -147,9 +162,9 @@ def _healthy(backups: Iterable[BackupSummary]) -> ConditionState:
     return "True", "LastBackupVerified", f"FaunaBackup {last.name} is complete and verified"
 
 
-def _archived(live: Manifest | None) -> ConditionState:
-    """Believe the archive's own word: it is ready while it is at most a minute behind."""
+def _archive_health(live: Manifest | None) -> ConditionState:
+    """Return the ArchiveHealthy condition. The archiver is ready while it lags by at most 60 s."""
     if live is not None and (live.get("status") or {}).get("readyReplicas"):
-        return "True", "Archiving", "committed entries are stored within a minute"
-    name = live["metadata"]["name"] if live is not None else "the archive"
-    return "False", "Lagging", f"{name} is not ready: it does not run, or is behind; see its log"
+        return "True", "Archiving", "committed log entries are archived within a minute"
+    name = live["metadata"]["name"] if live is not None else "the archiver"
+    return "False", "Lagging", f"{name} is not running or is lagging; check its pod's log"

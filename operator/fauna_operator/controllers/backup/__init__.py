@@ -1,8 +1,7 @@
-"""FaunaBackup and FaunaScheduledBackup: when there is a backup, and whether it counts.
+"""The FaunaBackup controller.
 
-    reconcile → observe | plan | status | act → render → model        of one backup
-    scheduler → observe | schedule → moments | retention             of one schedule
-
-A backup is made by a Job that runs `faunadb backup` beside the members; what it says last is the
-only source of figures. Nothing here ever touches a member, its pod, or its volume.
+A backup is taken by a Job that runs `faunadb backup` against the members' admin API. The last line
+of that command's output is the only source of the results in the status. A second Job deletes the
+data when the FaunaBackup is deleted. This controller never modifies a member, its pod or its
+volume.
 """

@@ -1,4 +1,7 @@
-"""How is an action of a backup done? Each takes effect only if the world is as it was observed."""
+"""API writes for a FaunaBackup: its status, its finalizer, its Jobs and its Events.
+
+Updates and deletes carry the observed resourceVersion, so they fail if the object has changed.
+"""
 
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,67 +21,79 @@ from fauna_operator.controllers.backup.model import (
 )
 from fauna_operator.controllers.backup.status import status
 from fauna_operator.errors import OperatorError
-from fauna_operator.model.actions import Create, Delete
+from fauna_operator.model.actions import Blocked, Create, Delete
 from fauna_operator.render import names
 from fauna_operator.runtime.events import Event, event_manifest
 
 
-def told(action: Action) -> Event | None:
-    """Return what people are told after an action was done; None for what nobody waits for."""
+def event_for_action(action: Action) -> Event | None:
+    """Return the Event for a completed action, or None if the action is routine."""
     match action:
         case PersistRecord(record=record) if record.phase == COMPLETED:
-            how = f"verified: {record.verified}" if record.verified_at else "not verified"
+            verification = f"verified: {record.verified}" if record.verified_at else "not verified"
             return Event(
-                "BackupSucceeded", f"{record.size} at index {record.snapshot_index}, {how}"
+                "BackupSucceeded", f"{record.size} at index {record.snapshot_index}, {verification}"
             )
         case PersistRecord(record=record) if record.phase == FAILED:
             return Event("BackupFailed", record.error, warning=True)
-        case RemoveFinalizer(why=why) if "stay" in why:
+        case RemoveFinalizer(why=why, data_retained=True):
             return Event("BackupDataRetained", why, warning=True)
     return None
 
 
 @dataclass
 class Actor:
-    """Carries out the plan of one pass; `resource` follows our own writes of it."""
+    """Performs the writes of one reconcile. `resource` is updated after each write to it."""
 
     kube: Kubernetes
     backup: Backup
     resource: Object
     now: float
 
+    async def update_status(self, blocked: Blocked | None) -> None:
+        """Write the status if it has changed.
+
+        Raises `Stale` on a conflict, which stops a reconcile that read an outdated resource.
+        """
+        before = self.resource.get("status") or {}
+        updated = status(self.backup, self.backup.record, blocked, before=before, now=self.now)
+        if updated != before:
+            self.resource = await self.kube.replace_status({**self.resource, "status": updated})
+
     async def perform(self, action: Action) -> None:
-        """Do one action. Raises `Stale`, `Refused`, or `Unreachable`."""
+        """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
         match action:
             case AddFinalizer():
-                await self._finalizers([*self.backup.finalizers, FINALIZER])
+                await self._set_finalizers([*self.backup.finalizers, FINALIZER])
             case RemoveFinalizer():
-                await self._finalizers([f for f in self.backup.finalizers if f != FINALIZER])
+                await self._set_finalizers([f for f in self.backup.finalizers if f != FINALIZER])
             case PersistRecord():
                 before = self.resource.get("status") or {}
-                wanted = status(self.backup, action.record, None, before=before, now=self.now)
-                self.resource = await self.kube.replace_status({**self.resource, "status": wanted})
+                updated = status(self.backup, action.record, None, before=before, now=self.now)
+                self.resource = await self.kube.replace_status({**self.resource, "status": updated})
             case Create():
                 await self.kube.create(action.manifest)
             case Delete():
-                seen = {"uid": action.uid, "resourceVersion": action.resource_version}
-                await self.kube.delete(action.kind, self.backup.namespace, action.name, seen)
+                preconditions = {"uid": action.uid, "resourceVersion": action.resource_version}
+                await self.kube.delete(
+                    action.kind, self.backup.namespace, action.name, preconditions
+                )
             case _:
                 assert_never(action)
-        note = told(action)
-        if note is not None:
-            await self._tell(note)
+        event = event_for_action(action)
+        if event is not None:
+            await self._emit(event)
 
-    async def _tell(self, note: Event) -> None:
-        """Write an Event; one that cannot be written is forgotten."""
-        about = {"kind": KIND, "name": self.backup.name, "uid": self.backup.uid}
+    async def _emit(self, event: Event) -> None:
+        """Write an Event, ignoring any failure."""
+        regarding = {"kind": KIND, "name": self.backup.name, "uid": self.backup.uid}
         labels = {names.CLUSTER: self.backup.spec.cluster_ref.name}
-        event = event_manifest(about, self.backup.namespace, labels, note, self.now)
+        manifest = event_manifest(regarding, self.backup.namespace, labels, event, self.now)
         with suppress(OperatorError):
-            await self.kube.create(event)
+            await self.kube.create(manifest)
 
-    async def _finalizers(self, wanted: list[str]) -> None:
-        """Replace the finalizers of the very resource that was read."""
+    async def _set_finalizers(self, finalizers: list[str]) -> None:
+        """Replace the finalizers, unless the resource has changed since it was read."""
         metadata = self.resource["metadata"]
         manifest = {
             "apiVersion": self.resource["apiVersion"],
@@ -88,7 +103,7 @@ class Actor:
                 "namespace": metadata["namespace"],
                 "uid": metadata["uid"],
                 "resourceVersion": metadata["resourceVersion"],
-                "finalizers": wanted,
+                "finalizers": finalizers,
             },
         }
         self.resource = await self.kube.patch(manifest, apply=False)

@@ -1,8 +1,8 @@
-"""Who lets go of the backups when operator and backups end together, with their namespace?
+"""Finalizer cleanup at operator shutdown.
 
-A namespace that is deleted stops its pods first, ours among them; a resource that waits for our
-word would then hold the namespace for ever. So the last thing that we do there is to say it. No
-Job can be made in such a namespace: the data stay in the store.
+Deleting a namespace stops its pods first. If the operator is one of them, the finalizers on the
+namespace's FaunaBackups would block the deletion forever, so the operator removes them before it
+exits. A terminating namespace accepts no new Jobs, so the backup data stays in the store.
 """
 
 import logging
@@ -17,23 +17,34 @@ log = logging.getLogger(__name__)
 async def remove_finalizers_in_terminating_namespaces(
     kube: Kubernetes, namespaces: tuple[str, ...]
 ) -> None:
-    """Take our finalizer off all backups of namespaces that are being deleted ("" is all)."""
+    """Remove the finalizer from every backup whose namespace is being deleted.
+
+    `namespaces` are the watched namespaces, where "" means all. Errors are logged, not raised.
+    """
     try:
         for namespace in namespaces:
-            held = [item for item in await kube.find(KIND, namespace) if _held(item)]
-            for name in {item["metadata"]["namespace"] for item in held}:
-                found = await kube.get("Namespace", "", name)
-                if found is not None and "deletionTimestamp" in found["metadata"]:
-                    for item in held:
+            backups = [item for item in await kube.find(KIND, namespace) if _has_finalizer(item)]
+            for name in {item["metadata"]["namespace"] for item in backups}:
+                namespace_object = await kube.get("Namespace", "", name)
+                if (
+                    namespace_object is not None
+                    and "deletionTimestamp" in namespace_object["metadata"]
+                ):
+                    for item in backups:
                         if item["metadata"]["namespace"] == name:
-                            await _let_go(kube, item)
+                            await _remove_finalizer(kube, item)
     except OperatorError as error:
-        log.warning("cannot let go of backups: %s", error)
+        log.warning("cannot remove FaunaBackup finalizers at shutdown: %s", error)
 
 
-async def _let_go(kube: Kubernetes, item: Object) -> None:
+async def _remove_finalizer(kube: Kubernetes, item: Object) -> None:
     metadata = item["metadata"]
-    log.warning("%s/%s: its namespace ends; its data stay", metadata["namespace"], metadata["name"])
+    log.warning(
+        "FaunaBackup %s/%s: namespace is terminating; removing the finalizer and retaining the "
+        "backup data",
+        metadata["namespace"],
+        metadata["name"],
+    )
     await kube.patch(
         {
             "apiVersion": item["apiVersion"],
@@ -49,5 +60,5 @@ async def _let_go(kube: Kubernetes, item: Object) -> None:
     )
 
 
-def _held(item: Object) -> bool:
+def _has_finalizer(item: Object) -> bool:
     return FINALIZER in item["metadata"].get("finalizers", ())

@@ -1,8 +1,9 @@
-"""What is a FaunaBackup: what is asked, what is latched, what was seen, what can be done?
+"""The data model of a FaunaBackup: its spec, its persisted record, observations and actions.
 
-The defaults stand here and in `crds/faunabackups.yaml`; a test holds the two together.
-Trap: a `Record` is the only memory. A fact is used (a Job is made, data are deleted) only after
-it was stored there, and `Completed` and `Failed` are for ever.
+The defaults are repeated in `crds/faunabackups.yaml`, and a test checks that the two agree.
+
+Note: the `Record` in the status is the controller's only persistent state. A value is stored there
+before any Job that depends on it is created. The phases `Completed` and `Failed` are final.
 """
 
 from collections.abc import Mapping
@@ -20,24 +21,25 @@ FINALIZER = "fauna.dev/backup-data"
 KIND = "FaunaBackup"
 
 PENDING, RUNNING, COMPLETED, FAILED = "Pending", "Running", "Completed", "Failed"
-ENDED = frozenset({COMPLETED, FAILED})
-DELETING = "Deleting"  # shown while the data are deleted; what was latched stays latched
+TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
+DELETING = "Deleting"  # reported while the data is being deleted; the record does not change
 
 Verify = Literal["None", "Checksum", "Restore"]
-VERIFIES: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}  # each does the one before
+# Each level includes the checks of the levels below it.
+VERIFY_LEVELS: Mapping[str, int] = {"None": 0, "Checksum": 1, "Restore": 2}
 
 
 class ClusterRef(msgspec.Struct, frozen=True, rename="camel"):
-    """A FaunaCluster of the same namespace."""
+    """A reference to a FaunaCluster in the same namespace."""
 
     name: str
 
 
 class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The whole spec; it never changes."""
+    """The spec of a FaunaBackup. It is immutable."""
 
     cluster_ref: ClusterRef
-    storage: BackupStore | None = None  # None: the cluster's
+    storage: BackupStore | None = None  # None means the cluster's spec.backup.storage
     target: Literal["PreferReplica", "Leader"] = "PreferReplica"
     verify: Verify = "Checksum"
     timeout: str = "6h"
@@ -48,9 +50,11 @@ class BackupSpec(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """What is latched in status. Up to `started_at` stored before the Job, the rest after it.
+    """The facts about a backup that are persisted in its status.
 
-    Image and storage are copied, so that the data can be deleted when the cluster is gone.
+    The fields up to `started_at` are written before the Job is created, and the rest when it ends.
+    The image and storage are copied from the cluster, so that the data can still be deleted after
+    the cluster is gone.
     """
 
     backup_id: str = msgspec.field(name="backupID", default="")
@@ -81,31 +85,31 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
     @property
     def phase(self) -> str:
-        """Return how far it is; what was begun and what ended stays so."""
+        """The phase that the timestamps and the error imply. It only moves forward."""
         if self.completed_at:
             return FAILED if self.error else COMPLETED
         return RUNNING if self.started_at else PENDING
 
 
 class Backup(msgspec.Struct, frozen=True):
-    """One FaunaBackup as it was read."""
+    """A parsed FaunaBackup resource."""
 
     name: str
     namespace: str
     uid: str
     resource_version: str
     generation: int
-    created: float  # seconds since 1970
+    created: float  # Unix time
     spec: BackupSpec
     record: Record = Record()
-    deleted: float | None = None  # since when it is being deleted
+    deleted: float | None = None  # the deletionTimestamp as Unix time, if it is set
     finalizers: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, resource: Mapping[str, Any]) -> "Backup":
-        """Read a FaunaBackup. Raises `msgspec.ValidationError` for what no CRD let in."""
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
+        """Parse a FaunaBackup. Raises `msgspec.ValidationError` if it does not match the CRD."""
         metadata = resource["metadata"]
-        gone = metadata.get("deletionTimestamp")
+        deleted_at = metadata.get("deletionTimestamp")
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
@@ -115,39 +119,39 @@ class Backup(msgspec.Struct, frozen=True):
             created=epoch(metadata["creationTimestamp"]),
             spec=msgspec.convert(resource["spec"], BackupSpec, strict=True),
             record=msgspec.convert(resource.get("status") or {}, Record),
-            deleted=epoch(gone) if gone else None,
+            deleted=epoch(deleted_at) if deleted_at else None,
             finalizers=tuple(metadata.get("finalizers", ())),
         )
 
     @property
-    def held(self) -> bool:
-        """Tell whether the resource stays until we let go of it."""
+    def has_finalizer(self) -> bool:
+        """Whether the resource carries the operator's finalizer."""
         return FINALIZER in self.finalizers
 
     @property
     def backup_id(self) -> str:
-        """Return the id of its data: the name, and what tells it from others of this name."""
+        """The ID in the store: the name plus a UID prefix, so that a reused name gets a new ID."""
         return f"{self.name}-{self.uid.replace('-', '')[:8]}"
 
     @property
-    def job(self) -> str:
-        """Return the name of the Job that makes it."""
+    def backup_job_name(self) -> str:
+        """The name of the Job that takes the backup."""
         return f"{self.name}-backup"
 
     @property
-    def delete_job(self) -> str:
-        """Return the name of the Job that deletes its data."""
-        return f"{self.name}-discard"
+    def delete_job_name(self) -> str:
+        """The name of the Job that deletes the backup data."""
+        return f"{self.name}-delete"
 
 
 class SourceCluster(msgspec.Struct, frozen=True):
-    """What of a FaunaCluster concerns its backups."""
+    """The parts of a FaunaCluster that its backups depend on."""
 
     name: str
-    cluster_id: str = ""  # "": it has no identity yet
+    cluster_id: str = ""  # "" until the cluster has an identity
     incarnation: int = 0
     available: bool = False
-    hosts: tuple[str, ...] = ()  # of its members, by DNS name
+    hosts: tuple[str, ...] = ()  # the members' DNS names
     storage: BackupStore | None = None
     image: str = ""
     image_pull_policy: str = ""
@@ -157,51 +161,52 @@ class SourceCluster(msgspec.Struct, frozen=True):
 
 
 class JobState(msgspec.Struct, frozen=True):
-    """A Job that we made, and what its last pod said."""
+    """The state of one of the backup's Jobs, including the output of its pods."""
 
     name: str
     uid: str
     resource_version: str
     state: Literal["Running", "Complete", "Failed"] = "Running"
-    reason: str = ""  # of the failure, in the words of the Job or of the command
+    reason: str = ""  # the reason of the Job's Failed condition
     message: str = ""
-    failed: int = 0  # pods
+    failed: int = 0  # the number of failed pods
     deleting: bool = False
-    waiting: str = ""  # why its pod does not run
-    result: Mapping[str, Any] | None = None  # the last line of the command; None: not heard
+    waiting: str = ""  # why its pod cannot start, or ""
+    result: Mapping[str, Any] | None = None  # the command's JSON result, or None if unavailable
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """Everything that one pass knows besides the resource itself."""
+    """The objects related to a backup, as read by one reconcile."""
 
-    cluster: SourceCluster | None = None  # None: there is none of this name
-    run: JobState | None = None
-    discard: JobState | None = None
-    pods: int = 0  # of the Job that makes the backup, whether or not there still is a Job
-    running: tuple[str, ...] = ()  # other FaunaBackups of this cluster that have begun
-    readers: tuple[str, ...] = ()  # FaunaRestores that are reading the data
-    missing: str = ""  # a Secret or claim without which no Job can start, in words
-    namespace_ending: bool = False
+    cluster: SourceCluster | None = None  # None if it is missing or being deleted
+    job: JobState | None = None  # the Job that takes the backup
+    delete_job: JobState | None = None  # the Job that deletes the data
+    active_pods: int = 0  # unfinished backup pods, even if their Job has been deleted
+    running_backups: tuple[str, ...] = ()  # other running FaunaBackups of this cluster
+    restores: tuple[str, ...] = ()  # unfinished FaunaRestores that read this backup
+    missing: str = ""  # a message if a Secret or PVC that the Jobs need is missing
+    namespace_terminating: bool = False
 
 
 class AddFinalizer(msgspec.Struct, frozen=True, tag=True):
-    """Keep the resource, once deleted, until its data are dealt with."""
+    """Add the finalizer, so that the resource is not removed before its data."""
 
     def __str__(self) -> str:
-        return "hold"
+        return "add finalizer"
 
 
 class RemoveFinalizer(msgspec.Struct, frozen=True, tag=True):
-    """Let the resource go."""
+    """Remove the finalizer, so that Kubernetes can remove the resource."""
 
     why: str
+    data_retained: bool = False  # True if backup data is left behind in the store
 
     def __str__(self) -> str:
-        return f"release ({self.why})"
+        return f"remove finalizer ({self.why})"
 
 
 class PersistRecord(msgspec.Struct, frozen=True, tag=True):
-    """Latch facts in status; compare-and-set on the resource as it was observed."""
+    """Write the record to the status, unless the resource has changed since it was read."""
 
     record: Record
     why: str
@@ -214,7 +219,7 @@ Action = AddFinalizer | RemoveFinalizer | PersistRecord | Create | Delete
 
 
 class BackupPlan(msgspec.Struct, frozen=True):
-    """What one pass does, by which rule, and what it waits for."""
+    """The actions of one reconcile or the reason that it waits, and the rule that decided."""
 
     actions: tuple[Action, ...] = ()
     rule: str = ""
@@ -222,5 +227,5 @@ class BackupPlan(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         lines = [f"{self.rule}: {action}" for action in self.actions]
-        lines += [f"{self.rule}: waits: {self.blocked}"] if self.blocked else []
+        lines += [f"{self.rule}: blocked: {self.blocked}"] if self.blocked else []
         return "\n".join(lines) or "nothing to do"

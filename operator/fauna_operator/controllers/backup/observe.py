@@ -1,7 +1,7 @@
-"""What is there around one backup? Its cluster, its Jobs, what their pods said, its rivals.
+"""API reads for a FaunaBackup: its cluster, its Jobs and their pods, other backups and restores.
 
-Trap: nothing here decides. A Job or pod of somebody else, or of a former FaunaBackup of this
-name, is not ours and is not seen.
+Jobs are matched by owner UID. A Job with the same name that belongs to something else, such as an
+earlier FaunaBackup of this name, is ignored.
 """
 
 import asyncio
@@ -10,11 +10,10 @@ from typing import Any
 
 import msgspec
 
-from fauna_operator.model.conditions import find_condition
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.model import (
-    ENDED,
     KIND,
+    TERMINAL_PHASES,
     Backup,
     JobState,
     Observation,
@@ -23,69 +22,75 @@ from fauna_operator.controllers.backup.model import (
 from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.render import names
 
 
 async def observe(kube: Kubernetes, backup: Backup) -> Observation:
-    """Look at everything that one backup depends on. Raises `OperatorError` when it cannot."""
-    space, cluster = backup.namespace, backup.spec.cluster_ref.name
+    """Read the objects that a backup depends on. Raises `OperatorError` if a read fails."""
+    namespace, cluster = backup.namespace, backup.spec.cluster_ref.name
     try:
         async with asyncio.TaskGroup() as group:
-            found = group.create_task(kube.get("FaunaCluster", space, cluster))
-            run = group.create_task(kube.get("Job", space, backup.job))
-            ends = group.create_task(_namespace_ends(kube, space))
-            pods = group.create_task(kube.find("Pod", space, f"{names.BACKUP}={backup.name}"))
-            rivals = group.create_task(_rivals(kube, backup))
-            discards = group.create_task(_discard(kube, backup))
-            readers = group.create_task(_readers(kube, backup))
-        source = parse_cluster(found.result())
-        missing = await _missing(kube, backup, source)
-    except ExceptionGroup as failed:  # one reason is enough
-        raise failed.exceptions[0] from None
-    made = parse_job(run.result(), pods.result(), backup.uid)
+            cluster_resource = group.create_task(kube.get("FaunaCluster", namespace, cluster))
+            backup_job = group.create_task(kube.get("Job", namespace, backup.backup_job_name))
+            terminating = group.create_task(_is_terminating(kube, namespace))
+            pods = group.create_task(kube.find("Pod", namespace, f"{names.BACKUP}={backup.name}"))
+            running_backups = group.create_task(_other_running_backups(kube, backup))
+            deletion = group.create_task(_read_delete_job(kube, backup))
+            restores = group.create_task(_restores_reading(kube, backup))
+        source = parse_cluster(cluster_resource.result())
+        missing = await _missing_dependency(kube, backup, source)
+    except ExceptionGroup as errors:  # the first error is enough to report
+        raise errors.exceptions[0] from None
+    job_state = parse_job(backup_job.result(), pods.result(), backup.uid)
     return Observation(
         cluster=source,
-        run=made,
-        discard=parse_job(discards.result(), pods.result(), backup.uid),
-        pods=_living(pods.result()),
-        running=rivals.result(),
-        readers=readers.result(),
+        job=job_state,
+        delete_job=parse_job(deletion.result(), pods.result(), backup.uid),
+        active_pods=_count_active_pods(pods.result()),
+        running_backups=running_backups.result(),
+        restores=restores.result(),
         missing=missing,
-        namespace_ending=ends.result(),
+        namespace_terminating=terminating.result(),
     )
 
 
 def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | None:
-    """Read a Job of this owner, with what its last pod said."""
-    if job is None or owner not in _owners(job):
+    """Return the state of a Job and its pods, or None unless the UID `owner` owns the Job."""
+    if job is None or owner not in _owner_uids(job):
         return None
     metadata, status = job["metadata"], job.get("status", {})
-    mine = sorted(
-        (pod for pod in pods if metadata["uid"] in _owners(pod)),
+    own_pods = sorted(
+        (pod for pod in pods if metadata["uid"] in _owner_uids(pod)),
         key=lambda pod: str(pod["metadata"].get("creationTimestamp", "")),
     )
-    complete, failed = find_condition(status, "Complete", "True"), find_condition(status, "Failed", "True")
-    said = [words for pod in mine if (words := _said(pod)) is not None]
-    results = [words for code, words in said if code == 0]
-    last: Mapping[str, Any] = next((words for code, words in reversed(said) if code), {})
-    why = ": ".join(str(last[key]) for key in ("reason", "detail") if last.get(key))
-    ended = str(failed.get("reason", ""))
+    complete, failed = (
+        find_condition(status, "Complete", "True"),
+        find_condition(status, "Failed", "True"),
+    )
+    outcomes = [output for pod in own_pods if (output := _pod_outcome(pod)) is not None]
+    results = [output for code, output in outcomes if code == 0]
+    last_failure: Mapping[str, Any] = next(
+        (output for code, output in reversed(outcomes) if code), {}
+    )
+    why = ": ".join(str(last_failure[key]) for key in ("reason", "detail") if last_failure.get(key))
+    reason = str(failed.get("reason", ""))
     return JobState(
         name=metadata["name"],
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
         state="Failed" if failed else "Complete" if complete else "Running",
-        reason=ended,
-        message=f"{ended}: {why}" if ended == "DeadlineExceeded" and why else why or ended,
+        reason=reason,
+        message=f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason,
         failed=int(status.get("failed", 0)),
         deleting="deletionTimestamp" in metadata,
-        waiting=next((why for pod in reversed(mine) if (why := _waiting(pod))), ""),
+        waiting=next((why for pod in reversed(own_pods) if (why := _waiting_reason(pod))), ""),
         result=results[-1] if results and "backup_id" in results[-1] else None,
     )
 
 
 def parse_cluster(cluster: Object | None) -> SourceCluster | None:
-    """Read what of a FaunaCluster concerns its backups; one that goes is as good as gone."""
+    """Return what backups need from a FaunaCluster, or None if it is missing or being deleted."""
     if cluster is None or "deletionTimestamp" in cluster["metadata"]:
         return None
     desired, status = Desired.from_resource(cluster), cluster.get("status") or {}
@@ -106,66 +111,68 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
     )
 
 
-async def _missing(kube: Kubernetes, backup: Backup, source: SourceCluster | None) -> str:
-    """Return, in words, what no Job of this backup can start without."""
-    space, begun = backup.namespace, backup.record.storage
-    storage = begun or backup.spec.storage or (source.storage if source is not None else None)
-    wanted = []
+async def _missing_dependency(
+    kube: Kubernetes, backup: Backup, source: SourceCluster | None
+) -> str:
+    """Return a message about the first missing Secret or PVC that the Jobs mount, or ""."""
+    namespace, recorded = backup.namespace, backup.record.storage
+    storage = recorded or backup.spec.storage or (source.storage if source is not None else None)
+    required = []
     if storage is not None and storage.secret_name:
-        wanted.append(("Secret", storage.secret_name))
+        required.append(("Secret", storage.secret_name))
     if storage is not None and storage.pvc_name:
-        wanted.append(("PersistentVolumeClaim", storage.pvc_name))
+        required.append(("PersistentVolumeClaim", storage.pvc_name))
     if backup.deleted is None:
-        wanted.append(("Secret", tls_secret(backup.spec.cluster_ref.name)))
-    for kind, name in wanted:
-        if await kube.get(kind, space, name) is None:
-            return f"there is no {kind} {name}"
+        required.append(("Secret", tls_secret(backup.spec.cluster_ref.name)))
+    for kind, name in required:
+        if await kube.get(kind, namespace, name) is None:
+            return f"{kind} {name} not found"
     return ""
 
 
-async def _rivals(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
-    """Return the other backups of the cluster that have begun and not ended."""
+async def _other_running_backups(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
+    """Return the cluster's other running backups. They matter only before this one starts."""
     if backup.record.started_at:
         return ()
-    found = []
+    running_backups = []
     for item in await kube.find(KIND, backup.namespace):
         status = item.get("status") or {}
-        other = item["spec"]["clusterRef"]["name"] == backup.spec.cluster_ref.name
-        begun = status.get("startedAt") and not status.get("completedAt")
-        if other and begun and item["metadata"]["uid"] != backup.uid:
-            found.append(item["metadata"]["name"])
-    return tuple(sorted(found))
+        same_cluster = item["spec"]["clusterRef"]["name"] == backup.spec.cluster_ref.name
+        is_running = status.get("startedAt") and not status.get("completedAt")
+        if same_cluster and is_running and item["metadata"]["uid"] != backup.uid:
+            running_backups.append(item["metadata"]["name"])
+    return tuple(sorted(running_backups))
 
 
-async def _readers(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
-    """Return the FaunaRestores that read a backup which is being deleted."""
+async def _restores_reading(kube: Kubernetes, backup: Backup) -> tuple[str, ...]:
+    """Return the FaunaRestores that read this backup. They matter only during its deletion."""
     if backup.deleted is None:
         return ()
     return tuple(sorted(await active_restores(kube, backup.namespace, {backup.name})))
 
 
 async def active_restores(kube: Kubernetes, namespace: str, backups: set[str]) -> dict[str, str]:
-    """Return the FaunaRestores under way from these backups, each with its backup."""
+    """Return the unfinished FaunaRestores that read any of `backups`, as restore -> backup name."""
     try:
         items = await kube.find("FaunaRestore", namespace)
-    except (Stale, Refused):  # the kind is not installed, or not ours to see
+    except (Stale, Refused):  # the CRD is not installed, or listing is forbidden
         return {}
-    found = {}
+    restores = {}
     for item in items:
         backup = item["spec"].get("source", {}).get("backupName", "")
-        if backup in backups and (item.get("status") or {}).get("phase") not in ENDED:
-            found[item["metadata"]["name"]] = backup
-    return found
+        if backup in backups and (item.get("status") or {}).get("phase") not in TERMINAL_PHASES:
+            restores[item["metadata"]["name"]] = backup
+    return restores
 
 
-async def _discard(kube: Kubernetes, backup: Backup) -> Object | None:
+async def _read_delete_job(kube: Kubernetes, backup: Backup) -> Object | None:
     if backup.deleted is None:
         return None
-    return await kube.get("Job", backup.namespace, backup.delete_job)
+    return await kube.get("Job", backup.namespace, backup.delete_job_name)
 
 
-async def _namespace_ends(kube: Kubernetes, namespace: str) -> bool:
-    """Tell whether the namespace is being deleted; False where we may not ask."""
+async def _is_terminating(kube: Kubernetes, namespace: str) -> bool:
+    """Return whether the namespace is being deleted, or False if reading it is forbidden."""
     try:
         found = await kube.get("Namespace", "", namespace)
     except Refused:
@@ -173,8 +180,8 @@ async def _namespace_ends(kube: Kubernetes, namespace: str) -> bool:
     return found is not None and "deletionTimestamp" in found["metadata"]
 
 
-def _living(pods: list[Object]) -> int:
-    """Count the pods that may still write a backup."""
+def _count_active_pods(pods: list[Object]) -> int:
+    """Count the pods that may still be writing backup data."""
     return sum(
         pod["metadata"].get("labels", {}).get(names.COMPONENT) == "backup"
         and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
@@ -182,39 +189,42 @@ def _living(pods: list[Object]) -> int:
     )
 
 
-def _said(pod: Object) -> tuple[int, Mapping[str, Any]] | None:
-    """Return exit code and last line of a container that ended; None when it did not."""
+def _pod_outcome(pod: Object) -> tuple[int, Mapping[str, Any]] | None:
+    """Return the exit code and output of a pod's container, or None if it has not terminated."""
     for container in pod.get("status", {}).get("containerStatuses") or ():
-        ended = container.get("state", {}).get("terminated")
-        if ended is not None:
-            return int(ended.get("exitCode", 1)), _line(ended)
+        terminated = container.get("state", {}).get("terminated")
+        if terminated is not None:
+            return int(terminated.get("exitCode", 1)), _parse_termination_message(terminated)
     return None
 
 
-def _line(ended: Object) -> Mapping[str, Any]:
-    """Read the one line of JSON that a command leaves; of other words, the last line."""
-    text = str(ended.get("message", "")).strip().rpartition("\n")[2]
+def _parse_termination_message(terminated: Object) -> Mapping[str, Any]:
+    """Parse the message's last line as the command's JSON output, or else describe the failure."""
+    text = str(terminated.get("message", "")).strip().rpartition("\n")[2]
     try:
-        found = msgspec.json.decode(text) if text else {}
+        decoded = msgspec.json.decode(text) if text else {}
     except msgspec.DecodeError:
-        return {"reason": ended.get("reason", ""), "detail": text[:500]}
-    if not isinstance(found, dict) or not found:
-        return {"reason": ended.get("reason", ""), "detail": f"exit code {ended.get('exitCode')}"}
-    return found
+        return {"reason": terminated.get("reason", ""), "detail": text[:500]}
+    if not isinstance(decoded, dict) or not decoded:
+        return {
+            "reason": terminated.get("reason", ""),
+            "detail": f"exit code {terminated.get('exitCode')}",
+        }
+    return decoded
 
 
-def _waiting(pod: Object) -> str:
-    """Return why a pod does not run, "" when it does or ended."""
+def _waiting_reason(pod: Object) -> str:
+    """Return why a pod cannot start, or "" if nothing prevents it."""
     status = pod.get("status", {})
     scheduled = find_condition(status, "PodScheduled", "False")
     if scheduled:
-        return f"{pod['metadata']['name']}: {scheduled.get('message', 'it finds no node')}"
+        return f"{pod['metadata']['name']}: {scheduled.get('message', 'cannot be scheduled')}"
     for container in status.get("containerStatuses") or ():
-        waits = container.get("state", {}).get("waiting")
-        if waits and waits.get("reason") not in ("ContainerCreating", "PodInitializing", None):
-            return f"{pod['metadata']['name']}: {waits['reason']}: {waits.get('message', '')}"
+        waiting = container.get("state", {}).get("waiting")
+        if waiting and waiting.get("reason") not in ("ContainerCreating", "PodInitializing", None):
+            return f"{pod['metadata']['name']}: {waiting['reason']}: {waiting.get('message', '')}"
     return ""
 
 
-def _owners(item: Object) -> set[str]:
+def _owner_uids(item: Object) -> set[str]:
     return {owner["uid"] for owner in item["metadata"].get("ownerReferences") or ()}

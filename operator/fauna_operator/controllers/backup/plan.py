@@ -1,8 +1,9 @@
-"""What is the next step of one backup? `plan(backup, seen, now)`, pure, in order of its rules.
+"""The planner for a FaunaBackup: a pure function from observed state to the next step.
 
-The first rule that wants or waits for something ends the pass. A Job is made only for what the
-record says was begun; the record says Completed only by the command's own word that it verified
-what was asked. Whatever goes wrong ends in the FaunaBackup and nowhere else.
+The rules in `RULES` run in order, and the first that returns actions or a `Blocked` decides. A Job
+is created only after the start of the backup is recorded in the status. A backup is marked
+Completed only if the command reports that it verified the data at the requested level. A failure is
+reported on the FaunaBackup and does not affect the cluster.
 """
 
 from collections.abc import Callable, Mapping
@@ -12,8 +13,8 @@ from typing import Any
 import msgspec
 
 from fauna_operator.controllers.backup.model import (
-    ENDED,
-    VERIFIES,
+    TERMINAL_PHASES,
+    VERIFY_LEVELS,
     Action,
     AddFinalizer,
     Backup,
@@ -29,128 +30,129 @@ from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
 
-DISCARD_S_MAX = 3_600.0  # a failure after it lets the resource go, and the data stay
+DELETE_RETRY_S_MAX = 3_600.0  # once deletion has taken this long, a failed Job is not retried
 
 
 @dataclass(frozen=True)
 class View:
-    """What one pass knows."""
+    """The inputs of the rules, with values derived from them."""
 
     backup: Backup
-    seen: Observation
+    observed: Observation
     now: float
 
     @property
     def storage(self) -> BackupStore | None:
-        """Return where it would go: its own store, or the cluster's."""
-        shared = self.seen.cluster.storage if self.seen.cluster is not None else None
-        return self.backup.spec.storage or shared
+        """The backup's own storage, or else the cluster's. None if neither is set."""
+        cluster = self.observed.cluster
+        return self.backup.spec.storage or (cluster.storage if cluster is not None else None)
 
     @property
-    def left_s(self) -> float:
-        """Return how long what has begun may still take."""
-        until = epoch(self.backup.record.started_at) + seconds(self.backup.spec.timeout)
-        return until - self.now
+    def remaining_s(self) -> float:
+        """The seconds until a started backup exceeds `spec.timeout`."""
+        deadline = epoch(self.backup.record.started_at) + seconds(self.backup.spec.timeout)
+        return deadline - self.now
 
     @property
     def deleted_s(self) -> float:
-        """Return for how long it is being deleted, 0 when it is not."""
+        """The seconds since the resource was deleted, or 0 if it has not been."""
         return 0.0 if self.backup.deleted is None else self.now - self.backup.deleted
 
     @property
-    def where(self) -> str:
-        """Return where the data lie, for people."""
-        return self.backup.record.uri or "no place"
+    def location(self) -> str:
+        """The location of the data, for messages."""
+        return self.backup.record.uri or "(no location recorded)"
 
 
-Wish = tuple[Action, ...] | Blocked | None
-Rule = Callable[[View], Wish]
+RuleResult = tuple[Action, ...] | Blocked | None
 
 
-def end_with_namespace(view: View) -> Wish:
-    """A namespace that ends takes no new Jobs: let the resource go; the data stay."""
-    if not view.seen.namespace_ending:
+def stop_when_namespace_terminates(view: View) -> RuleResult:
+    """Remove the finalizer and retain the data, because the namespace accepts no new Jobs."""
+    if not view.observed.namespace_terminating:
         return None
-    if view.backup.held:
-        return (RemoveFinalizer(f"the namespace ends; the data stay at {view.where}"),)
+    if view.backup.has_finalizer:
+        return (_retain(view, "the namespace is terminating"),)
     return _wait("NamespaceTerminating", "the namespace is being deleted")
 
 
-def stop_writing(view: View) -> Wish:
-    """A backup that is deleted stops being written before its data are deleted."""
+def stop_job_when_deleted(view: View) -> RuleResult:
+    """Stop the Job of a deleted backup, and wait for its pods before any data is deleted."""
     if view.backup.deleted is None:
         return None
-    run = view.seen.run
-    if run is not None and not run.deleting and run.state == "Running":
-        return (_delete(run, "the backup is deleted"),)
-    if view.seen.pods:
-        return _wait("Deleting", f"{view.seen.pods} pods of {view.backup.job} still end")
+    job = view.observed.job
+    if job is not None and not job.deleting and job.state == "Running":
+        return (_delete(job, "the backup is being deleted"),)
+    if view.observed.active_pods:
+        return _wait(
+            "Deleting",
+            f"{view.observed.active_pods} pods of {view.backup.backup_job_name} are terminating",
+        )
     return None
 
 
-def let_go(view: View) -> Wish:
-    """A backup that is deleted goes when its data are gone, or cannot be deleted."""
+def remove_finalizer(view: View) -> RuleResult:
+    """Release a deleted backup once its data is gone, is to be retained, or cannot be deleted."""
     if view.backup.deleted is None:
         return None
-    if not view.backup.held:
-        return _wait("Deleting", "others hold the resource")
-    backup, run = view.backup, view.seen.discard
+    if not view.backup.has_finalizer:
+        return _wait("Deleting", "waiting for the finalizers of other controllers")
+    backup, job = view.backup, view.observed.delete_job
     reasons = (
-        (not backup.record.started_at, "there are no data"),
-        (backup.spec.deletion_policy == "Retain", f"the data stay at {view.where}"),
-        (run is not None and run.state == "Complete", "its data are deleted"),
+        (not backup.record.started_at, RemoveFinalizer("the backup never started")),
+        (backup.spec.deletion_policy == "Retain", _retain(view, "deletionPolicy is Retain")),
+        (job is not None and job.state == "Complete", RemoveFinalizer("the data was deleted")),
         (
-            view.deleted_s > DISCARD_S_MAX and run is not None and run.state == "Failed",
-            f"its data could not be deleted and stay at {view.where}",
+            view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed",
+            _retain(view, "deleting the data failed"),
         ),
-        (bool(view.seen.missing), f"{view.seen.missing}; the data stay at {view.where}"),
+        (bool(view.observed.missing), _retain(view, view.observed.missing)),
     )
-    why = next((why for holds, why in reasons if holds), "")
-    return (RemoveFinalizer(why),) if why else None
+    return next(((action,) for applies, action in reasons if applies), None)
 
 
-def discard(view: View) -> Wish:
-    """Delete the data of a backup that is deleted, by a Job, again and again."""
+def delete_data(view: View) -> RuleResult:
+    """Run a Job that deletes the data of a deleted backup, and recreate the Job if it fails."""
     if view.backup.deleted is None:
         return None
-    run = view.seen.discard
-    if view.seen.readers:
-        return _wait("InUse", f"FaunaRestore {view.seen.readers[0]} reads the data")
-    if run is None:
+    job = view.observed.delete_job
+    if view.observed.restores:
+        return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
+    if job is None:
         return (Create(delete_job(view.backup)),)
-    if run.state == "Failed" and not run.deleting:
-        return (_delete(run, f"it failed: {run.message or run.reason}"),)
-    return _wait("Deleting", run.waiting or f"{run.name} deletes the data")
+    if job.state == "Failed" and not job.deleting:
+        return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
+    return _wait("Deleting", job.waiting or f"Job {job.name} is deleting the data")
 
 
-def rest_when_ended(view: View) -> Wish:
-    """What has ended stays as it is."""
+def stop_when_finished(view: View) -> RuleResult:
+    """Leave a completed or failed backup unchanged."""
     record = view.backup.record
-    return _wait(record.phase, record.error) if record.phase in ENDED else None
+    return _wait(record.phase, record.error) if record.phase in TERMINAL_PHASES else None
 
 
-def hold(view: View) -> Wish:
-    """Hold the resource before there are data that must go with it."""
-    if view.backup.spec.deletion_policy == "Delete" and not view.backup.held:
+def ensure_finalizer(view: View) -> RuleResult:
+    """Add the finalizer before any data is written, if the deletion policy is Delete."""
+    if view.backup.spec.deletion_policy == "Delete" and not view.backup.has_finalizer:
         return (AddFinalizer(),)
     return None
 
 
-def begin(view: View) -> Wish:
-    """Latch what is backed up, as what, and where to; when nothing stands against it."""
+def record_start(view: View) -> RuleResult:
+    """Record the backup's ID, source and destination once nothing blocks it from starting."""
     backup, record = view.backup, view.backup.record
     if record.started_at:
         return None
-    hindrance = _hindrance(view)
-    if hindrance is not None:
+    blocked = _start_blocker(view)
+    if blocked is not None:
         if view.now - backup.created > seconds(backup.spec.timeout):
-            why = f"not begun within {backup.spec.timeout}: {hindrance.message}"
+            why = f"could not start within {backup.spec.timeout}: {blocked.message}"
             return (_failed(view, why),)
-        return hindrance
-    cluster, storage = view.seen.cluster, view.storage
-    assert cluster is not None, "what hinders was asked"
-    assert storage is not None, "what hinders was asked"
-    begun = msgspec.structs.replace(
+        return blocked
+    cluster, storage = view.observed.cluster, view.storage
+    assert cluster is not None, "checked by _start_blocker"
+    assert storage is not None, "checked by _start_blocker"
+    started = msgspec.structs.replace(
         record,
         backup_id=backup.backup_id,
         cluster_id=cluster.cluster_id,
@@ -162,78 +164,82 @@ def begin(view: View) -> Wish:
         uri=f"{storage.location}/{cluster.cluster_id}/{backup.backup_id}",
         started_at=iso(view.now),
     )
-    return (PersistRecord(begun, f"begin {begun.backup_id} at {begun.uri}"),)
+    return (PersistRecord(started, f"start {started.backup_id} at {started.uri}"),)
 
 
-def _hindrance(view: View) -> Blocked | None:
-    """Return why it may not begin now."""
-    name, cluster = view.backup.spec.cluster_ref.name, view.seen.cluster
+def _start_blocker(view: View) -> Blocked | None:
+    """Return why the backup cannot start yet, or None if it can."""
+    name, cluster = view.backup.spec.cluster_ref.name, view.observed.cluster
     if cluster is None:
-        return _wait("NoCluster", f"there is no FaunaCluster {name}")
-    sick = not cluster.available and not view.backup.spec.allow_unhealthy_cluster
-    nowhere = f"neither spec.storage nor spec.backup.storage of {name} says where to"
-    others = f"FaunaBackup {', '.join(view.seen.running)} is running"
+        return _wait("NoCluster", f"FaunaCluster {name} not found")
+    unavailable = not cluster.available and not view.backup.spec.allow_unhealthy_cluster
+    no_storage = f"no storage is configured: set spec.storage, or spec.backup.storage of {name}"
+    others = f"FaunaBackup {', '.join(view.observed.running_backups)} is running"
     reasons = (
         (not cluster.cluster_id, "NoMembers", f"FaunaCluster {name} has no identity yet"),
         (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
-        (view.storage is None, "NoStorage", nowhere),
-        (sick, "ClusterUnavailable", f"FaunaCluster {name} is not Available"),
-        (bool(view.seen.missing), "DependencyMissing", view.seen.missing),
-        (bool(view.seen.running), "Waiting", others),
+        (view.storage is None, "NoStorage", no_storage),
+        (unavailable, "ClusterUnavailable", f"FaunaCluster {name} is not Available"),
+        (bool(view.observed.missing), "DependencyMissing", view.observed.missing),
+        (bool(view.observed.running_backups), "Waiting", others),
     )
-    return next((_wait(reason, message) for holds, reason, message in reasons if holds), None)
+    return next((_wait(reason, message) for applies, reason, message in reasons if applies), None)
 
 
-def make(view: View) -> Wish:
-    """Keep a Job at what was begun, until time is up."""
-    seen, spec = view.seen, view.backup.spec
-    if seen.run is not None:
+def ensure_job(view: View) -> RuleResult:
+    """Create the Job of a started backup. Fail the backup if it timed out or has no cluster."""
+    observed, spec = view.observed, view.backup.spec
+    if observed.job is not None:
         return None
-    if view.left_s <= 0:
-        return (_failed(view, f"not done within {spec.timeout}"),)
-    if seen.cluster is None:
-        return (_failed(view, f"FaunaCluster {spec.cluster_ref.name} is gone"),)
-    if seen.pods:  # of a Job that somebody deleted
-        return _wait("Running", f"{seen.pods} pods of {view.backup.job} still end")
-    return (Create(backup_job(view.backup, seen.cluster, view.left_s)),)
+    if view.remaining_s <= 0:
+        return (_failed(view, f"did not finish within {spec.timeout}"),)
+    if observed.cluster is None:
+        return (_failed(view, f"FaunaCluster {spec.cluster_ref.name} was deleted"),)
+    if observed.active_pods:  # left over from a deleted Job
+        return _wait(
+            "Running",
+            f"{observed.active_pods} pods of {view.backup.backup_job_name} are terminating",
+        )
+    return (Create(backup_job(view.backup, observed.cluster, view.remaining_s)),)
 
 
-def judge(view: View) -> Wish:
-    """Believe the Job: that it runs, that it failed, or what its command said last."""
-    run = view.seen.run
-    if run is None:
+def record_outcome(view: View) -> RuleResult:
+    """Wait for the Job, then record its failure or its result."""
+    job = view.observed.job
+    if job is None:
         return None
-    if run.state == "Running" or run.deleting:
-        return _wait("Running", run.waiting or f"{run.name} makes it")
-    if run.state == "Failed":
-        return (_failed(view, run.message or run.reason),)
-    if run.result is None:
-        return (_delete(run, "what it said is lost; it is asked again"),)
-    return (_concluded(view, run, run.result),)
+    if job.state == "Running" or job.deleting:
+        return _wait("Running", job.waiting or f"Job {job.name} is taking the backup")
+    if job.state == "Failed":
+        return (_failed(view, job.message or job.reason),)
+    if job.result is None:
+        return (_delete(job, "its result is no longer available; running it again"),)
+    return (_check_result(view, job, job.result),)
 
 
-def _concluded(view: View, run: JobState, result: Mapping[str, Any]) -> PersistRecord:
-    """Believe a command that ended well, if it speaks of this backup and verified it as asked."""
-    record, asked = view.backup.record, view.backup.spec.verify
-    said = (result.get("backup_id"), result.get("cluster_id"))
-    if said != (record.backup_id, record.cluster_id):
-        return _failed(view, f"{run.name} made another backup: {said[0]} of {said[1]}")
+def _check_result(view: View, job: JobState, result: Mapping[str, Any]) -> PersistRecord:
+    """Complete the backup if the result is for this backup and was verified as requested."""
+    record, requested = view.backup.record, view.backup.spec.verify
+    reported = (result.get("backup_id"), result.get("cluster_id"))
+    if reported != (record.backup_id, record.cluster_id):
+        why = f"Job {job.name} reported a different backup: {reported[0]} of cluster {reported[1]}"
+        return _failed(view, why)
     verified = str(result.get("verified", "none")).capitalize()
-    if VERIFIES.get(verified, -1) < VERIFIES[asked]:
-        return _failed(view, f"{run.name} verified it as {verified}, not {asked}")
+    if VERIFY_LEVELS.get(verified, -1) < VERIFY_LEVELS[requested]:
+        return _failed(view, f"Job {job.name} verified at level {verified}, not {requested}")
     documents, stored = result.get("documents", 0), int(result.get("stored_bytes", 0))
-    done = msgspec.structs.replace(
+    finished = msgspec.structs.replace(
         record,
-        attempts=run.failed + 1,
+        attempts=job.failed + 1,
         completed_at=iso(view.now),
         incarnation=int(result.get("incarnation", record.incarnation)),
         member=str(result.get("member", "")),
         snapshot_index=int(result.get("index", 0)),
         snapshot_term=int(result.get("term", 0)),
-        snapshot_time=iso(moment / 1e6) if (moment := int(result.get("txn_ts", 0))) else "",
+        snapshot_time=iso(txn_ts / 1e6) if (txn_ts := int(result.get("txn_ts", 0))) else "",
         size_bytes=int(result.get("size_bytes", 0)),
         stored_bytes=stored,
-        size=people(stored),
+        size=format_size(stored),
         parts=int(result.get("parts", 0)),
         document_count=sum(documents.values()) if isinstance(documents, dict) else documents,
         state_hash=str(result.get("state_hash", "")),
@@ -241,42 +247,55 @@ def _concluded(view: View, run: JobState, result: Mapping[str, Any]) -> PersistR
         verified=verified,
         verified_at=iso(view.now) if verified != "None" else "",
     )
-    return PersistRecord(done, f"complete {record.backup_id} at index {done.snapshot_index}")
+    return PersistRecord(
+        finished, f"complete {record.backup_id} at index {finished.snapshot_index}"
+    )
 
 
-RULES: tuple[Rule, ...] = (
-    end_with_namespace,
-    stop_writing,
-    let_go,
-    discard,
-    rest_when_ended,
-    hold,
-    begin,
-    make,
-    judge,
+class Rule(msgspec.Struct, frozen=True):
+    """One planning rule."""
+
+    name: str  # appears in logs
+    apply: Callable[[View], RuleResult]
+
+
+RULES = (
+    Rule("stop_when_namespace_terminates", stop_when_namespace_terminates),
+    Rule("stop_job_when_deleted", stop_job_when_deleted),
+    Rule("remove_finalizer", remove_finalizer),
+    Rule("delete_data", delete_data),
+    Rule("stop_when_finished", stop_when_finished),
+    Rule("ensure_finalizer", ensure_finalizer),
+    Rule("record_start", record_start),
+    Rule("ensure_job", ensure_job),
+    Rule("record_outcome", record_outcome),
 )
 
 
-def plan(backup: Backup, seen: Observation, now: float) -> BackupPlan:
-    """Decide the next step; `now` is seconds since 1970."""
-    view = View(backup, seen, now)
+def plan(backup: Backup, observed: Observation, now: float) -> BackupPlan:
+    """Return the next step for a backup. `now` is Unix time in seconds."""
+    view = View(backup, observed, now)
     for rule in RULES:
-        wish = rule(view)
-        if isinstance(wish, Blocked):
-            return BackupPlan(rule=rule.__name__, blocked=wish)
-        if wish:
-            return BackupPlan(wish, rule.__name__)
-    raise AssertionError("judge has the last word")
+        result = rule.apply(view)
+        if isinstance(result, Blocked):
+            return BackupPlan(rule=rule.name, blocked=result)
+        if result:
+            return BackupPlan(result, rule.name)
+    raise AssertionError("ensure_job or record_outcome always returns a result")
 
 
-def people(size: int) -> str:
-    """Return a number of bytes for people.
+def format_size(size: int) -> str:
+    """Format a number of bytes with a binary unit.
 
-    >>> people(1_300_000_000), people(512)
+    >>> format_size(1_300_000_000), format_size(512)
     ('1.2Gi', '512B')
     """
     power = min(max(size.bit_length() - 1, 0) // 10, 4)
     return f"{size / 1024**power:.1f}{'KMGT'[power - 1]}i" if power else f"{size}B"
+
+
+def _retain(view: View, why: str) -> RemoveFinalizer:
+    return RemoveFinalizer(f"{why}; the data is retained at {view.location}", data_retained=True)
 
 
 def _wait(reason: str, message: str) -> Blocked:
@@ -284,17 +303,17 @@ def _wait(reason: str, message: str) -> Blocked:
 
 
 def _failed(view: View, why: str) -> PersistRecord:
-    record, run = view.backup.record, view.seen.run
-    error = (why or "it failed without a word")[:1000]
-    attempts = run.failed if run is not None else record.attempts
-    done = msgspec.structs.replace(
+    record, job = view.backup.record, view.observed.job
+    error = (why or "the Job failed without an error message")[:1000]
+    attempts = job.failed if job is not None else record.attempts
+    finished = msgspec.structs.replace(
         record, attempts=attempts, completed_at=iso(view.now), error=error
     )
-    return PersistRecord(done, f"fail ({error})")
+    return PersistRecord(finished, f"fail ({error})")
 
 
-def _delete(run: JobState, why: str) -> Delete:
-    return Delete("Job", run.name, run.uid, run.resource_version, why)
+def _delete(job: JobState, why: str) -> Delete:
+    return Delete("Job", job.name, job.uid, job.resource_version, why)
 
 
-__all__ = ["RULES", "people", "plan"]
+__all__ = ["RULES", "format_size", "plan"]

@@ -1,8 +1,8 @@
-"""The Jobs of a backup: one makes it, one deletes its data. And the pod that archives the log.
+"""Manifests for the backup Job, the Job that deletes backup data, and the log archiver.
 
-Restricted pods without a token for the Kubernetes API; Secrets are files; no member is selected
-by their labels, and no Service selects them. A Job goes with its FaunaBackup. Exit code 64 means
-that the call itself is wrong: no retry can help.
+The pods are unprivileged, have no Kubernetes API token, and receive Secrets as files. Their labels
+match no member selector and no Service. A Job is owned by its FaunaBackup and is deleted with it.
+Exit code 64 means invalid arguments, so it fails the Job without a retry.
 """
 
 import hashlib
@@ -15,23 +15,23 @@ from fauna_operator.model import Desired
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render import names
-from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.pods import TLS_DIR
+from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
 
 Manifest = dict[str, Any]
 
 SCRATCH = "/scratch"
 EX_USAGE = 64
-KEPT_S = 7 * 86_400  # a finished Job whose result nobody could read yet
-DISCARD_S_MAX = 900  # of one Job; there may be several
+FINISHED_JOB_TTL_S = 7 * 86_400  # long enough to read the result after an operator outage
+DELETE_JOB_S_MAX = 900  # the deadline of one Job; a failed Job is recreated
 GRACE_S = 10
 ARCHIVE_PORT = 8080
 PREFER = {"PreferReplica": "follower", "Leader": "leader"}
 
 
-class Tool(NamedTuple):
-    """Which image does the work, and in which store."""
+class PodConfig(NamedTuple):
+    """The image that a pod runs and the backup store that it accesses."""
 
     image: str
     pull_policy: str
@@ -39,23 +39,23 @@ class Tool(NamedTuple):
     storage: BackupStore
 
     @classmethod
-    def of(cls, record: Record) -> "Tool":
-        """Take what was latched; the cluster may be another by now, or gone."""
-        assert record.storage is not None, "plan.begin came first"
+    def from_record(cls, record: Record) -> "PodConfig":
+        """Use the recorded values, because the cluster may have changed or been deleted since."""
+        assert record.storage is not None, "set by plan.record_start"
         return cls(
             record.image, record.image_pull_policy, record.image_pull_secrets, record.storage
         )
 
 
-def backup_job(backup: Backup, cluster: SourceCluster, left_s: float) -> Manifest:
-    """Return the Job that makes the backup within `left_s`."""
+def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Manifest:
+    """Return the Job that takes the backup, with a deadline of `remaining_s`."""
     spec, record = backup.spec, backup.record
     members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
-    words = [
+    args = [
         "backup",
         f"--members={members}",
         f"--tls-dir={TLS_DIR}",
-        *_where(backup),
+        *_backup_id_args(backup),
         f"--verify={spec.verify.lower()}",
         f"--prefer={PREFER[spec.target]}",
         f"--scratch-dir={SCRATCH}",
@@ -63,46 +63,63 @@ def backup_job(backup: Backup, cluster: SourceCluster, left_s: float) -> Manifes
     tls = {"secretName": tls_secret(spec.cluster_ref.name), "defaultMode": 0o440}
     volumes: list[Manifest] = [{"name": "tls", "secret": tls}]
     mounts: list[Manifest] = [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}]
-    # the state, and for verify: Restore a second one; on the disk of the node
+    # Scratch space on the node's disk for the snapshot, and for a second copy if verify is Restore.
     volumes.append({"name": "scratch", "emptyDir": {}})
     mounts.append({"name": "scratch", "mountPath": SCRATCH})
     if spec.bandwidth_mib_per_second:
-        words.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
-    pod = _pod(Tool.of(record), "backup", words, volumes, mounts)
+        args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
+    pod = _pod(PodConfig.from_record(record), "backup", args, volumes, mounts)
     pod["nodeSelector"] = dict(cluster.node_selector)
     pod["tolerations"] = [dict(each) for each in cluster.tolerations]
-    pod["affinity"] = _away_from_members(spec.cluster_ref.name)
-    assert record.started_at, "plan.begin came first"
-    return _job(backup, backup.job, "backup", pod, tries=spec.backoff_limit, deadline_s=left_s)
+    pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
+    assert record.started_at, "set by plan.record_start"
+    return _job(
+        backup,
+        backup.backup_job_name,
+        "backup",
+        pod,
+        backoff_limit=spec.backoff_limit,
+        deadline_s=remaining_s,
+    )
 
 
-def _away_from_members(cluster: str) -> Manifest:
-    """Compress and hash where no member runs, if there is such a node, and last at the leader's."""
+def _anti_affinity(cluster: str) -> Manifest:
+    """Prefer nodes without a member, and above all avoid the leader's: a backup is
+    CPU-intensive.
+    """
     terms = [
         {
             "weight": weight,
             "podAffinityTerm": {
-                "labelSelector": {"matchLabels": {names.CLUSTER: cluster, **chosen}},
+                "labelSelector": {"matchLabels": {names.CLUSTER: cluster, **selector}},
                 "topologyKey": "kubernetes.io/hostname",
             },
         }
-        for weight, chosen in ((100, {names.ROLE: "leader"}), (50, {names.COMPONENT: "member"}))
+        for weight, selector in ((100, {names.ROLE: "leader"}), (50, {names.COMPONENT: "member"}))
     ]
     return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
 def delete_job(backup: Backup) -> Manifest:
-    """Return the Job that deletes the data; it needs nothing of the cluster."""
-    pod = _pod(Tool.of(backup.record), "discard", ["delete-backup", *_where(backup)], [], [])
-    deadline_s = min(DISCARD_S_MAX, seconds(backup.spec.timeout))
-    return _job(backup, backup.delete_job, "discard", pod, tries=3, deadline_s=deadline_s)
+    """Return the Job that deletes the backup data. It works even if the cluster is gone."""
+    pod = _pod(
+        PodConfig.from_record(backup.record),
+        "delete",
+        ["delete-backup", *_backup_id_args(backup)],
+        [],
+        [],
+    )
+    deadline_s = min(DELETE_JOB_S_MAX, seconds(backup.spec.timeout))
+    return _job(
+        backup, backup.delete_job_name, "delete", pod, backoff_limit=3, deadline_s=deadline_s
+    )
 
 
 def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
-    """Return the one pod that stores committed entries as they come, and its Deployment."""
-    assert cluster.storage is not None, "the CRD asks for it"
+    """Return the single-pod Deployment that continuously archives committed log entries."""
+    assert cluster.storage is not None, "the CRD requires storage if archiving is enabled"
     members = ",".join(f"{host}:{names.ADMIN_PORT}" for host in cluster.hosts)
-    words = [
+    args = [
         "archive",
         f"--members={members}",
         f"--tls-dir={TLS_DIR}",
@@ -110,13 +127,13 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         f"--listen=0.0.0.0:{ARCHIVE_PORT}",
     ]
     tls = {"secretName": tls_secret(desired.name), "defaultMode": 0o440}
-    tool = Tool(
+    config = PodConfig(
         cluster.image, cluster.image_pull_policy, cluster.image_pull_secrets, cluster.storage
     )
     pod = _pod(
-        tool,
+        config,
         "archive",
-        words,
+        args,
         [{"name": "tls", "secret": tls}],
         [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
         cpu="100m",
@@ -135,7 +152,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     selected = {key: labels[key] for key in (names.CLUSTER, names.COMPONENT)}
     spec = {
         "replicas": 1,
-        "strategy": {"type": "Recreate"},  # two would store every entry twice
+        "strategy": {"type": "Recreate"},  # two pods would store every entry twice
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},
     }
@@ -155,17 +172,23 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
 
 
 def tls_secret(cluster: str) -> str:
-    """Return the name of the Secret with the leaf that Jobs show to members."""
+    """Return the name of the Secret with the client certificate for backup and archiver pods."""
     return f"{cluster}-backup-tls"
 
 
-def _where(backup: Backup) -> list[str]:
+def _backup_id_args(backup: Backup) -> list[str]:
     record = backup.record
     return [f"--cluster-id={record.cluster_id}", f"--backup-id={record.backup_id}"]
 
 
 def _job(
-    backup: Backup, name: str, component: str, pod: Manifest, *, tries: int, deadline_s: float
+    backup: Backup,
+    name: str,
+    component: str,
+    pod: Manifest,
+    *,
+    backoff_limit: int,
+    deadline_s: float,
 ) -> Manifest:
     labels = {
         names.CLUSTER: backup.spec.cluster_ref.name,
@@ -173,7 +196,7 @@ def _job(
         names.COMPONENT: component,
         names.MANAGED_BY: "fauna-operator",
     }
-    wrong_call = {"containerName": component, "operator": "In", "values": [EX_USAGE]}
+    usage_error = {"containerName": component, "operator": "In", "values": [EX_USAGE]}
     disrupted = [{"type": "DisruptionTarget", "status": "True"}]
     return {
         "apiVersion": "batch/v1",
@@ -193,13 +216,13 @@ def _job(
             ],
         },
         "spec": {
-            "backoffLimit": tries,
+            "backoffLimit": backoff_limit,
             "activeDeadlineSeconds": max(1, int(deadline_s)),
-            "ttlSecondsAfterFinished": KEPT_S,
-            "podReplacementPolicy": "Failed",  # never two pods that write one backup
+            "ttlSecondsAfterFinished": FINISHED_JOB_TTL_S,
+            "podReplacementPolicy": "Failed",  # two pods must never write the same backup
             "podFailurePolicy": {
                 "rules": [
-                    {"action": "FailJob", "onExitCodes": wrong_call},
+                    {"action": "FailJob", "onExitCodes": usage_error},
                     {"action": "Ignore", "onPodConditions": disrupted},
                 ]
             },
@@ -209,15 +232,15 @@ def _job(
 
 
 def _pod(
-    tool: Tool,
+    config: PodConfig,
     name: str,
-    words: list[str],
+    args: list[str],
     volumes: list[Manifest],
     mounts: list[Manifest],
     *,
-    cpu: str = "50m",  # its share beside a busy member is a tenth, as members are by habit
+    cpu: str = "50m",  # about a tenth of a member's usual CPU request
 ) -> Manifest:
-    reached = store_access(tool.storage.as_dict, writes=True)
+    access = store_access(config.storage.as_dict, writes=True)
     spec: Manifest = {
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
@@ -227,9 +250,9 @@ def _pod(
         "containers": [
             {
                 "name": name,
-                "image": tool.image,
-                "imagePullPolicy": tool.pull_policy,
-                "args": [*words, *reached.arguments],
+                "image": config.image,
+                "imagePullPolicy": config.pull_policy,
+                "args": [*args, *access.arguments],
                 "resources": {
                     "requests": {"cpu": cpu, "memory": "256Mi", "ephemeral-storage": "64Mi"},
                     "limits": {"memory": "1Gi"},
@@ -238,17 +261,17 @@ def _pod(
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": [
                     *mounts,
-                    *reached.mounts,
+                    *access.mounts,
                     {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 a mount of the pod
                 ],
             }
         ],
         "volumes": [
             *volumes,
-            *reached.volumes,
+            *access.volumes,
             {"name": "tmp", "emptyDir": {"sizeLimit": "32Mi"}},
         ],
     }
-    if tool.pull_secrets:
-        spec["imagePullSecrets"] = [{"name": each} for each in tool.pull_secrets]
+    if config.pull_secrets:
+        spec["imagePullSecrets"] = [{"name": each} for each in config.pull_secrets]
     return spec

@@ -1,6 +1,6 @@
-"""What does a FaunaBackup say of itself? The record, a phase, and two conditions.
+"""The status of a FaunaBackup: its record, its phase, and the conditions Succeeded and Verified.
 
-Pure: the same facts give the same status, so that it is written only when it changed.
+The status is a pure function of its inputs, so the caller can skip the write if nothing changed.
 """
 
 from collections.abc import Mapping
@@ -23,14 +23,16 @@ def status(
     before: Mapping[str, Any],
     now: float,
 ) -> Status:
-    """Return the whole status; `blocked` is what the backup waits for, or what went wrong."""
-    found: Status = msgspec.json.decode(msgspec.json.encode(record))  # lists, as they are read
-    verdicts = {"Succeeded": _succeeded(record, blocked), "Verified": _verified(backup, record)}
+    """Return the complete status. `blocked` is why the backup is waiting, or the last error."""
+    # The JSON round trip turns tuples into lists, so the result compares equal to the stored
+    # status.
+    fields: Status = msgspec.json.decode(msgspec.json.encode(record))
+    states = {"Succeeded": _succeeded(record, blocked), "Verified": _verified(backup, record)}
     return {
-        **found,
+        **fields,
         "observedGeneration": backup.generation,
-        "phase": DELETING if backup.deleted is not None and backup.held else record.phase,
-        "conditions": conditions(verdicts, before.get("conditions", ()), backup.generation, now),
+        "phase": DELETING if backup.deleted is not None and backup.has_finalizer else record.phase,
+        "conditions": conditions(states, before.get("conditions", ()), backup.generation, now),
     }
 
 
@@ -46,11 +48,11 @@ def _succeeded(record: Record, blocked: Blocked | None) -> ConditionState:
 
 def _verified(backup: Backup, record: Record) -> ConditionState:
     if record.phase == COMPLETED and record.verified_at:
-        words = {
-            "Checksum": "every part was read back and has its digest",
-            "Restore": "it was restored into a scratch directory and has the state hash",
+        messages = {
+            "Checksum": "every part was read back and matches its checksum",
+            "Restore": "a test restore into a scratch directory produced the expected state hash",
         }
-        return "True", record.verified, words[record.verified]
+        return "True", record.verified, messages[record.verified]
     if backup.spec.verify == "None":
         return "False", "VerificationDisabled", "spec.verify is None"
     if record.phase == FAILED:

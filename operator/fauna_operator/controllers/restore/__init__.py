@@ -1,5 +1,5 @@
-"""What becomes of a FaunaRestore: `plan.py` decides, purely; `loop.py` looks and acts.
+"""The FaunaRestore controller, which validates a restore and prepares it.
 
-What it does to a cluster that exists is the business of that cluster's own loop, in
-`fauna_operator.controllers.cluster.plan.recovery`, from the phase `Accepted` on.
+It never modifies an existing cluster. From the phase `Accepted` on, the cluster controller carries
+out an in-place restore (see `fauna_operator.controllers.cluster.plan.recovery`).
 """

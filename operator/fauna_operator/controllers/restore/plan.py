@@ -1,23 +1,25 @@
-"""What is the next step of a FaunaRestore, up to the point where a cluster's own loop takes over?
+"""The planner for a FaunaRestore, up to the point where the cluster controller takes over.
 
-    Pending → Validating → Completed                        dryRun
-    Pending → Validating → [SafetyBackup] → Accepted → …    in place from a backup
-    Pending → Accepted → …                              in place from a member
-    Pending → Creating → Completed                      a new cluster, which fills its own seed
+    Pending → Validating → Completed                        dry run
+    Pending → Validating → [SafetyBackup] → Accepted → …    in place, from a backup
+    Pending → Accepted → …                                  in place, from a surviving member
+    Pending → Creating → Completed                          into a new cluster
 
-Pure. A step is a new status, or an object to make; what a step needs stands in status before it.
-Nobody is stopped for a backup that a Job has not read: a wrong name of a Secret or a bucket would
-keep the cluster down for as long as the restore may take.
+`plan` is pure. Each step either writes a new status or creates one object, and the inputs of a step
+are stored in the status before it runs.
+
+No member is stopped until a Job has read the backup. Otherwise a wrong Secret or bucket name would
+keep the cluster down until the restore timed out.
 """
 
 import msgspec
 
-from fauna_operator.model.conditions import find_condition
-from fauna_operator.controllers.backup.model import COMPLETED as SAVED
-from fauna_operator.controllers.backup.model import FAILED as NOT_SAVED
+from fauna_operator.controllers.backup.model import COMPLETED as BACKUP_COMPLETED
+from fauna_operator.controllers.backup.model import FAILED as BACKUP_FAILED
 from fauna_operator.controllers.backup.model import Backup
 from fauna_operator.controllers.cluster.plan.fencing import updated_restore_status
 from fauna_operator.model import Desired, Job
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import Bootstrap
 from fauna_operator.model.restores import (
@@ -39,148 +41,158 @@ from fauna_operator.model.restores import (
 from fauna_operator.render import names
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
 
-KINDS = {"storage", "clusterID", "backupID"}
-
 
 class TargetCluster(msgspec.Struct, frozen=True):
-    """The FaunaCluster that a restore is about."""
+    """The FaunaCluster that a restore targets."""
 
     desired: Desired
     status: Manifest
-    spec: Manifest = {}  # as it is stored
+    spec: Manifest = {}  # the stored spec, unparsed
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """Everything that one pass knows besides the FaunaRestore itself; None: there is none."""
+    """The objects related to a restore. None means missing, or not needed in this phase."""
 
     target: TargetCluster | None = None
-    backup: Backup | None = None  # that source.backupName names
+    backup: Backup | None = None  # the one named by spec.source.backupName
     safety_backup: Backup | None = None
     validation_job: Job | None = None
-    other_restores: tuple[str, ...] = ()  # restores that are under way on the same cluster
+    other_restores: tuple[str, ...] = ()  # in progress on the same cluster
 
 
 class Step(msgspec.Struct, frozen=True):
-    """What one pass does: at most one status and one object; neither is: wait."""
+    """A status to write or an object to create. With neither, the restore waits."""
 
     status: RestoreStatus | None = None
     create: Manifest | None = None
 
 
 def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
-    """Decide the next step; `now` is seconds since 1970."""
+    """Return the next step for a restore. `now` is Unix time in seconds."""
     phase = request.status.phase
     if phase in TERMINAL_PHASES:
         return Step()
-    hindrance = _refusal(request, observed)
-    if hindrance:
-        return _to(request, now, phase=FAILED, message=hindrance)
+    rejection = _rejection(request, observed)
+    if rejection:
+        return _update_status(request, now, phase=FAILED, message=rejection)
     if phase in CLUSTER_OWNED_PHASES:
         return Step()
-    return {PENDING: _begin, VALIDATING: _try, SAFETY_BACKUP: _save, CREATING: _create}[phase](
-        request, observed, now
-    )
+    return {
+        PENDING: _start,
+        VALIDATING: _validate,
+        SAFETY_BACKUP: _await_safety_backup,
+        CREATING: _create_cluster,
+    }[phase](request, observed, now)
 
 
-def _refusal(request: RestoreRequest, observed: Observation) -> str:
-    """Return why this can never be done; asked before every step."""
+def _rejection(request: RestoreRequest, observed: Observation) -> str:
+    """Return why the restore can never succeed, or "". This is checked before every step."""
     if request.spec.target.in_place is None:
-        return _refusal_of_new(request, observed)
+        return _new_cluster_rejection(request, observed)
     target, confirm = observed.target, request.spec.confirm
     if target is None:
-        begun = request.status.phase != PENDING
-        return f"FaunaCluster {request.cluster} was deleted" if begun else ""
+        started = request.status.phase != PENDING
+        return f"FaunaCluster {request.cluster} was deleted" if started else ""
     if request.spec.dry_run and not confirm.cluster_uid:
         return ""
     if confirm.cluster_uid != target.desired.uid:
-        return f"confirm.clusterUID is not that of FaunaCluster {request.cluster}"
+        return f"confirm.clusterUID does not match the UID of FaunaCluster {request.cluster}"
     if not confirm.accept_data_loss and not request.spec.dry_run:
-        return "confirm.acceptDataLoss is not true"
+        return "confirm.acceptDataLoss must be true for an in-place restore"
     return ""
 
 
-def _refusal_of_new(request: RestoreRequest, observed: Observation) -> str:
-    place, target = request.spec.target.new_cluster, observed.target
-    assert place is not None, "the CRD asks for exactly one"
-    if "bootstrap" in place.spec:
-        return "target.newCluster.spec.bootstrap is filled in by the restore"
+def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> str:
+    new_cluster, target = request.spec.target.new_cluster, observed.target
+    assert new_cluster is not None, "the CRD requires exactly one target"
+    if "bootstrap" in new_cluster.spec:
+        return "target.newCluster.spec.bootstrap must be omitted because the restore sets it"
     source = request.status.source
     if target is None or request.spec.dry_run:
         return ""
-    mine = source is not None and _read(target.spec.get("bootstrap")) == _read(
-        _bootstrap(request, source)
-    )
-    return "" if mine else f"FaunaCluster {request.cluster} exists already"
+    created_by_request = source is not None and _parse_bootstrap(
+        target.spec.get("bootstrap")
+    ) == _parse_bootstrap(_bootstrap(request, source))
+    return "" if created_by_request else f"FaunaCluster {request.cluster} already exists"
 
 
-def _read(bootstrap: Manifest | None) -> Bootstrap:
-    """Read spec.bootstrap: the API server has filled in its defaults, and we have not."""
+def _parse_bootstrap(bootstrap: Manifest | None) -> Bootstrap:
+    """Parse spec.bootstrap, so that specs with and without the API server's defaults are equal."""
     return msgspec.convert(bootstrap or {}, Bootstrap)
 
 
-def _begin(request: RestoreRequest, observed: Observation, now: float) -> Step:
-    """Find what is named; then try, save, create, or hand over."""
-    source = _source(request, observed)
+def _start(request: RestoreRequest, observed: Observation, now: float) -> Step:
+    """Resolve the source, wait for the target and for other restores, then leave Pending."""
+    source = _resolve_source(request, observed)
     if isinstance(source, Step):
         return source
     if isinstance(source, str):
         return _wait(request, now, source)
     if request.spec.target.in_place is not None and observed.target is None:
-        return _wait(request, now, f"there is no FaunaCluster {request.cluster}")
+        return _wait(request, now, f"FaunaCluster {request.cluster} not found")
     if observed.other_restores:
-        return _wait(request, now, f"{', '.join(observed.other_restores)} is under way")
-    return _to(request, now, source=source, **_first(request, source))
+        return _wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
+    return _update_status(request, now, source=source, **_first_phase(request, source))
 
 
-def _first(request: RestoreRequest, source: ExternalBackup | None) -> dict[str, str]:
-    """Return the first phase that does something."""
+def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> dict[str, str]:
+    """Return the status fields for the phase that follows Pending."""
     spec = request.spec
     if source is not None and (spec.dry_run or spec.target.in_place is not None):
         return {
             "phase": VALIDATING,
-            "message": f"Job {validation_job_name(request)} reads the backup",
+            "message": f"Job {validation_job_name(request)} is validating the backup",
         }
     if spec.target.in_place is None:
-        return {"phase": CREATING, "message": "making the cluster"}
-    return _hand_over(request)
+        return {"phase": CREATING, "message": "creating the cluster"}
+    return _phase_after_validation(request)
 
 
-def _hand_over(request: RestoreRequest) -> dict[str, str]:
-    """Return the phase that follows when nothing hinders a restore in place."""
+def _phase_after_validation(request: RestoreRequest) -> dict[str, str]:
+    """Return the status fields for the next phase of an in-place restore that may proceed."""
     in_place = request.spec.target.in_place
     if request.from_survivor or in_place is None or not in_place.safety_backup:
-        return {"phase": ACCEPTED, "message": "handed to the cluster"}
+        return {
+            "phase": ACCEPTED,
+            "message": "waiting for the cluster controller to start the restore",
+        }
     name = f"{request.name}-safety"
     return {
         "phase": SAFETY_BACKUP,
-        "message": f"making FaunaBackup {name}",
+        "message": f"creating FaunaBackup {name}",
         "safety_backup_name": name,
     }
 
 
-def _source(request: RestoreRequest, observed: Observation) -> ExternalBackup | Step | str | None:
-    """Return the backup, or what it waits for; None when the data come from a member."""
-    asked = request.spec.source
-    if asked.external is not None or request.from_survivor:
-        return asked.external
+def _resolve_source(
+    request: RestoreRequest, observed: Observation
+) -> ExternalBackup | Step | str | None:
+    """Return the location of the backup, or None if the source is a surviving member.
+
+    Returns a `Step` that fails the restore if the backup is unusable, and a message if the restore
+    has to wait for it.
+    """
+    requested = request.spec.source
+    if requested.external is not None or request.from_survivor:
+        return requested.external
     if observed.backup is None:
-        return f"there is no FaunaBackup {asked.backup_name}"
+        return f"FaunaBackup {requested.backup_name} not found"
     record, deleted = observed.backup.record, observed.backup.deleted is not None
-    if deleted or record.phase == NOT_SAVED:
-        how = "is being deleted" if deleted else "failed"
-        message = f"FaunaBackup {asked.backup_name} {how}"
+    if deleted or record.phase == BACKUP_FAILED:
+        state = "is being deleted" if deleted else "failed"
+        message = f"FaunaBackup {requested.backup_name} {state}"
         return Step(updated_restore_status(request, 0.0, phase=FAILED, message=message))
-    if record.phase != SAVED or record.storage is None:
-        return f"FaunaBackup {asked.backup_name} is {record.phase}"
+    if record.phase != BACKUP_COMPLETED or record.storage is None:
+        return f"FaunaBackup {requested.backup_name} is {record.phase}"
     return ExternalBackup(record.storage, record.cluster_id, record.backup_id)
 
 
-def _try(request: RestoreRequest, observed: Observation, now: float) -> Step:
-    """Let a Job read the backup; a dry run tells what it would bring and what would be lost."""
+def _validate(request: RestoreRequest, observed: Observation, now: float) -> Step:
+    """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
     job, source = observed.validation_job, request.status.source
-    assert source is not None, "written with the phase"
+    assert source is not None, "the source is stored when the restore leaves Pending"
     if job is None:
-        filling = RestoreJobSpec(
+        job_spec = RestoreJobSpec(
             name=validation_job_name(request),
             pvc_uid=request.uid,
             member_id=1,
@@ -193,24 +205,32 @@ def _try(request: RestoreRequest, observed: Observation, now: float) -> Step:
             timeout=request.spec.timeout,
             owner=request,
         )
-        return Step(create=trial_job(_desired(request, observed), filling))
+        return Step(create=trial_job(_desired(request, observed), job_spec))
     if job.pvc_uid != request.uid:
-        why = f"Job {job.name} of an earlier FaunaRestore of this name is still there"
+        why = f"Job {job.name} from an earlier restore with this name still exists"
         return _wait(request, now, why)
     if job.state == "Failed":
-        return _to(request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}")
+        return _update_status(
+            request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
+        )
     if job.state != "Complete":
         return Step()
     if not request.spec.dry_run:
-        return _to(request, now, **_hand_over(request))
+        return _update_status(request, now, **_phase_after_validation(request))
     index, micros = int(job.result.get("index", 0)), int(job.result.get("txn_ts", 0))
-    loss = _loss(observed.target, index) if request.spec.target.in_place is not None else None
-    known = f"at least {loss.entries} entries would be lost" if loss else "nothing would be lost"
-    return _to(
+    loss = (
+        _minimum_data_loss(observed.target, index)
+        if request.spec.target.in_place is not None
+        else None
+    )
+    loss_text = (
+        f"at least {loss.entries} entries would be lost" if loss else "nothing would be lost"
+    )
+    return _update_status(
         request,
         now,
         phase=COMPLETED,
-        message=f"entry {index} would be restored; {known}",
+        message=f"entry {index} would be restored; {loss_text}",
         restored_index=index,
         restored_time=iso(micros / 1e6) if micros else "",
         state_hash=str(job.result.get("state_hash", "")),
@@ -220,55 +240,62 @@ def _try(request: RestoreRequest, observed: Observation, now: float) -> Step:
 
 
 def validation_job_name(request: RestoreRequest) -> str:
-    """Return the name of the Job of a dry run."""
-    return f"{request.name}-trial"
+    """Return the name of the Job that checks that the backup can be restored."""
+    return f"{request.name}-validate"
 
 
 def _desired(request: RestoreRequest, observed: Observation) -> Desired:
-    """Return a cluster whose image and nodes the Job of a dry run may use."""
+    """Return the cluster spec that provides the validation Job's image and scheduling."""
     if observed.target is not None:
         return observed.target.desired
     metadata = {"name": request.cluster, "namespace": request.namespace, "uid": ""}
-    place = request.spec.target.new_cluster
-    assert place is not None, "in place there is a target by now"
-    return Desired.from_resource({"metadata": metadata, "spec": place.spec})
+    new_cluster = request.spec.target.new_cluster
+    assert new_cluster is not None, "an in-place restore has a target after Pending"
+    return Desired.from_resource({"metadata": metadata, "spec": new_cluster.spec})
 
 
-def _loss(target: TargetCluster | None, index: int) -> DataLoss | None:
-    seen = (target.status.get("memberWatermarks") if target is not None else None) or ()
-    most = max(seen, key=lambda entry: int(entry["index"]), default=None)
-    if most is None:
+def _minimum_data_loss(target: TargetCluster | None, index: int) -> DataLoss | None:
+    watermarks = (target.status.get("memberWatermarks") if target is not None else None) or ()
+    highest = max(watermarks, key=lambda entry: int(entry["index"]), default=None)
+    if highest is None:
         return None
-    return DataLoss(max(0, int(most["index"]) - index), str(most["observedAt"]))
+    return DataLoss(max(0, int(highest["index"]) - index), str(highest["observedAt"]))
 
 
-def _save(request: RestoreRequest, observed: Observation, now: float) -> Step:
-    """Wait for a backup of what is about to be given up."""
+def _await_safety_backup(request: RestoreRequest, observed: Observation, now: float) -> Step:
+    """Back up the data that the restore will overwrite, and wait for that backup."""
     name, safety_backup = request.status.safety_backup_name, observed.safety_backup
     if safety_backup is None:
-        return Step(create=_safety_backup(request, observed))
+        return Step(create=_safety_backup_manifest(request, observed))
     if (
         safety_backup.created < epoch(request.created)
         or safety_backup.spec.cluster_ref.name != request.cluster
     ):
-        why = f"FaunaBackup {name} is not of this FaunaRestore: delete or rename one"
-        return _to(request, now, phase=FAILED, message=why)
+        why = f"FaunaBackup {name} is not from this restore; use another restore name"
+        return _update_status(request, now, phase=FAILED, message=why)
     record = safety_backup.record
-    if record.phase == NOT_SAVED:
-        why = f"FaunaBackup {name} failed: {record.error}; safetyBackup: false leaves it out"
-        return _to(request, now, phase=FAILED, message=why)
-    if record.phase != SAVED:
+    if record.phase == BACKUP_FAILED:
+        why = f"FaunaBackup {name} failed: {record.error}; safetyBackup: false skips it"
+        return _update_status(request, now, phase=FAILED, message=why)
+    if record.phase != BACKUP_COMPLETED:
         return _wait(request, now, f"FaunaBackup {name} is {record.phase}")
-    return _to(request, now, phase=ACCEPTED, message="handed to the cluster")
+    return _update_status(
+        request,
+        now,
+        phase=ACCEPTED,
+        message="waiting for the cluster controller to start the restore",
+    )
 
 
-def _safety_backup(request: RestoreRequest, observed: Observation) -> Manifest:
-    """Return the backup of the present state; it lies beside the others, and stays."""
+def _safety_backup_manifest(request: RestoreRequest, observed: Observation) -> Manifest:
+    """Return the safety backup. It uses the cluster's storage, or else that of the source."""
     source, target = request.status.source, observed.target
-    assert source is not None, "written with the phase"
+    assert source is not None, "the source is stored when the restore leaves Pending"
     spec: Manifest = {"clusterRef": {"name": request.cluster}, "deletionPolicy": "Retain"}
-    own = (target.spec.get("backup") or {}).get("storage") if target is not None else None
-    if not own:
+    cluster_storage = (
+        (target.spec.get("backup") or {}).get("storage") if target is not None else None
+    )
+    if not cluster_storage:
         spec["storage"] = source.storage.as_dict
     return {
         "apiVersion": names.API_VERSION,
@@ -282,19 +309,23 @@ def _safety_backup(request: RestoreRequest, observed: Observation) -> Manifest:
     }
 
 
-def _create(request: RestoreRequest, observed: Observation, now: float) -> Step:
-    """Make the cluster; its own loop fills the volume of its first member."""
-    source, target, place = request.status.source, observed.target, request.spec.target.new_cluster
-    assert source is not None, "written with the phase"
-    assert place is not None, "only a new cluster is created"
+def _create_cluster(request: RestoreRequest, observed: Observation, now: float) -> Step:
+    """Create the cluster and track it. The cluster controller restores its first volume."""
+    source, target, new_cluster = (
+        request.status.source,
+        observed.target,
+        request.spec.target.new_cluster,
+    )
+    assert source is not None, "the source is stored when the restore leaves Pending"
+    assert new_cluster is not None, "only a new cluster is created"
     if target is None:
-        spec = {**place.spec, "bootstrap": _bootstrap(request, source)}
-        metadata = {"name": place.name, "namespace": request.namespace}
+        spec = {**new_cluster.spec, "bootstrap": _bootstrap(request, source)}
+        metadata = {"name": new_cluster.name, "namespace": request.namespace}
         kind = {"apiVersion": names.API_VERSION, "kind": names.KIND}
         return Step(create={**kind, "metadata": metadata, "spec": spec})
     ready = find_condition(target.status, "Ready")
     if ready.get("reason") == "RestoreFailed":
-        return _to(request, now, phase=FAILED, message=str(ready.get("message", "")))
+        return _update_status(request, now, phase=FAILED, message=str(ready.get("message", "")))
     restored = target.status.get("restored") or {}
     changes = {
         "new_cluster_id": str(target.status.get("clusterID", "")),
@@ -305,32 +336,35 @@ def _create(request: RestoreRequest, observed: Observation, now: float) -> Step:
         "state_hash": str(restored.get("stateHash", "")),
     }
     if ready.get("status") == "True":
-        return _to(request, now, phase=COMPLETED, message="the cluster is ready", **changes)
+        return _update_status(
+            request, now, phase=COMPLETED, message="the cluster is ready", **changes
+        )
     message = f"{target.status.get('phase', 'Pending')}: {ready.get('message', '')}"
-    return _to(request, now, message=message, **changes)
+    return _update_status(request, now, message=message, **changes)
 
 
 def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
-    asked = request.spec.source
+    requested = request.spec.source
     restore: Manifest = {
         "storage": source.storage.as_dict,
         "clusterID": source.cluster_id,
         "backupID": source.backup_id,
         "timeout": request.spec.timeout,
     }
-    if asked.target_time:
-        restore["targetTime"] = asked.target_time
-    if asked.target_index is not None:
-        restore["targetIndex"] = asked.target_index
+    if requested.target_time:
+        restore["targetTime"] = requested.target_time
+    if requested.target_index is not None:
+        restore["targetIndex"] = requested.target_index
     return {"restore": restore}
 
 
-
 def _wait(request: RestoreRequest, now: float, message: str) -> Step:
-    return _to(request, now, message=message)
+    return _update_status(request, now, message=message)
 
 
-def _to(request: RestoreRequest, now: float, **changes: object) -> Step:
-    """Write status, if that changes it."""
-    fresh = updated_restore_status(request, now, **changes)
-    return Step(fresh) if fresh != request.status or not request.resource.get("status") else Step()
+def _update_status(request: RestoreRequest, now: float, **changes: object) -> Step:
+    """Return a step that writes the changed status, or an empty step if nothing changes."""
+    updated = updated_restore_status(request, now, **changes)
+    return (
+        Step(updated) if updated != request.status or not request.resource.get("status") else Step()
+    )

@@ -1,3 +1,1 @@
-"""The FaunaScheduledBackup controller: it creates backups on a cron schedule and applies
-retention.
-"""
+"""The FaunaScheduledBackup controller: cron scheduling and retention of backups."""

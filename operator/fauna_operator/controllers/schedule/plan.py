@@ -1,9 +1,11 @@
-"""What is the next step of one FaunaScheduledBackup? `plan(schedule, seen, now)`, pure.
+"""The planner and the status of a FaunaScheduledBackup, as pure functions.
 
-A run is named after its minute, so that making it twice makes it once. What the schedule has
-behind it is the later of what status says and what its backups are named after: a crash between
-the two loses nothing.
-Trap: its backups are not owned by it. Who deletes a schedule has not asked for the data to go.
+Each backup is named after its scheduled minute, so creating it twice is harmless. The last handled
+run is the later of `status.lastScheduleTime` and the time in the newest backup's name. A crash
+between creating a backup and writing the status therefore loses nothing.
+
+Note: the backups have no owner reference to the schedule. Deleting a schedule must not delete
+backup data.
 """
 
 from collections.abc import Mapping
@@ -25,11 +27,11 @@ from fauna_operator.model.desired import seconds
 from fauna_operator.render import names
 
 SCHEDULE_KIND = "FaunaScheduledBackup"
-MISSED_MAX = 1_000  # counted at one look; a schedule that was away for longer missed "many"
+MISSED_MAX = 1_000  # the most missed runs that one reconcile counts
 
 
 class Template(msgspec.Struct, frozen=True, rename="camel"):
-    """What each FaunaBackup is made like."""
+    """The template for the FaunaBackups that the schedule creates."""
 
     spec: BackupSpec
     labels: Mapping[str, str] = {}
@@ -37,7 +39,7 @@ class Template(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ScheduleSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The whole spec."""
+    """The spec of a FaunaScheduledBackup."""
 
     schedule: str
     template: Template
@@ -50,7 +52,7 @@ class ScheduleSpec(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ScheduleRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """What only status knows."""
+    """The history that is persisted in the status, because it outlives the backups."""
 
     last_schedule_time: str = ""
     last_successful_time: str = ""
@@ -59,20 +61,20 @@ class ScheduleRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=
 
 
 class Schedule(msgspec.Struct, frozen=True):
-    """One FaunaScheduledBackup as it was read."""
+    """A parsed FaunaScheduledBackup resource."""
 
     name: str
     namespace: str
     generation: int
     created: float
     spec: ScheduleSpec
-    template: Mapping[str, Any]  # spec.template.spec as it was written
-    memory: ScheduleRecord = ScheduleRecord()
+    template: Mapping[str, Any]  # spec.template.spec, unparsed
+    record: ScheduleRecord = ScheduleRecord()
     deleting: bool = False
 
     @classmethod
-    def of(cls, resource: Mapping[str, Any]) -> "Schedule":
-        """Read a FaunaScheduledBackup. Raises `msgspec.ValidationError`."""
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Schedule":
+        """Parse a FaunaScheduledBackup. Raises `msgspec.ValidationError` if it is malformed."""
         metadata = resource["metadata"]
         return cls(
             name=metadata["name"],
@@ -81,20 +83,20 @@ class Schedule(msgspec.Struct, frozen=True):
             created=epoch(metadata["creationTimestamp"]),
             spec=msgspec.convert(resource["spec"], ScheduleSpec, strict=True),
             template=resource["spec"]["template"]["spec"],
-            memory=msgspec.convert(resource.get("status") or {}, ScheduleRecord),
+            record=msgspec.convert(resource.get("status") or {}, ScheduleRecord),
             deleting="deletionTimestamp" in metadata,
         )
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """What one pass knows besides the resource itself."""
+    """The schedule's backups, as read by one reconcile."""
 
-    children: tuple[ScheduledBackup, ...] = ()
-    in_use: frozenset[str] = frozenset()  # backups that a FaunaRestore reads
+    backups: tuple[ScheduledBackup, ...] = ()
+    in_use: frozenset[str] = frozenset()  # names of the backups that a FaunaRestore is reading
 
 
-class Advance(msgspec.Struct, frozen=True, tag=True):
-    """Leave times behind without a backup; compare-and-set on the resource as it was observed."""
+class SkipRuns(msgspec.Struct, frozen=True, tag=True):
+    """Advance `lastScheduleTime` to `last` without a backup, and add `missed` to `missedRuns`."""
 
     last: float
     missed: int
@@ -104,69 +106,76 @@ class Advance(msgspec.Struct, frozen=True, tag=True):
         return f"skip to {iso(self.last)}, {self.missed} missed ({self.why})"
 
 
-Action = Advance | Create | Delete
-Wish = tuple[Action, ...] | Blocked
+Action = SkipRuns | Create | Delete
+PlanResult = tuple[Action, ...] | Blocked
 
 
-def plan(schedule: Schedule, around: Observation, now: float) -> Wish:
-    """Return what to do, or what is waited for; `now` is seconds since 1970."""
+def plan(schedule: Schedule, observed: Observation, now: float) -> PlanResult:
+    """Return the next actions, or why the schedule is blocked. `now` is Unix time in seconds."""
     if schedule.deleting:
-        return Blocked("Deleting", "its backups stay")
+        return Blocked("Deleting", "the schedule is being deleted; its backups are retained")
     try:
-        calendar = CronSchedule(schedule.spec.schedule, schedule.spec.time_zone)
+        cron = CronSchedule(schedule.spec.schedule, schedule.spec.time_zone)
     except InvalidSchedule as error:
         return Blocked("InvalidSchedule", str(error))
-    old = backups_to_delete(around.children, schedule.spec.retention, around.in_use, now)
-    if old:
+    expired = backups_to_delete(observed.backups, schedule.spec.retention, observed.in_use, now)
+    if expired:
         return tuple(
-            Delete(KIND, child.name, child.uid, child.resource_version, why) for child, why in old
+            Delete(KIND, backup.name, backup.uid, backup.resource_version, why)
+            for backup, why in expired
         )
-    return _next_run(schedule, around, calendar, now)
+    return _next_run(schedule, observed, cron, now)
 
 
-def _next_run(schedule: Schedule, around: Observation, calendar: CronSchedule, now: float) -> Wish:
-    spec, last = schedule.spec, behind(schedule, around.children)
+def _next_run(
+    schedule: Schedule, observed: Observation, cron: CronSchedule, now: float
+) -> PlanResult:
+    spec, last = schedule.spec, last_handled_time(schedule, observed.backups)
     if spec.immediate and last is None and not spec.suspend:
-        return (Create(child_of(schedule, schedule.created)),)
+        return (Create(backup_manifest(schedule, schedule.created)),)
     since = schedule.created if last is None else last
-    due = calendar.last(now)
+    due = cron.last(now)
     if due is None or due <= since:
         return Blocked("Suspended", "spec.suspend is true") if spec.suspend else ()
     if spec.suspend:
-        return (Advance(due, 0, "suspended"),)
-    passed = calendar.count(since, due, MISSED_MAX)
+        return (SkipRuns(due, 0, "suspended"),)
+    due_count = cron.count(since, due, MISSED_MAX)
     if now - due > seconds(spec.starting_deadline):
-        return (Advance(due, passed, f"not begun within {spec.starting_deadline}"),)
-    return _due_run(schedule, around, calendar, due=due, passed=passed)
+        return (SkipRuns(due, due_count, f"could not start within {spec.starting_deadline}"),)
+    return _due_run(schedule, observed, cron, due=due, due_count=due_count)
 
 
 def _due_run(
-    schedule: Schedule, around: Observation, calendar: CronSchedule, *, due: float, passed: int
-) -> Wish:
-    """Make the run that is due, when no other is in its way."""
-    active = [child for child in around.children if child.active]
+    schedule: Schedule, observed: Observation, cron: CronSchedule, *, due: float, due_count: int
+) -> PlanResult:
+    """Create the backup that is due, after applying the concurrency policy and skipping older
+    runs.
+    """
+    active = [backup for backup in observed.backups if backup.active]
     if active and schedule.spec.concurrency_policy == "Forbid":
-        return Blocked("Waiting", f"FaunaBackup {active[0].name} is still being made")
+        return Blocked("Waiting", f"FaunaBackup {active[0].name} is still running")
     if active:
         return tuple(
-            Delete(KIND, child.name, child.uid, child.resource_version, "the next one is due")
-            for child in active
+            Delete(
+                KIND, backup.name, backup.uid, backup.resource_version, "replaced by the next run"
+            )
+            for backup in active
         )
-    before = calendar.last(due - MINUTE_S)
-    if passed > 1 and before is not None:
-        return (Advance(before, passed - 1, "a later one is due"),)
-    return (Create(child_of(schedule, due)),)
+    before = cron.last(due - MINUTE_S)
+    if due_count > 1 and before is not None:
+        return (SkipRuns(before, due_count - 1, "a later run is due"),)
+    return (Create(backup_manifest(schedule, due)),)
 
 
-def behind(schedule: Schedule, children: tuple[ScheduledBackup, ...]) -> float | None:
-    """Return the last time that needs no run any more; None when there was none yet."""
-    said = schedule.memory.last_schedule_time
-    times = [child.at for child in children] + ([epoch(said)] if said else [])
+def last_handled_time(schedule: Schedule, backups: tuple[ScheduledBackup, ...]) -> float | None:
+    """Return the latest scheduled time that was run or skipped, or None if there is none."""
+    recorded = schedule.record.last_schedule_time
+    times = [backup.at for backup in backups] + ([epoch(recorded)] if recorded else [])
     return max(times, default=None)
 
 
-def child_of(schedule: Schedule, at: float) -> dict[str, Any]:
-    """Return the FaunaBackup of a run; its name tells the minute."""
+def backup_manifest(schedule: Schedule, at: float) -> dict[str, Any]:
+    """Return the FaunaBackup for the run at `at`. Its name ends with the Unix time in minutes."""
     template = schedule.spec.template
     return {
         "apiVersion": names.API_VERSION,
@@ -187,35 +196,35 @@ def child_of(schedule: Schedule, at: float) -> dict[str, Any]:
 
 def status(
     schedule: Schedule,
-    around: Observation,
-    memory: ScheduleRecord,
+    observed: Observation,
+    record: ScheduleRecord,
     blocked: Blocked | None,
     *,
     before: Mapping[str, Any],
     now: float,
 ) -> dict[str, Any]:
-    """Return the whole status; `blocked` is what it waits for, or what went wrong."""
-    spec, children = schedule.spec, sorted(around.children, key=lambda child: child.at)
-    last = behind(msgspec.structs.replace(schedule, memory=memory), around.children)
-    done = [child.completed_at for child in children if child.phase == COMPLETED]
-    memory = msgspec.structs.replace(
-        memory,
+    """Return the complete status. `blocked` is why the schedule is waiting, or the last error."""
+    spec, backups = schedule.spec, sorted(observed.backups, key=lambda backup: backup.at)
+    last = last_handled_time(msgspec.structs.replace(schedule, record=record), observed.backups)
+    completed = [backup.completed_at for backup in backups if backup.phase == COMPLETED]
+    record = msgspec.structs.replace(
+        record,
         last_schedule_time=iso(last) if last is not None else "",
-        last_successful_time=max([*done, memory.last_successful_time]),
-        last_backup_name=children[-1].name if children else memory.last_backup_name,
+        last_successful_time=max([*completed, record.last_successful_time]),
+        last_backup_name=backups[-1].name if backups else record.last_backup_name,
     )
-    found: dict[str, Any] = msgspec.to_builtins(memory)
-    found["missedRuns"] = memory.missed_runs
+    fields: dict[str, Any] = msgspec.to_builtins(record)
+    fields["missedRuns"] = record.missed_runs
     upcoming = None if spec.suspend or schedule.deleting else _upcoming(spec, last, now)
     if upcoming is not None:
-        found["nextScheduleTime"] = iso(upcoming)
-    verdict = ("False", blocked.reason, blocked.message) if blocked else ("True", "Scheduled", "")
+        fields["nextScheduleTime"] = iso(upcoming)
+    ready = ("False", blocked.reason, blocked.message) if blocked else ("True", "Scheduled", "")
     return {
-        **found,
+        **fields,
         "observedGeneration": schedule.generation,
-        "active": [child.name for child in children if child.active],
+        "active": [backup.name for backup in backups if backup.active],
         "conditions": conditions(
-            {"Ready": verdict}, before.get("conditions", ()), schedule.generation, now
+            {"Ready": ready}, before.get("conditions", ()), schedule.generation, now
         ),
     }
 

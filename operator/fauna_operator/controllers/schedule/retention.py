@@ -1,32 +1,33 @@
-"""Which backups of a schedule may go? Never the last verified one, and never the last one.
+"""The retention policy for the backups that a schedule has created.
 
-Only what has ended is judged, and only what its schedule made.
+Only completed and failed backups are deleted. The newest completed backup, the newest verified
+backup and any backup that is being restored are always kept.
 """
 
 from collections.abc import Iterable
 
 import msgspec
 
-from fauna_operator.controllers.backup.model import COMPLETED, ENDED, FAILED
+from fauna_operator.controllers.backup.model import COMPLETED, FAILED, TERMINAL_PHASES
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.desired import seconds
 
 
 class Retention(msgspec.Struct, frozen=True, rename="camel"):
-    """What a schedule keeps."""
+    """The schedule's `spec.retention`."""
 
     keep_last: int = 7
-    max_age: str = ""  # "": for ever
+    max_age: str = ""  # "" means no age limit
     failed_history_limit: int = 3
 
 
 class ScheduledBackup(msgspec.Struct, frozen=True):
-    """A FaunaBackup that a schedule made."""
+    """A FaunaBackup that a schedule created."""
 
     name: str
     uid: str
     resource_version: str
-    at: float  # the time for which it was made
+    at: float  # the scheduled time, as Unix time
     phase: str = "Pending"
     completed_at: str = ""
     verified_at: str = ""
@@ -34,34 +35,34 @@ class ScheduledBackup(msgspec.Struct, frozen=True):
 
     @property
     def active(self) -> bool:
-        """Tell whether it is still being made."""
-        return self.phase not in ENDED and not self.deleting
+        """Whether the backup is pending or running, and is not being deleted."""
+        return self.phase not in TERMINAL_PHASES and not self.deleting
 
 
 def backups_to_delete(
-    children: Iterable[ScheduledBackup], retention: Retention, in_use: frozenset[str], now: float
+    backups: Iterable[ScheduledBackup], retention: Retention, in_use: frozenset[str], now: float
 ) -> tuple[tuple[ScheduledBackup, str], ...]:
-    """Return the backups that may go, with the reason; `in_use` are being restored."""
+    """Return each expired backup with the reason. `in_use` names the backups being restored."""
     newest_first = sorted(
-        (child for child in children if not child.deleting),
-        key=lambda child: (-child.at, child.name),
+        (backup for backup in backups if not backup.deleting),
+        key=lambda backup: (-backup.at, backup.name),
     )
-    completed = [child for child in newest_first if child.phase == COMPLETED]
-    failed = [child for child in newest_first if child.phase == FAILED]
-    kept = {child.name for child in completed[:1]} | in_use
-    kept |= {child.name for child in [c for c in completed if c.verified_at][:1]}
-    why = [
-        (child, f"{retention.keep_last} newer ones are kept")
-        for child in completed[retention.keep_last :]
+    completed = [backup for backup in newest_first if backup.phase == COMPLETED]
+    failed = [backup for backup in newest_first if backup.phase == FAILED]
+    protected = {backup.name for backup in completed[:1]} | in_use
+    protected |= {backup.name for backup in [c for c in completed if c.verified_at][:1]}
+    expired = [
+        (backup, f"exceeds retention.keepLast of {retention.keep_last}")
+        for backup in completed[retention.keep_last :]
     ]
     if retention.max_age:
-        why += [
-            (child, f"it is older than {retention.max_age}")
-            for child in completed[: retention.keep_last]
-            if now - epoch(child.completed_at) > seconds(retention.max_age)
+        expired += [
+            (backup, f"exceeds retention.maxAge of {retention.max_age}")
+            for backup in completed[: retention.keep_last]
+            if now - epoch(backup.completed_at) > seconds(retention.max_age)
         ]
-    why += [
-        (child, f"{retention.failed_history_limit} newer failed ones are kept")
-        for child in failed[retention.failed_history_limit :]
+    expired += [
+        (backup, f"exceeds retention.failedHistoryLimit of {retention.failed_history_limit}")
+        for backup in failed[retention.failed_history_limit :]
     ]
-    return tuple((child, reason) for child, reason in why if child.name not in kept)
+    return tuple((backup, reason) for backup, reason in expired if backup.name not in protected)

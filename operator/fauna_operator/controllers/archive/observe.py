@@ -1,0 +1,81 @@
+"""API reads for the archive controller: the CA, the backup certificate, backups and archiver."""
+
+import asyncio
+from base64 import b64decode
+
+import msgspec
+
+from fauna_operator import pki
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.archive.plan import BackupSummary, Observation
+from fauna_operator.controllers.backup.model import KIND, Record
+from fauna_operator.controllers.backup.observe import parse_cluster
+from fauna_operator.controllers.backup.render import tls_secret
+from fauna_operator.model import Certificate, Desired
+
+
+async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Observation:
+    """Read the backup-related objects of a cluster. Raises `OperatorError` if a read fails."""
+    namespace, source = desired.namespace, parse_cluster(resource)
+    assert source is not None, "the reconciler skips a cluster that is being deleted"
+    try:
+        async with asyncio.TaskGroup() as group:
+            ca = group.create_task(kube.get("Secret", namespace, f"{desired.name}-ca"))
+            tls = group.create_task(kube.get("Secret", namespace, tls_secret(desired.name)))
+            backups = group.create_task(kube.find(KIND, namespace))
+            archiver = group.create_task(
+                kube.get("Deployment", namespace, f"{desired.name}-archive")
+            )
+    except ExceptionGroup as errors:  # the first error is enough to report
+        raise errors.exceptions[0] from None
+    return Observation(
+        source=source,
+        desired=desired,
+        ca_fingerprint=_fingerprint(ca.result()),
+        certificate=_parse_certificate(tls.result()),
+        archiver=_if_owned(archiver.result(), desired),
+        backups=tuple(
+            _parse_backup(item)
+            for item in backups.result()
+            if item["spec"]["clusterRef"]["name"] == desired.name
+        ),
+    )
+
+
+def secret_value(secret: Object, key: str) -> bytes:
+    """Return the decoded value of a Secret's key. Raises `KeyError` if it is missing."""
+    return b64decode(secret["data"][key])
+
+
+def _parse_backup(item: Object) -> BackupSummary:
+    record = msgspec.convert(item.get("status") or {}, Record)
+    return BackupSummary(
+        item["metadata"]["name"], record.phase, record.completed_at, record.verified_at
+    )
+
+
+def _if_owned(deployment: Object | None, desired: Desired) -> Object | None:
+    """Return the Deployment if this cluster, identified by UID, owns it."""
+    if deployment is None:
+        return None
+    owners = deployment["metadata"].get("ownerReferences") or ()
+    return deployment if any(owner["uid"] == desired.uid for owner in owners) else None
+
+
+def _fingerprint(secret: Object | None) -> str | None:
+    if secret is None:
+        return None
+    try:
+        return pki.fingerprint(secret_value(secret, "tls.crt"))
+    except (KeyError, ValueError):
+        return None
+
+
+def _parse_certificate(secret: Object | None) -> Certificate | None:
+    """Return the certificate in a Secret. An unreadable one counts as missing."""
+    if secret is None:
+        return None
+    try:
+        return pki.inspect(secret_value(secret, "tls.crt"), secret_value(secret, "ca.crt"))
+    except (KeyError, ValueError):
+        return None

@@ -1,0 +1,37 @@
+"""API writes for a FaunaRestore: its status, and the Job, backup or cluster that it creates."""
+
+import logging
+from dataclasses import dataclass
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.controllers.restore.plan import Step
+from fauna_operator.errors import Stale
+from fauna_operator.model.restores import RestoreRequest, RestoreStatus
+
+log = logging.getLogger(__name__)
+
+
+@dataclass
+class Actor:
+    """Performs the writes of one reconcile."""
+
+    kube: Kubernetes
+    request: RestoreRequest
+
+    async def write_status(self, status: RestoreStatus) -> None:
+        """Replace the status. Raises `Stale` if the restore changed since it was read."""
+        await self.kube.replace_status({**self.request.resource, "status": status.as_dict})
+
+    async def perform(self, step: Step) -> None:
+        """Perform one step. Raises `Stale`, `Refused` or `Unreachable`."""
+        key = self.request.namespace, self.request.name
+        if step.create is not None:
+            kind, name = step.create["kind"], step.create["metadata"]["name"]
+            log.info("%s/%s: create %s %s", *key, kind, name)
+            try:
+                await self.kube.create(step.create)
+            except Stale as error:
+                raise Stale(f"{kind} {name}: {error}") from error
+        if step.status is not None:
+            log.info("%s/%s: %s: %s", *key, step.status.phase, step.status.message)
+            await self.write_status(step.status)

@@ -1,0 +1,66 @@
+"""API reads for a FaunaRestore. Only the objects that its current phase needs are read."""
+
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.backup.model import Backup
+from fauna_operator.controllers.cluster.observe import read_job
+from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
+from fauna_operator.model import Desired, RestoreRequest
+from fauna_operator.model.restores import (
+    CLUSTER_OWNED_PHASES,
+    PENDING,
+    SAFETY_BACKUP,
+    SCALING_UP,
+    VALIDATING,
+)
+
+
+async def observe(kube: Kubernetes, request: RestoreRequest) -> Observation:
+    """Read the objects that the restore depends on. Raises `OperatorError` if a read fails."""
+    namespace, source, status = request.namespace, request.spec.source, request.status
+    phase = status.phase
+
+    async def read_backup(name: str) -> Backup | None:
+        resource = await kube.get("FaunaBackup", namespace, name) if name else None
+        return Backup.from_resource(resource) if resource is not None else None
+
+    cluster = await kube.get("FaunaCluster", namespace, request.cluster)
+    return Observation(
+        target=_parse_target(cluster) if cluster is not None else None,
+        backup=await read_backup(source.backup_name if phase == PENDING else ""),
+        safety_backup=await read_backup(
+            status.safety_backup_name if phase == SAFETY_BACKUP else ""
+        ),
+        validation_job=await read_job(kube, namespace, validation_job_name(request))
+        if phase == VALIDATING
+        else None,
+        other_restores=await _conflicting_restores(kube, request, cluster or {})
+        if phase == PENDING
+        else (),
+    )
+
+
+def _parse_target(resource: Object) -> TargetCluster:
+    return TargetCluster(
+        Desired.from_resource(resource), resource.get("status") or {}, resource["spec"]
+    )
+
+
+async def _conflicting_restores(
+    kube: Kubernetes, request: RestoreRequest, cluster: Object
+) -> tuple[str, ...]:
+    """Return the names of the other in-place restores that the cluster is carrying out.
+
+    A restore in the phase `ScalingUp` does not count if the cluster has become unavailable again,
+    because it cannot finish without another restore.
+    """
+    conditions = (cluster.get("status") or {}).get("conditions") or ()
+    unavailable = {"type": "Available", "status": "False"}.items()
+    quorum_lost = any(unavailable <= condition.items() for condition in conditions)
+    blocking_phases = CLUSTER_OWNED_PHASES - {SCALING_UP} if quorum_lost else CLUSTER_OWNED_PHASES
+    conflicts = []
+    for item in await kube.find("FaunaRestore", request.namespace):
+        other = RestoreRequest.from_resource(item)
+        same_cluster = other.cluster == request.cluster and other.uid != request.uid
+        if same_cluster and other.spec.target.in_place and other.status.phase in blocking_phases:
+            conflicts.append(other.name)
+    return tuple(sorted(conflicts))

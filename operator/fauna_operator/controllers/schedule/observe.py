@@ -1,0 +1,37 @@
+"""API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
+
+import msgspec
+
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.backup.model import KIND, Record
+from fauna_operator.controllers.backup.observe import active_restores
+from fauna_operator.controllers.schedule.cron import MINUTE_S
+from fauna_operator.controllers.schedule.plan import Observation, Schedule
+from fauna_operator.controllers.schedule.retention import ScheduledBackup
+from fauna_operator.model.dates import epoch
+from fauna_operator.render import names
+
+
+async def observe(kube: Kubernetes, schedule: Schedule) -> Observation:
+    """Read the backups that carry the schedule's label. Raises `OperatorError` if a read fails."""
+    items = await kube.find(KIND, schedule.namespace, f"{names.SCHEDULE}={schedule.name}")
+    backups = tuple(_parse_backup(item) for item in items)
+    inactive = {backup.name for backup in backups if not backup.active}
+    restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
+    return Observation(backups, frozenset(restores.values()))
+
+
+def _parse_backup(item: Object) -> ScheduledBackup:
+    metadata, record = item["metadata"], msgspec.convert(item.get("status") or {}, Record)
+    minute = metadata["name"].rpartition("-")[2]
+    created = epoch(metadata["creationTimestamp"])
+    return ScheduledBackup(
+        name=metadata["name"],
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        at=float(int(minute) * MINUTE_S) if minute.isdecimal() else created,
+        phase=record.phase,
+        completed_at=record.completed_at,
+        verified_at=record.verified_at,
+        deleting="deletionTimestamp" in metadata,
+    )

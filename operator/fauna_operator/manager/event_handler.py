@@ -1,0 +1,105 @@
+"""The mapping from a changed Kubernetes object to the reconcilers that must run.
+
+Both the watches and the periodic resync pass their objects to one `EventHandler`. It drops
+versions that it has already processed, then wakes the object's own reconciler and the reconcilers
+of the resources named in its labels.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from fauna_operator.clients.kube import Object
+from fauna_operator.controllers.backup.reconciler import is_finished
+from fauna_operator.model.restores import ACCEPTED
+from fauna_operator.render.names import BACKUP, CLUSTER, SCHEDULE
+from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
+from fauna_operator.runtime.reconciler import Key
+from fauna_operator.runtime.workqueue import WorkQueue
+
+CUSTOM_KINDS = ("FaunaCluster", "FaunaRestore", "FaunaBackup", "FaunaScheduledBackup")
+WATCHED_CHILD_KINDS = ("Pod", "PersistentVolumeClaim", "Job")
+WATCHED_KINDS = (*CUSTOM_KINDS, *WATCHED_CHILD_KINDS)  # one watch per kind and namespace
+# The resync lists all of these, including the kinds that are not watched.
+CHILD_KINDS = (*WATCHED_CHILD_KINDS, "Service", "Secret", "ConfigMap", "PodDisruptionBudget")
+OWNER_LABELS = {  # label -> kind of the resource that the label's value names
+    CLUSTER: "FaunaCluster",
+    BACKUP: "FaunaBackup",
+    SCHEDULE: "FaunaScheduledBackup",
+}
+ARCHIVE = "ClusterArchive"  # the work queue's name for the archive controller; not a real kind
+ARCHIVE_INPUT_KINDS = ("FaunaCluster", "FaunaBackup", "Secret")
+ALL_CLUSTERS = ("", "")  # the key for a change that affects every cluster
+NO_CLUSTER = "-"  # not a valid object name, so it matches no cluster
+
+
+class EventHandler:
+    """Records object changes and wakes the affected reconcilers."""
+
+    def __init__(self, queue: WorkQueue, changes: ChangeTracker) -> None:
+        self._queue = queue
+        self.changes = changes
+
+    def enqueue(self, kind: str, item: Mapping[str, Any], *, deleted: bool = False) -> None:
+        """Wake the reconcilers that depend on `item`, unless this version is already known."""
+        metadata, cluster = item["metadata"], _cluster_key(kind, item)
+        version = "" if deleted else metadata["resourceVersion"]
+        if not self.changes.record(_object_ref(kind, metadata), version, cluster):
+            return
+        namespace = metadata.get("namespace", "")
+        if kind in CUSTOM_KINDS:
+            self._queue.wake(kind, namespace, metadata["name"])
+        for label, owner in OWNER_LABELS.items():
+            if label in metadata.get("labels", {}):
+                self._queue.wake(owner, namespace, metadata["labels"][label])
+        if kind == "FaunaRestore" and (item.get("status") or {}).get("phase") == ACCEPTED:
+            # The restore's reconciler also wakes the cluster, but usually before this event has
+            # invalidated the cluster's cached observation, so that reconcile misses the restore.
+            self._queue.wake("FaunaCluster", *cluster)
+        if kind in ARCHIVE_INPUT_KINDS and cluster != ALL_CLUSTERS:
+            self._queue.wake(ARCHIVE, *cluster)
+
+    def record_list(self, kind: str, namespace: str, items: Collection[Mapping[str, Any]]) -> None:
+        """Process the complete list of a kind in a namespace ("" for all namespaces).
+
+        A known object that is missing from the list has been deleted, which wakes its cluster.
+        """
+        for item in items:
+            self.enqueue(kind, item)
+        present = {_object_ref(kind, item["metadata"]) for item in items}
+        for cluster in self.changes.record_list(kind, namespace, present) - {ALL_CLUSTERS}:
+            self._queue.wake("FaunaCluster", *cluster)
+
+    def resync(self, kind: str, items: Iterable[Object]) -> None:
+        """Start a reconcile loop for each custom resource that needs one and has none.
+
+        Running loops are not woken. Otherwise hundreds of clusters would query their members at
+        the same moment and stay synchronized afterwards.
+        """
+        for item in items:
+            if kind != "FaunaBackup" or not is_finished(item):
+                metadata = item["metadata"]
+                self._queue.ensure_running(kind, metadata["namespace"], metadata["name"])
+
+
+def _object_ref(kind: str, metadata: Mapping[str, Any]) -> ObjectRef:
+    return kind, metadata.get("namespace", ""), metadata["name"]
+
+
+def _cluster_key(kind: str, item: Mapping[str, Any]) -> Key:
+    """Return the FaunaCluster that an object belongs to, or `ALL_CLUSTERS` for a Node."""
+    metadata, spec = item["metadata"], item.get("spec", {})
+    if kind == "Node":
+        return ALL_CLUSTERS
+    match kind:
+        case "FaunaCluster":
+            name = metadata["name"]
+        case "FaunaBackup":
+            name = spec["clusterRef"]["name"]
+        case "FaunaScheduledBackup":
+            name = spec["template"]["spec"]["clusterRef"]["name"]
+        case "FaunaRestore":
+            target = spec["target"]
+            name = (target.get("inPlace") or {}).get("clusterName") or target["newCluster"]["name"]
+        case _:
+            name = metadata.get("labels", {}).get(CLUSTER, NO_CLUSTER)
+    return metadata["namespace"], name

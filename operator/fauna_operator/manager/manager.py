@@ -1,0 +1,84 @@
+"""Startup and shutdown of the operator process.
+
+`run` serves the health endpoints, waits for the leader election Lease, and only then starts the
+watches and the controllers. All of them run in one task group, so losing the Lease or a stalled
+watch stops the whole process.
+"""
+
+import asyncio
+import logging
+
+from fauna_operator.clients.admin_api import AdminClient, AdminSession
+from fauna_operator.clients.kube import Kube, connect
+from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
+from fauna_operator.controllers.backup.finalizers import remove_finalizers_in_terminating_namespaces
+from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.restore.reconciler import RestoreReconciler
+from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
+from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
+from fauna_operator.manager.health import run_watchdog, serve_health
+from fauna_operator.manager.leader_election import Lease
+from fauna_operator.manager.resync import run_resync
+from fauna_operator.manager.watch import ShutdownRequested, WatchMonitor, run_watches
+from fauna_operator.manager.watchdog import Watchdog
+from fauna_operator.runtime.change_tracker import ChangeTracker
+from fauna_operator.runtime.metrics import Metrics
+from fauna_operator.runtime.workqueue import WorkQueue
+from fauna_operator.settings import Settings
+
+log = logging.getLogger(__name__)
+
+
+async def run(settings: Settings) -> None:
+    """Run the operator until it receives a termination signal.
+
+    Raises `LeaseLost` or `WatchStalled`, inside an exception group, if it has to stop earlier.
+    """
+    watchdog, metrics, changes = Watchdog(), Metrics(), ChangeTracker()
+    namespaces = settings.namespaces or ("",)
+    async with (
+        await connect(settings.kubeconfig) as client,
+        serve_health(settings.health_port, watchdog, metrics),
+        AdminSession() as admin_session,
+    ):
+        kube = Kube(client)
+        queue = _work_queue(kube, admin_session, metrics, changes)
+        # A separate `Kube`, so that Lease renewals do not queue behind the reconcilers' calls.
+        lease = Lease(
+            Kube(client), settings.lease_namespace, settings.lease_name, settings.identity
+        )
+        await lease.acquire()
+        log.info("leading as %s", settings.identity)
+        metrics.is_leader = True
+        monitor = WatchMonitor(watchdog, metrics, namespaces)
+        handler = EventHandler(queue, changes)
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(lease.hold())
+                group.create_task(queue.run())
+                group.create_task(run_resync(kube, handler, namespaces, watchdog, metrics))
+                group.create_task(run_watches(handler, settings, monitor))
+                group.create_task(run_watchdog(watchdog))
+        except* ShutdownRequested:
+            await remove_finalizers_in_terminating_namespaces(kube, namespaces)
+            await lease.release()  # lets a standby take over without waiting for the expiry
+
+
+def _work_queue(
+    kube: Kube, admin_session: AdminSession, metrics: Metrics, changes: ChangeTracker
+) -> WorkQueue:
+    """Return a work queue with all five controllers registered."""
+    locks = ClusterLocks()
+    queue: WorkQueue = WorkQueue(
+        {
+            "FaunaCluster": lambda key: ClusterReconciler(
+                kube, AdminClient(admin_session), key, metrics, changes=changes
+            ),
+            "FaunaBackup": lambda key: BackupReconciler(kube, locks, key),
+            "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake),
+            "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key),
+            ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes),
+        },
+    )
+    return queue

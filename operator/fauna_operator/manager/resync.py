@@ -1,0 +1,94 @@
+"""The periodic resync, which lists all relevant objects independently of the watches.
+
+The resync uses the operator's own API client, not kopf's. A watch that fails silently therefore
+delays a reconcile by at most `RESYNC_INTERVAL_S`. The resync is also the only source of changes
+for the kinds that are not watched, such as Services, Secrets and Nodes.
+"""
+
+import asyncio
+import ctypes
+import hashlib
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import msgspec
+
+from fauna_operator.clients.kube import Kube, Object
+from fauna_operator.controllers.cluster.parse import is_ready
+from fauna_operator.errors import OperatorError, Refused
+from fauna_operator.manager.event_handler import CHILD_KINDS, CUSTOM_KINDS, EventHandler
+from fauna_operator.manager.watchdog import RELIST, Watchdog
+from fauna_operator.render.names import CLUSTER
+from fauna_operator.runtime.metrics import Metrics
+
+log = logging.getLogger(__name__)
+
+RESYNC_INTERVAL_S = 60.0
+
+
+async def run_resync(
+    kube: Kube,
+    handler: EventHandler,
+    namespaces: tuple[str, ...],
+    watchdog: Watchdog,
+    metrics: Metrics,
+) -> None:
+    """List all relevant objects once per interval and pass them to `handler`, until cancelled."""
+    kinds = (*CUSTOM_KINDS, *CHILD_KINDS)
+    handler.changes.expect((kind, namespace) for kind in kinds for namespace in namespaces)
+    while True:
+        for namespace in namespaces:
+            for kind in CUSTOM_KINDS:
+                with _log_list_error(kind):
+                    items = await kube.find(kind, namespace)
+                    metrics.record_list(kind, namespace, items)
+                    metrics.relist_time = time.time()
+                    watchdog.record_activity(RELIST, time.monotonic())
+                    handler.record_list(kind, namespace, items)
+                    handler.resync(kind, items)
+            for kind in CHILD_KINDS:
+                with _log_list_error(kind):
+                    children = await kube.find_metadata(kind, namespace, CLUSTER)
+                    handler.record_list(kind, namespace, [{"metadata": each} for each in children])
+        with _log_list_error("Node"):
+            handler.record_list("Node", "", await _list_nodes(kube))
+        _trim_heap()
+        await asyncio.sleep(RESYNC_INTERVAL_S)
+
+
+async def _list_nodes(kube: Kube) -> list[Object]:
+    """Return all Nodes, or [] if the operator is not permitted to list them.
+
+    Every kubelet heartbeat changes a Node's resourceVersion. It is replaced by a hash of the
+    labels, spec and readiness, so that heartbeats do not count as changes.
+    """
+    try:
+        nodes = await kube.find("Node", "")
+    except Refused:
+        return []
+    for node in nodes:
+        relevant = (node["metadata"].get("labels"), node.get("spec"), is_ready(node))
+        version = hashlib.sha256(msgspec.json.encode(relevant)).hexdigest()
+        node["metadata"] = {**node["metadata"], "namespace": "", "resourceVersion": version}
+    return nodes
+
+
+def _trim_heap() -> None:
+    """Return the memory of the lists to the OS. glibc would keep about 110 KiB per cluster."""
+    libc = ctypes.CDLL(None)
+    if hasattr(libc, "malloc_trim"):
+        libc.malloc_trim(0)
+
+
+@contextmanager
+def _log_list_error(kind: str) -> Iterator[None]:
+    """Log a failed list and continue.
+
+    If a list keeps failing, the change tracker disables caching and every reconcile reads the API.
+    """
+    try:
+        yield
+    except OperatorError as error:
+        log.warning("cannot list kind %s: %s", kind, error)

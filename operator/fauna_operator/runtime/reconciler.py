@@ -1,0 +1,62 @@
+"""The base class of the five reconcilers.
+
+The work queue creates one reconciler for each object and calls `reconcile` in a loop. Every
+reconcile follows the same steps, each in a module of the controller's package: `observe` reads the
+current state, the pure function `plan` decides what to do, and `act` writes to the API.
+"""
+
+from abc import ABC, abstractmethod
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.model import Blocked
+
+Key = tuple[str, str]  # namespace, name
+
+BACKOFF_S = (0.2, 0.5, 1.0, 2.0, 5.0, 15.0)
+
+
+def backoff_s(retries: int) -> float:
+    """Return the delay before retry number `retries`. The first attempt has no delay.
+
+    >>> backoff_s(0), backoff_s(1), backoff_s(100)
+    (0.0, 0.2, 15.0)
+    """
+    return BACKOFF_S[min(retries, len(BACKOFF_S)) - 1] if retries else 0.0
+
+
+class Reconciler(ABC):
+    """Moves one Kubernetes object towards its desired state, one step at a time."""
+
+    def __init__(self, kube: Kubernetes, key: Key) -> None:
+        self._kube = kube
+        self._key = self._namespace, self._name = key
+        self._last_error: Blocked | None = None  # subclasses clear it once it is in the status
+        self._last_plan: object = None
+        self._repeats = 0
+
+    @abstractmethod
+    async def reconcile(self) -> float | None:
+        """Observe, plan and act once, and return the seconds until the next reconcile.
+
+        None means that the object is gone or finished. Its loop then stops until the next event.
+        """
+
+    def on_error(self, error: Blocked) -> None:
+        """Keep the error of a failed reconcile, so that the next one can report it in status."""
+        self._last_error = error
+
+    def record_duration(self, seconds: float, error: str) -> None:  # noqa: B027 - optional hook
+        """Record a reconcile's duration and error type ("" on success). The default is a no-op."""
+
+    async def close(self) -> None:  # noqa: B027 - optional hook
+        """Release per-object state when the loop stops. The default is a no-op."""
+
+    def _repeat_backoff_s(self, plan: object) -> float:
+        """Return 0 for a new plan, and a growing delay while the same plan repeats.
+
+        A plan that repeats has had no effect, so retrying it at once would only load the API
+        server. Call this exactly once for each plan, including plans without actions.
+        """
+        self._repeats = self._repeats + 1 if plan == self._last_plan else 0
+        self._last_plan = plan
+        return backoff_s(self._repeats)
