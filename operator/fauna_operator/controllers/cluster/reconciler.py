@@ -146,9 +146,7 @@ class ClusterReconciler(Reconciler):
                 self._timers.record_rejection(template, message, self._clock())
 
     async def _reconcile_from_cache(self, count: int | None) -> float | None:
-        """Return the requeue delay if there is still nothing to do; None if a full read is
-        needed.
-        """
+        """Return the requeue delay if nothing needs doing, or None if a full read is needed."""
         cached = self._cached
         if cached is None or cached.count != count or self._clock() >= cached.expires_at_s:
             return None
