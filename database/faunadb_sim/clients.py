@@ -1,10 +1,11 @@
-"""Clients that write, compare and set, insert and read through any member, and remember it all.
+"""Simulated clients that read, write, compare-and-set and insert, and record their history.
 
-Each asks one question after the other. A write whose outcome is unknown is asked again, at
-another member, under the same request id, as `fauna_client` does; a query without a request id
-stays unknown, as with the official drivers.
+Each client sends one query at a time, to a random member. A write with an unknown outcome is
+retried under the same request ID, as `fauna_client` does. A query without a request ID is not
+retried and stays unknown, as with the official drivers.
 
-Trap: only an answer that says so, of every attempt, means that nothing was applied.
+Note: an operation counts as failed only if every attempt returned an error that guarantees that it
+was not applied.
 """
 
 from collections.abc import Callable
@@ -20,12 +21,12 @@ from faunadb_sim import history
 from faunadb_sim.history import Kind, Operation
 from faunadb_sim.host import Host
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import EPOCH_US, US_PER_MS, Violation, World
+from faunadb_sim.scheduler import EPOCH_US, US_PER_MS, Scheduler, Violation
 
 REGISTERS = 3
-UNIQUE_KEYS, UNIQUE_PERIOD_US = 6, 400_000  # keys that are fought for at one time
+UNIQUE_KEYS, UNIQUE_PERIOD_US = 6, 400_000  # each period contends for this many keys
 ATTEMPTS_MAX = 12
-PATIENCE_US = 8_000_000  # then a client hangs up
+TIMEOUT_US = 8_000_000  # a client gives up after this time
 SETUP = (
     'Collection.create({ name: "Register" })',
     'Collection.create({ name: "Unique", constraints: [{ unique: [".key"] }] })',
@@ -39,14 +40,14 @@ COMPARE_AND_SET = (
     "if (register.value == old) {\n  register.update({ value: value })\n  true\n} else false"
 )
 INSERT = "Unique.create({ key: key, value: value })\ntrue"
-READ_BY_INDEX = "Register.byNumber(number).first()!.value"  # the index comes and goes
+READ_BY_INDEX = "Register.byNumber(number).first()!.value"  # the index may not exist
 NO_INDEX = b'"invalid_query"', b'"invalid_function_invocation"', b'"invalid_index_invocation"'
 FIND = "Unique.where(.key == key).first()?.value"
 _NEVER_APPLIED = (TooManyPending, DeadlineExceeded, Contended, InvalidRequest)
 
 
-class Asked(msgspec.Struct):
-    """One question of a client."""
+class PlannedOperation(msgspec.Struct):
+    """An operation that a client is about to run, with its query text and arguments."""
 
     key: str
     kind: Kind
@@ -56,177 +57,185 @@ class Asked(msgspec.Struct):
 
 
 class Done(Protocol):
-    def __call__(self, outcome: history.Outcome, answer: QueryResponse | None) -> None: ...
+    def __call__(self, outcome: history.Outcome, response: QueryResponse | None) -> None: ...
 
 
 class Call:
-    """One query, asked until it is answered, cannot have been applied, or patience ends."""
+    """One query, retried until it gets a response, has certainly failed, or times out."""
 
     def __init__(
         self,
-        world: World,
+        scheduler: Scheduler,
         hosts: dict[MemberId, Host],
         query: Query,
         *,
         done: Done,
-        answered: Callable[[QueryResponse], None],
+        on_response: Callable[[QueryResponse], None],
     ) -> None:
-        self._world, self._hosts, self._query = world, hosts, query
-        self._done, self._answered = done, answered
+        self._scheduler, self._hosts, self._query = scheduler, hosts, query
+        self._done, self._on_response = done, on_response
         self._attempt = 0
-        self._is_over = False
+        self._is_finished = False
         self._may_be_applied = False
-        self._until_us = world.now_us + PATIENCE_US
-        self._ask()
+        self._deadline_us = scheduler.now_us + TIMEOUT_US
+        self._send()
 
-    def _ask(self) -> None:
+    def _send(self) -> None:
         attempt = self._attempt
-        awake = [host for host in self._hosts.values() if host.is_up]
-        if not awake or attempt > ATTEMPTS_MAX or self._world.now_us > self._until_us:
+        running = [host for host in self._hosts.values() if host.is_up]
+        if not running or attempt > ATTEMPTS_MAX or self._scheduler.now_us > self._deadline_us:
             self._give_up()
             return
-        host = awake[self._world.chance.randrange(len(awake))]
-        life = host.life
+        host = running[self._scheduler.rng.randrange(len(running))]
+        generation = host.generation
 
-        def came(outcome: Outcome) -> None:
-            if host.life != life:
-                raise Violation(f"member {host.id} answers after its end")
+        def on_outcome(outcome: Outcome) -> None:
+            if host.generation != generation:
+                raise Violation(f"member {host.id} responded after its process ended")
             if isinstance(outcome, QueryResponse):
-                self._answered(outcome)
-            self._world.after(
-                self._world.between(50, 500), "answer", lambda: self._came(attempt, outcome)
+                self._on_response(outcome)
+            self._scheduler.after(
+                self._scheduler.uniform_us(50, 500),
+                "response",
+                lambda: self._handle_outcome(attempt, outcome),
             )
 
         def submit() -> None:
-            if host.life != life:
-                self._lost(attempt)
+            if host.generation != generation:
+                self._handle_lost_member(attempt)
             else:
-                host.do(lambda: host.member.submit(self._query, came))
+                host.do(lambda: host.member.submit(self._query, on_outcome))
 
-        self._world.after(self._world.between(50, 500), "ask", submit)
-        self._look_after(attempt, host, life)
+        self._scheduler.after(self._scheduler.uniform_us(50, 500), "request", submit)
+        self._poll_later(attempt, host, generation)
 
-    def _look_after(self, attempt: int, host: Host, life: int) -> None:
-        """See now and then whether the member still lives, and whether it is worth to wait."""
+    def _poll_later(self, attempt: int, host: Host, generation: int) -> None:
+        """Check periodically whether the member has crashed or the call has timed out."""
 
-        def look() -> None:
-            if attempt != self._attempt or self._is_over:
+        def poll() -> None:
+            if attempt != self._attempt or self._is_finished:
                 return
-            if host.life != life or self._world.now_us > self._until_us:
-                self._lost(attempt)
+            if host.generation != generation or self._scheduler.now_us > self._deadline_us:
+                self._handle_lost_member(attempt)
             else:
-                self._look_after(attempt, host, life)
+                self._poll_later(attempt, host, generation)
 
-        self._world.after(100 * US_PER_MS, "client looks", look)
+        self._scheduler.after(100 * US_PER_MS, "client poll", poll)
 
-    def _came(self, attempt: int, outcome: Outcome) -> None:
-        if attempt != self._attempt or self._is_over:
+    def _handle_outcome(self, attempt: int, outcome: Outcome) -> None:
+        if attempt != self._attempt or self._is_finished:
             return
         if isinstance(outcome, FaunaError):
-            self._world.mention("", f"attempt {attempt}: {type(outcome).__name__}: {outcome}")
+            self._scheduler.record_detail(
+                "", f"attempt {attempt}: {type(outcome).__name__}: {outcome}"
+            )
         if isinstance(outcome, InvalidRequest):
-            raise Violation(f"a query that is as it should be was refused: {outcome}")
+            raise Violation(f"a valid query was rejected: {outcome}")
         if isinstance(outcome, QueryResponse):
             self._end(history.Outcome.OK, outcome)
         elif isinstance(outcome, _NEVER_APPLIED) and not self._may_be_applied:
             self._end(history.Outcome.FAILED, None)
         else:
-            self._try_again(outcome)
+            self._retry(outcome)
 
-    def _lost(self, attempt: int) -> None:
-        """The member ended before it answered."""
-        if attempt == self._attempt and not self._is_over:
-            self._try_again(None)
+    def _handle_lost_member(self, attempt: int) -> None:
+        """Handle an attempt that will get no response."""
+        if attempt == self._attempt and not self._is_finished:
+            self._retry(None)
 
-    def _try_again(self, problem: FaunaError | None) -> None:
-        self._may_be_applied = self._may_be_applied or not isinstance(problem, _NEVER_APPLIED)
+    def _retry(self, error: FaunaError | None) -> None:
+        self._may_be_applied = self._may_be_applied or not isinstance(error, _NEVER_APPLIED)
         if self._query.request is None:
             self._end(history.Outcome.UNKNOWN, None)
         else:
-            self._attempt += 1  # what the old attempt may still say comes too late
-            delay_us = self._world.between(US_PER_MS, 200 * US_PER_MS)
-            self._world.after(delay_us, "ask again", self._ask)
+            self._attempt += 1  # ignore any late outcome of the previous attempt
+            delay_us = self._scheduler.uniform_us(US_PER_MS, 200 * US_PER_MS)
+            self._scheduler.after(delay_us, "retry", self._send)
 
     def _give_up(self) -> None:
         unknown = self._may_be_applied
         self._end(history.Outcome.UNKNOWN if unknown else history.Outcome.FAILED, None)
 
-    def _end(self, outcome: history.Outcome, answer: QueryResponse | None) -> None:
-        self._is_over = True
-        self._done(outcome, answer)
+    def _end(self, outcome: history.Outcome, response: QueryResponse | None) -> None:
+        self._is_finished = True
+        self._done(outcome, response)
 
 
 class Client:
-    """Asks until it is told to stop."""
+    """Runs random operations until `is_stopping` is set."""
 
     def __init__(
         self,
         name: str,
         *,
-        world: World,
+        scheduler: Scheduler,
         options: Options,
         hosts: dict[MemberId, Host],
         operations: list[Operation],
-        answered: Callable[[int, bool], None],
+        on_response: Callable[[int, bool], None],
     ) -> None:
-        self._name, self._world, self._options, self._hosts = name, world, options, hosts
-        self._operations, self._tell = operations, answered
+        self._name, self._scheduler, self._options, self._hosts = name, scheduler, options, hosts
+        self._operations, self._on_response = operations, on_response
         self._count = 0
         self._newest_ts = 0
         self.is_stopping = False
         self.is_waiting = False
-        self._rest()
+        self._schedule_next()
 
-    def _rest(self) -> None:
+    def _schedule_next(self) -> None:
         self.is_waiting = False
         if not self.is_stopping:
             think_us = self._options.think_ms * US_PER_MS
-            self._world.after(self._world.between(0, 2 * think_us), "client", self._begin)
+            self._scheduler.after(
+                self._scheduler.uniform_us(0, 2 * think_us), "client", self._begin
+            )
 
     def _begin(self) -> None:
         if self.is_stopping:
             return
         self.is_waiting = True
         self._count += 1
-        asked = self._draw()
-        start_us = self._world.now_us
-        query = self._query(asked)
+        planned = self._generate()
+        start_us = self._scheduler.now_us
+        query = self._query(planned)
 
-        def done(outcome: history.Outcome, answer: QueryResponse | None) -> None:
-            self._note(asked, start_us, outcome, answer)
-            self._rest()
+        def done(outcome: history.Outcome, response: QueryResponse | None) -> None:
+            self._record(planned, start_us, outcome, response)
+            self._schedule_next()
 
-        def answered(answer: QueryResponse) -> None:
-            self._tell(answer.txn_ts, _has_written(asked, answer))
+        def on_response(response: QueryResponse) -> None:
+            self._on_response(response.txn_ts, _has_written(planned, response))
 
-        Call(self._world, self._hosts, query, done=done, answered=answered)
+        Call(self._scheduler, self._hosts, query, done=done, on_response=on_response)
 
-    def _draw(self) -> Asked:
-        chance = self._world.chance
+    def _generate(self) -> PlannedOperation:
+        rng = self._scheduler.rng
         value = int(self._name[1:]) * 1_000_000 + self._count
-        number = str(chance.randrange(REGISTERS))
+        number = str(rng.randrange(REGISTERS))
         register = {"id": number}
-        kind = chance.choice(["read", "read", "write", "cas", "insert", "find"])
+        kind = rng.choice(["read", "read", "write", "cas", "insert", "find"])
         if kind in {"insert", "find"}:
-            period = self._world.now_us // UNIQUE_PERIOD_US
-            key = f"{period * UNIQUE_KEYS // 2 + chance.randrange(UNIQUE_KEYS)}"
+            period = self._scheduler.now_us // UNIQUE_PERIOD_US
+            key = f"{period * UNIQUE_KEYS // 2 + rng.randrange(UNIQUE_KEYS)}"
             if kind == "find":
-                return Asked(f"unique {key}", "read", None, FIND, {"key": key})
-            return Asked(f"unique {key}", "insert", value, INSERT, {"key": key, "value": value})
+                return PlannedOperation(f"unique {key}", "read", None, FIND, {"key": key})
+            return PlannedOperation(
+                f"unique {key}", "insert", value, INSERT, {"key": key, "value": value}
+            )
         name = f"register {number}"
         if kind == "read":
-            if self._options.schema_changes and self._world.chosen(0.3):
-                return Asked(name, "read", None, READ_BY_INDEX, {"number": int(number)})
-            return Asked(name, "read", None, READ, register)
+            if self._options.schema_changes and self._scheduler.occurs(0.3):
+                return PlannedOperation(name, "read", None, READ_BY_INDEX, {"number": int(number)})
+            return PlannedOperation(name, "read", None, READ, register)
         if kind == "write":
-            text = LONG_WRITE if self._world.chosen(self._options.long_queries) else WRITE
-            return Asked(name, "write", value, text, register | {"value": value})
+            text = LONG_WRITE if self._scheduler.occurs(self._options.long_queries) else WRITE
+            return PlannedOperation(name, "write", value, text, register | {"value": value})
         old = self._last_seen(name)
         arguments = register | {"old": old, "value": value}
-        return Asked(name, "cas", [old, value], COMPARE_AND_SET, arguments)
+        return PlannedOperation(name, "cas", [old, value], COMPARE_AND_SET, arguments)
 
     def _last_seen(self, key: str) -> Any:
-        """Return what an answer has lately said of a key."""
+        """Return the most recently observed value of `key`, or None."""
         for operation in reversed(self._operations[-30:]):
             if operation.key == key and operation.outcome is history.Outcome.OK:
                 if operation.kind == "read":
@@ -237,48 +246,52 @@ class Client:
                     return operation.argument[1]
         return None
 
-    def _query(self, asked: Asked) -> Query:
+    def _query(self, planned: PlannedOperation) -> Query:
         request = None
-        if asked.kind != "read" and not self._world.chosen(self._options.anonymous):
-            created_us = EPOCH_US + self._world.now_us
-            request = RequestId(created_us, self._world.chance.randbytes(16))
-        return query_of(
-            asked.text,
-            asked.arguments,
-            timeout_ms=self._world.chance.choice([1_000, 3_000]),
-            last_txn_ts=self._newest_ts if self._world.chosen(0.5) else 0,
+        if planned.kind != "read" and not self._scheduler.occurs(self._options.without_request_id):
+            created_us = EPOCH_US + self._scheduler.now_us
+            request = RequestId(created_us, self._scheduler.rng.randbytes(16))
+        return make_query(
+            planned.text,
+            planned.arguments,
+            timeout_ms=self._scheduler.rng.choice([1_000, 3_000]),
+            last_txn_ts=self._newest_ts if self._scheduler.occurs(0.5) else 0,
             request=request,
         )
 
-    def _note(
-        self, asked: Asked, start_us: int, outcome: history.Outcome, answer: QueryResponse | None
+    def _record(
+        self,
+        planned: PlannedOperation,
+        start_us: int,
+        outcome: history.Outcome,
+        response: QueryResponse | None,
     ) -> None:
         result, ts = None, 0
-        if answer is not None and asked.text == READ_BY_INDEX and _lacks_index(answer):
-            outcome, answer = history.Outcome.FAILED, None
-        if answer is not None:
-            result, ts = _result_of(asked, answer), answer.txn_ts
+        if response is not None and planned.text == READ_BY_INDEX and _lacks_index(response):
+            outcome, response = history.Outcome.FAILED, None
+        if response is not None:
+            result, ts = _decode_result(planned, response), response.txn_ts
             self._newest_ts = max(self._newest_ts, ts)
-        self._world.mention(
+        self._scheduler.record_detail(
             f"operations {outcome}",
-            f"{self._name} {asked.kind} {asked.key} {asked.argument} {outcome} {result}",
+            f"{self._name} {planned.kind} {planned.key} {planned.argument} {outcome} {result}",
         )
         self._operations.append(
             Operation(
-                key=asked.key,
-                kind=asked.kind,
-                argument=asked.argument,
+                key=planned.key,
+                kind=planned.kind,
+                argument=planned.argument,
                 result=result,
                 outcome=outcome,
                 start=start_us * 1000,
-                end=self._world.now_us * 1000,
+                end=self._scheduler.now_us * 1000,
                 client=self._name,
                 ts=ts,
             )
         )
 
 
-def query_of(
+def make_query(
     text: str,
     arguments: dict[str, Any],
     *,
@@ -286,24 +299,24 @@ def query_of(
     last_txn_ts: int = 0,
     request: RequestId | None = None,
 ) -> Query:
-    """Return a query as the front makes it of a body."""
+    """Build a `Query` as the HTTP API does from a request body."""
     body = msgspec.json.encode({"query": text, "arguments": arguments})
     return Query(body, "simple", timeout_ms=timeout_ms, last_txn_ts=last_txn_ts, request=request)
 
 
-def _has_written(asked: Asked, answer: QueryResponse) -> bool:
-    if asked.kind == "read" or answer.http_status != 200:
+def _has_written(planned: PlannedOperation, response: QueryResponse) -> bool:
+    if planned.kind == "read" or response.http_status != 200:
         return False
-    return asked.kind != "cas" or answer.data == b"true"
+    return planned.kind != "cas" or response.data == b"true"
 
 
-def _lacks_index(answer: QueryResponse) -> bool:
-    return answer.http_status != 200 and any(code in answer.data for code in NO_INDEX)
+def _lacks_index(response: QueryResponse) -> bool:
+    return response.http_status != 200 and any(code in response.data for code in NO_INDEX)
 
 
-def _result_of(asked: Asked, answer: QueryResponse) -> Any:
-    if answer.http_status != 200:
-        if asked.kind == "insert" and b'"constraint_failure"' in answer.data:
+def _decode_result(planned: PlannedOperation, response: QueryResponse) -> Any:
+    if response.http_status != 200:
+        if planned.kind == "insert" and b'"constraint_failure"' in response.data:
             return False
-        raise Violation(f"{asked.kind} of {asked.key} was answered with {answer.data!r}")
-    return msgspec.json.decode(answer.data)
+        raise Violation(f"{planned.kind} of {planned.key} failed with {response.data!r}")
+    return msgspec.json.decode(response.data)

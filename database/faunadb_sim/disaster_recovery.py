@@ -1,13 +1,13 @@
-"""What follows when a majority of the machines is gone for good.
+"""Recovery from the permanent loss of a majority of the members.
 
-    recover   a survivor goes on alone in a later incarnation          (`--recover-single`)
-    restore   a backup becomes the first member of a later incarnation
+    recover   a survivor continues alone in a new incarnation (`--recover-single`)
+    restore   a backup becomes the first member of a new incarnation
 
-Both are done by the product's own code, and power may be lost at any step of them.
+Both run the product's own code, and power can be lost at any step.
 
-When they strike after a storm all members had everything and no client waited: nothing that was
-answered may be missing, and the clients' history goes on. In the middle of one the survivor may
-never have had what the others acknowledged: `Loss` begins another history with what is left.
+If the disaster strikes a converged cluster with no pending queries, no acknowledged write may be
+lost, and the client history continues. If it strikes during fault injection, the survivor may lack
+acknowledged writes. `Loss` then starts a second history from the surviving data.
 """
 
 from collections.abc import Iterable, Iterator
@@ -23,22 +23,22 @@ from faunadb.state_machine import describe as describe_state
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
 from faunadb_sim.history import Operation, Outcome
 from faunadb_sim.host import CLUSTER, LIMITS, Host
-from faunadb_sim.scheduler import Violation, World
+from faunadb_sim.scheduler import Scheduler, Violation
 
-OPERATIONS_AHEAD_MAX = 150  # of the disk, within which power is lost
+OPERATIONS_AHEAD_MAX = 150  # power is lost within this many disk operations
 ATTEMPTS_MAX = 50
 
 
-def recover(world: World, survivor: Host, floor_us: int) -> None:
-    """Let a survivor begin the next incarnation, however often power is lost meanwhile.
+def recover(scheduler: Scheduler, survivor: Host, floor_us: int) -> None:
+    """Start the next incarnation on `survivor`, retrying after each injected power loss.
 
-    `floor_us`: the newest time that anybody was told.
+    `floor_us` is the highest timestamp that any client has received.
     """
     survivor.kill()
     number = survivor.incarnation.number + 1
     for _ in range(ATTEMPTS_MAX):
-        _lose_power_soon(world, survivor.disk)
-        survivor.go_on_alone(number, floor_us)
+        _plan_power_loss(scheduler, survivor.disk)
+        survivor.recover_as_survivor(number, floor_us)
         if survivor.is_up:
             survivor.disk.plan = None
             return
@@ -46,15 +46,15 @@ def recover(world: World, survivor: Host, floor_us: int) -> None:
 
 
 class Loss(NamedTuple):
-    """A majority was lost at `at`, in the middle of a storm; `left` is what can be read since."""
+    """The loss of a majority at time `at`. `left` holds the surviving values as initial writes."""
 
     at: int  # nanoseconds
     left: tuple[Operation, ...]
 
     def histories(self, operations: Iterable[Operation]) -> Iterator[list[Operation]]:
-        """Yield what was before and what came after: each must fit one order.
+        """Yield the histories before and after the loss. Each must be linearizable by itself.
 
-        Who asked before and was answered after may have been served by either.
+        An operation that spans the loss appears in both, with an unknown outcome.
         """
         before: list[Operation] = []
         after = [*self.left]
@@ -70,11 +70,11 @@ class Loss(NamedTuple):
 
 
 class Backup:
-    """The state of a member, as it lies in an object store."""
+    """A backup of one member's state, held in memory in the object store's format."""
 
     def __init__(self, host: Host) -> None:
         assert host.process is not None
-        host.member.state.flush()  # a backup reads first, and reading puts all into the store
+        host.member.state.flush()  # a real backup starts with a read, which flushes the state
         directory, engines = host.process.directory, SimEngines(host.disk)
         snapshot = directory.snapshots.take(directory.engine) or directory.snapshots.newest()
         assert snapshot is not None
@@ -103,53 +103,57 @@ class Backup:
             parts=(self._part,),
         )
 
-    def restore(self, world: World, member: MemberId, incarnation: int) -> SimDisk:
+    def restore(self, scheduler: Scheduler, member: MemberId, incarnation: int) -> SimDisk:
         """Return a disk with the restored directory of `member`."""
-        disk = SimDisk(world.chance)
-        order = RestoreOptions(CLUSTER.hex(), "backup", CLUSTER, incarnation, member, f"m{member}")
+        disk = SimDisk(scheduler.rng)
+        options = RestoreOptions(
+            CLUSTER.hex(), "backup", CLUSTER, incarnation, member, f"m{member}"
+        )
         for _ in range(ATTEMPTS_MAX):
-            _lose_power_soon(world, disk)
+            _plan_power_loss(scheduler, disk)
             try:
-                done = self._attempt(world, disk, order)
+                result = self._attempt(scheduler, disk, options)
             except PowerLoss:
                 disk.lose_power()
                 continue
             disk.plan = None
-            if done.state_hash != self._manifest.state_hash:
-                raise Violation("a restored state has another hash than its backup")
+            if result.state_hash != self._manifest.state_hash:
+                raise Violation("the hash of the restored state differs from that of its backup")
             return disk
         raise Violation("a backup cannot be restored")
 
-    def _attempt(self, world: World, disk: SimDisk, order: RestoreOptions) -> RestoreResult:
-        restoring = Restorer(
+    def _attempt(
+        self, scheduler: Scheduler, disk: SimDisk, options: RestoreOptions
+    ) -> RestoreResult:
+        restorer = Restorer(
             disk,
             SimEngines(disk),
-            order,
-            random_bytes=world.chance.randbytes,
+            options,
+            random_bytes=scheduler.rng.randbytes,
             created_us=0,
             pause=lambda: None,
             limits=LIMITS,
         )
-        return restoring.find_completed() or restoring.run(self._manifest, self._pairs())
+        return restorer.find_completed() or restorer.run(self._manifest, self._pairs())
 
     def _pairs(self) -> Iterator[list[Pair]]:
         return read_part(self._part, memoryview(self._block), "backup")
 
     @property
     def hard_state(self) -> HardState:
-        """With what a restored member begins."""
+        """The initial Raft hard state of a restored member."""
         return HardState(self.at.term, MemberId(0), self.at.index)
 
 
-def _lose_power_soon(world: World, disk: SimDisk) -> None:
-    left = world.chance.randrange(OPERATIONS_AHEAD_MAX)
+def _plan_power_loss(scheduler: Scheduler, disk: SimDisk) -> None:
+    remaining = scheduler.rng.randrange(OPERATIONS_AHEAD_MAX)
 
     def plan(_: int, operation: str, path: str) -> None:
-        nonlocal left
-        left -= 1
-        if left < 0:
+        nonlocal remaining
+        remaining -= 1
+        if remaining < 0:
             disk.plan = None
-            world.fault("power in a disaster", f"{operation} {path}")
+            scheduler.record_fault("power loss during recovery", f"{operation} {path}")
             raise PowerLoss
 
     disk.plan = plan

@@ -1,13 +1,15 @@
-"""A disk that forgets: what was not synced may be lost, torn, reordered; and it may fail.
+"""A simulated disk that can lose, tear and reorder unsynced writes, and fail on demand.
 
-`SimDisk` implements `node.ports.Files`. A process crash keeps everything written (the page cache
-outlives it); a loss of power keeps what was synced and, of the rest, a random subset of sectors,
-some of them torn, and a random subset of the creations, renames and removals whose directory was
-not synced. `SimEngines` keeps states beside it with the same two kinds of crash.
+`SimDisk` implements the `Files` port. A process crash keeps everything written, as the page cache
+does. A power loss keeps the synced data and a random subset of the unsynced sectors, some of them
+torn. It also keeps a random subset of the creations, renames and removals whose directory was not
+synced. `SimEngines` provides in-memory storage engines that are subject to the same two kinds of
+crash.
 
-House rules: one `random.Random` decides everything, so a seed replays.
-Trap: after a failed fsync the pages are clean and not durable, as in Linux: a later fsync
-succeeds and says nothing.
+Invariants: all randomness comes from one `random.Random`, so a seed can be replayed.
+
+Note: as on Linux, a failed fsync leaves the pages clean but not durable. A later fsync succeeds
+without writing them.
 """
 
 import errno
@@ -26,12 +28,12 @@ from faunadb.errors import Corrupt
 
 SECTOR_BYTES = 512
 DISK_BYTES = 1 << 40
-GARBAGE = 0.5  # how often a state that was written since its sync is neither old nor new
+GARBAGE_PROBABILITY = 0.5  # that a power loss corrupts a state with unsynced writes
 Names = list[str]
 
 
-class Odds(msgspec.Struct, frozen=True):
-    """How a loss of power treats what was not synced; each is a probability."""
+class PowerLossOdds(msgspec.Struct, frozen=True):
+    """The probabilities that determine what a power loss does to unsynced changes."""
 
     sector_survives: float = 0.5
     sector_tears: float = 0.1
@@ -40,70 +42,72 @@ class Odds(msgspec.Struct, frozen=True):
 
 
 class PowerLoss(BaseException):
-    """The planned operation was reached: the machine is gone. Nothing may catch it."""
+    """Raised by a fault plan to cut the power during an operation. The product must not catch
+    it.
+    """
 
 
 class _Inode:
-    """A file: what readers see, what is on the platter, and where the two differ."""
+    """A file's cached and durable contents, and the sectors in which they differ."""
 
     def __init__(self) -> None:
-        self.seen = bytearray()
+        self.cached = bytearray()
         self.synced = bytearray()
         self.dirty: set[int] = set()
         self.size_dirty = False
 
     def write(self, data: bytes | memoryview, offset: int) -> None:
         end = offset + len(data)
-        if end > len(self.seen):
-            self.dirty.update(range(len(self.seen) // SECTOR_BYTES, offset // SECTOR_BYTES + 1))
-            self.seen.extend(bytes(end - len(self.seen)))
+        if end > len(self.cached):
+            self.dirty.update(range(len(self.cached) // SECTOR_BYTES, offset // SECTOR_BYTES + 1))
+            self.cached.extend(bytes(end - len(self.cached)))
             self.size_dirty = True
-        self.seen[offset:end] = data
+        self.cached[offset:end] = data
         self.dirty.update(range(offset // SECTOR_BYTES, -(-end // SECTOR_BYTES)))
 
     def resize(self, length: int) -> None:
-        if length < len(self.seen):
-            del self.seen[length:]
+        if length < len(self.cached):
+            del self.cached[length:]
         else:
             self.write(b"", length)
-            self.seen.extend(bytes(length - len(self.seen)))
+            self.cached.extend(bytes(length - len(self.cached)))
         self.size_dirty = True
 
     def sync(self) -> None:
-        if len(self.synced) != len(self.seen):
-            self.synced = self.synced[: len(self.seen)].ljust(len(self.seen), b"\0")
+        if len(self.synced) != len(self.cached):
+            self.synced = self.synced[: len(self.cached)].ljust(len(self.cached), b"\0")
         if self.dirty:
             first, last = min(self.dirty), max(self.dirty)
-            in_one_piece = len(self.dirty) == last - first + 1
-            for low, high in [(first, last)] if in_one_piece else [(n, n) for n in self.dirty]:
+            is_contiguous = len(self.dirty) == last - first + 1
+            for low, high in [(first, last)] if is_contiguous else [(n, n) for n in self.dirty]:
                 piece = slice(low * SECTOR_BYTES, (high + 1) * SECTOR_BYTES)
-                self.synced[piece] = self.seen[piece]
-        self.forget()
+                self.synced[piece] = self.cached[piece]
+        self.mark_clean()
 
-    def forget(self) -> None:
-        """Count everything as clean, durable or not."""
+    def mark_clean(self) -> None:
+        """Mark everything as clean, whether or not it is durable."""
         self.dirty.clear()
         self.size_dirty = False
 
-    def lose_power(self, chance: Random, odds: Odds) -> None:
+    def lose_power(self, rng: Random, odds: PowerLossOdds) -> None:
         size = len(self.synced)
-        if self.size_dirty and chance.random() < odds.size_survives:
-            size = len(self.seen)
+        if self.size_dirty and rng.random() < odds.size_survives:
+            size = len(self.cached)
         kept = self.synced[:size] + bytes(max(0, size - len(self.synced)))
         for sector in sorted(self.dirty):
-            at = sector * SECTOR_BYTES
-            new = self.seen[at : min(at + SECTOR_BYTES, size)]
-            if not new or chance.random() >= odds.sector_survives:
+            offset = sector * SECTOR_BYTES
+            new = self.cached[offset : min(offset + SECTOR_BYTES, size)]
+            if not new or rng.random() >= odds.sector_survives:
                 continue
-            if chance.random() < odds.sector_tears:
-                new = new[: chance.randrange(len(new) + 1)]
-            kept[at : at + len(new)] = new
-        self.seen, self.synced = bytearray(kept), kept
-        self.forget()
+            if rng.random() < odds.sector_tears:
+                new = new[: rng.randrange(len(new) + 1)]
+            kept[offset : offset + len(new)] = new
+        self.cached, self.synced = bytearray(kept), kept
+        self.mark_clean()
 
 
 class _NameChange(msgspec.Struct, frozen=True):
-    """One step on directories: these names now mean these files (None: nothing)."""
+    """An atomic directory update that maps names to inodes. None removes a name."""
 
     names: tuple[tuple[str, _Inode | None], ...]
     directories: frozenset[str]
@@ -117,65 +121,65 @@ class SimFile:
 
     def pread(self, length: int, offset: int) -> bytes:
         self._disk.step("pread", self._path)
-        return bytes(self._inode.seen[offset : offset + length])
+        return bytes(self._inode.cached[offset : offset + length])
 
     def pwrite(self, data: bytes | memoryview, offset: int) -> None:
         self._disk.step("pwrite", self._path)
-        self._disk.take_space(offset + len(data) - len(self._inode.seen))
+        self._disk.check_space(offset + len(data) - len(self._inode.cached))
         self._inode.write(data, offset)
 
     def fdatasync(self) -> None:
         try:
             self._disk.step("fdatasync", self._path)
         except OSError:
-            self._inode.forget()
+            self._inode.mark_clean()
             raise
         self._inode.sync()
 
     def begin_write_out(self, length: int, offset: int) -> None:
-        """Promise nothing."""
+        """Do nothing: writeback gives no durability guarantee."""
 
     def write_out(self, length: int, offset: int) -> None:
-        """Promise nothing."""
+        """Do nothing: writeback gives no durability guarantee."""
 
     def drop_cache(self, length: int, offset: int) -> None:
-        """There is no cache to make room in."""
+        """Do nothing: cache eviction is not simulated."""
 
     def allocate(self, length: int) -> None:
-        if length > len(self._inode.seen):
-            self.pwrite(bytes(length - len(self._inode.seen)), len(self._inode.seen))
+        if length > len(self._inode.cached):
+            self.pwrite(bytes(length - len(self._inode.cached)), len(self._inode.cached))
 
     def truncate(self, length: int) -> None:
         self._disk.step("truncate", self._path)
         self._inode.resize(length)
 
     def size(self) -> int:
-        return len(self._inode.seen)
+        return len(self._inode.cached)
 
     def close(self) -> None:
         pass
 
 
 class SimDisk:
-    """One data directory on a disk that forgets.
+    """One data directory on a simulated disk.
 
-    `plan(number, operation, path)` is called before each operation, which are numbered from 1;
-    it may raise OSError or `PowerLoss`.
+    `plan(number, operation, path)` is called before each operation, numbered from 1. It injects a
+    fault by raising OSError or `PowerLoss`.
     """
 
     def __init__(
         self,
-        chance: Random,
+        rng: Random,
         *,
         capacity_bytes: int = DISK_BYTES,
-        odds: Odds = Odds(),  # noqa: B008 - frozen
+        odds: PowerLossOdds = PowerLossOdds(),  # noqa: B008 - frozen
         plan: Callable[[int, str, str], None] | None = None,
     ) -> None:
-        self.chance, self.odds, self.plan = chance, odds, plan
+        self.rng, self.odds, self.plan = rng, odds, plan
         self.capacity_bytes = capacity_bytes
         self.operations = 0
         self.boots = 1
-        self._names: dict[str, _Inode | None] = {}  # a directory is a name without an inode
+        self._names: dict[str, _Inode | None] = {}  # directories map to `_DIRECTORY`
         self._durable: dict[str, _Inode | None] = {}
         self._directories: set[str] = {""}
         self._changes: list[_NameChange] = []
@@ -207,7 +211,7 @@ class SimDisk:
         self._change((old, None), (new, inode))
 
     def _rename_directory(self, old: str, new: str) -> None:
-        """Move all names; one that its own directory does not know durably stays pending."""
+        """Move a directory and its entries. Entries that were not durable remain unsynced."""
         assert new not in self._directories, "a directory never replaces another"
         self._directories -= {old}
         self._directories |= {new}
@@ -223,9 +227,10 @@ class SimDisk:
     def remove(self, path: str) -> None:
         self.step("remove", path)
         if path in self._directories:
-            gone_with = frozenset((_parent(path),))  # its removal is that of all below it
+            # syncing the parent makes all these removals durable
+            parents = frozenset((_parent(path),))
             for below in self._below(path):
-                self._change((below, None), directories=gone_with | {_parent(below)})
+                self._change((below, None), directories=parents | {_parent(below)})
             self._directories -= {path}
             self.states.pop(path, None)
             self._change((path, None))
@@ -256,82 +261,84 @@ class SimDisk:
         self._changes = kept
 
     def free_bytes(self) -> int:
-        used = sum(len(inode.seen) for inode in self._names.values() if inode is not None)
+        used = sum(len(inode.cached) for inode in self._names.values() if inode is not None)
         return max(0, self.capacity_bytes - used)
 
-    # ------------------------------------------------------------ what happens to a disk
+    # ------------------------------------------------------------ faults and inspection
 
     @property
     def boot(self) -> Boot:
-        """The present life of the machine."""
+        """The machine's current boot ID, which changes with each power loss."""
         return Boot(f"boot-{self.boots}", "pod")
 
     def step(self, operation: str, path: str) -> None:
-        """Count an operation, and let the plan fail it."""
+        """Count an operation and let the fault plan fail it."""
         self.operations += 1
         if self.plan is not None:
             self.plan(self.operations, operation, path)
 
-    def take_space(self, count: int) -> None:
+    def check_space(self, count: int) -> None:
         if count > 0 and count > self.free_bytes():
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def crash_process(self) -> None:
-        """Kill the process: what it wrote is still there."""
+        """Simulate a process crash: keep all written data and cancel the fault plan."""
         self.plan = None
 
     def lose_power(self) -> None:
-        """Stop the machine; see the module's docstring."""
+        """Simulate a power loss: discard a random part of the unsynced changes."""
         self.plan = None
         self.boots += 1
         for change in self._changes:
-            if self.chance.random() < self.odds.name_survives:
+            if self.rng.random() < self.odds.name_survives:
                 self._durable.update(change.names)
         self._changes.clear()
         self._drop_orphans()
         self._names = dict(self._durable)
         self._directories = {""} | {p for p, inode in self._names.items() if inode is _DIRECTORY}
         for inode in {id(i): i for i in self._names.values() if i is not None}.values():
-            inode.lose_power(self.chance, self.odds)
+            inode.lose_power(self.rng, self.odds)
         self.states = {path: s for path, s in self.states.items() if path in self._directories}
         for state in self.states.values():
-            state.lose_power(self.chance)
+            state.lose_power(self.rng)
 
     def flip_bit(self, path: str, offset: int, bit: int = 0) -> None:
-        """Let the medium rot."""
+        """Corrupt one bit in both the cached and the durable contents of a file."""
         inode = self._names[path]
         assert inode is not None
-        for copy in (inode.seen, inode.synced):
+        for copy in (inode.cached, inode.synced):
             if offset < len(copy):
                 copy[offset] ^= 1 << bit
 
     def paths(self, start: str) -> Names:
-        """Return the files that hold something and whose path begins so."""
+        """Return the non-empty files whose path begins with `start`."""
         names = self._names.items()
         return sorted(
-            path for path, inode in names if path.startswith(start) and inode and len(inode.seen)
+            path for path, inode in names if path.startswith(start) and inode and len(inode.cached)
         )
 
     def size(self, path: str) -> int:
         inode = self._names[path]
         assert inode is not None
-        return len(inode.seen)
+        return len(inode.cached)
 
     def is_durable(self, path: str) -> bool:
-        """Say whether a file under this name, as it is, would outlive a loss of power."""
+        """Return whether the file's name and current contents would survive a power loss."""
         inode = self._names.get(path)
         return (
-            inode is not None and self._durable.get(path) is inode and (inode.seen == inode.synced)
+            inode is not None
+            and self._durable.get(path) is inode
+            and (inode.cached == inode.synced)
         )
 
     def synced_bytes(self, path: str) -> bytes:
-        """Return what of a file is on the platter."""
+        """Return the durable contents of a file."""
         inode = self._names[path]
         assert inode is not None
         return bytes(inode.synced)
 
     def _drop_orphans(self) -> None:
-        """Forget names in directories that do not exist."""
+        """Remove the names whose parent directory did not survive."""
         alive = {path: inode for path, inode in self._durable.items() if inode is not None}
         for path in sorted(alive):
             parent = _parent(path)
@@ -369,7 +376,7 @@ def _parent(path: str) -> str:
 
 
 class _Pairs(msgspec.Struct):
-    """A sorted map. Simulated states are small: one list is faster than a tree."""
+    """A sorted map. Simulated states are small, so a list is faster than a tree."""
 
     values: dict[bytes, bytes] = {}
     keys: list[bytes] = []
@@ -388,23 +395,25 @@ class _Pairs(msgspec.Struct):
 
 
 class SimState:
-    """What outlives an engine: the committed pairs, and those of the last forced sync."""
+    """The stored data of an engine: its committed pairs, and those at the last forced sync."""
 
     def __init__(self, pairs: _Pairs) -> None:
         self.pairs = pairs
         self.synced: _Pairs | None = None
         self.is_garbage = False
 
-    def lose_power(self, chance: Random) -> None:
-        """Fall back to the last forced sync, or to something that nobody may open."""
-        if self.synced is None or (self.pairs != self.synced and chance.random() < GARBAGE):
+    def lose_power(self, rng: Random) -> None:
+        """Revert to the last forced sync, or become garbage that must not be opened."""
+        if self.synced is None or (
+            self.pairs != self.synced and rng.random() < GARBAGE_PROBABILITY
+        ):
             self.is_garbage = True
         else:
             self.pairs = self.synced.copy()
 
 
 class SimReader:
-    """One consistent state; the writer copies before it changes what a reader holds."""
+    """A read transaction. A writer copies the map before changing it if a reader holds it."""
 
     def __init__(self, engine: "SimEngine") -> None:
         self._engine = engine
@@ -416,7 +425,7 @@ class SimReader:
     def __exit__(
         self,
         kind: type[BaseException] | None,
-        problem: BaseException | None,
+        error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
         self._engine.end_read(self._pairs)
@@ -437,7 +446,7 @@ class SimReader:
 
 
 class SimWriter(SimReader):
-    """A write transaction on a copy-on-write overlay: nothing is seen before it commits."""
+    """A write transaction. Its changes are undone if the block raises an exception."""
 
     def __enter__(self) -> Self:
         self._pairs = self._engine.begin_write()
@@ -448,7 +457,7 @@ class SimWriter(SimReader):
     def __exit__(
         self,
         kind: type[BaseException] | None,
-        problem: BaseException | None,
+        error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
         if kind is not None:
@@ -472,11 +481,11 @@ class SimWriter(SimReader):
 
 
 class SimEngine:
-    """An open state; `disk.ports.Engine`. Readers opened before a commit do not see it."""
+    """An in-memory `Engine`. Readers opened before a commit do not see it."""
 
     def __init__(self, disk: SimDisk, path: str, state: SimState) -> None:
         self._disk, self._path, self._state = disk, path, state
-        self._readers: dict[int, int] = {}  # open readers by the map that they hold
+        self._readers: dict[int, int] = {}  # number of open readers, by the ID of their map
         self._writing = False
         self._written = 0
 
@@ -498,7 +507,7 @@ class SimEngine:
         return self._written
 
     def reader_check(self) -> int:
-        """Return 0: no reader is of another process."""
+        """Return 0: there are no readers in other processes."""
         return 0
 
     def copy_to(self, path: str, check_cancelled: Callable[[], None]) -> None:
@@ -536,7 +545,7 @@ class SimEngine:
 
 
 class SimEngines:
-    """Opens states of a `SimDisk`; refuses (assertion) one whose bytes mean nothing."""
+    """Opens the states on a `SimDisk`. Opening a garbage state fails an assertion."""
 
     def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
@@ -545,7 +554,7 @@ class SimEngines:
         state = self._disk.states.get(path)
         if state is None:
             state = self._disk.states[path] = SimState(self._load(path))
-        assert not state.is_garbage, f"{path} was not synced and must not be believed"
+        assert not state.is_garbage, f"{path} was not synced and must not be opened"
         return SimEngine(self._disk, path, state)
 
     def describe(self, path: str, describe: Describe) -> Description:
@@ -565,7 +574,7 @@ class SimEngines:
             pairs = msgspec.msgpack.decode(
                 file.pread(file.size(), 0), type=list[tuple[bytes, bytes]]
             )
-        except msgspec.MsgspecError as problem:
-            raise Corrupt("snapshot", f"{path}: {problem}") from problem
+        except msgspec.MsgspecError as error:
+            raise Corrupt("snapshot", f"{path}: {error}") from error
         values = dict(pairs)
         return _Pairs(values, sorted(values))

@@ -1,11 +1,13 @@
-"""What clients asked and what came of it: the evidence that a checker judges.
+"""Client histories: the record of operations that the linearizability checker verifies.
 
-    ok        the answer came; `result` is what it said
-    failed    it surely had no effect
-    unknown   it may have had its effect at any time after `start`, or never
+Each operation has one of three outcomes:
 
-Times are integers of one clock of one machine that never goes back. A history is written as JSON
-lines, one operation each, so that a failed run can be judged again.
+    ok        the client received a response, which is in `result`
+    failed    the operation certainly had no effect
+    unknown   the operation may have taken effect at any time after `start`, or never
+
+All times come from one monotonic clock on one machine. A history is stored as JSON lines, one per
+operation, so that a failed run can be checked again.
 """
 
 from collections.abc import Iterable, Iterator
@@ -16,7 +18,7 @@ import msgspec
 
 
 class Outcome(StrEnum):
-    """How an operation ended for the client that asked."""
+    """How an operation ended, from the client's point of view."""
 
     OK = "ok"
     FAILED = "failed"
@@ -29,14 +31,14 @@ Kind = Literal["read", "write", "cas", "insert", "append", "transfer"]
 class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     """One operation on one key.
 
-        read       result: the value, None when there is none, a list for lists, balances for banks
+        read       result: the value (None if absent), the list, or the account balances
         write      argument: the value
         cas        argument: [expected, new]     result: whether it took effect
         insert     argument: the value           result: whether the key was free
         append     argument: the element
-        transfer   argument: [from, to, amount]  result: whether there was enough
+        transfer   argument: [from, to, amount]  result: whether the balance was sufficient
 
-    `start` and `end` are nanoseconds; `end` counts only when the outcome is ok.
+    `start` and `end` are in nanoseconds. `end` is meaningful only if the outcome is ok.
     """
 
     key: str
@@ -47,24 +49,24 @@ class Operation(msgspec.Struct, frozen=True, omit_defaults=True):
     start: int
     end: int
     client: str = ""
-    ts: int = 0  # microseconds: the transaction's time, 0 when not known
+    ts: int = 0  # the transaction timestamp in microseconds, or 0 if unknown
 
     def __post_init__(self) -> None:
-        assert self.start <= self.end, "an answer does not come before its question"
+        assert self.start <= self.end, "an operation cannot end before it starts"
 
     def __str__(self) -> str:
-        said = f" -> {self.result!r}" if self.outcome is Outcome.OK else f" {self.outcome}"
-        asked = "" if self.argument is None else f" {self.argument!r}"
-        return f"[{self.start}..{self.end}] {self.client} {self.key}: {self.kind}{asked}{said}"
+        result = f" -> {self.result!r}" if self.outcome is Outcome.OK else f" {self.outcome}"
+        argument = "" if self.argument is None else f" {self.argument!r}"
+        return f"[{self.start}..{self.end}] {self.client} {self.key}: {self.kind}{argument}{result}"
 
 
 def to_lines(operations: Iterable[Operation]) -> Iterator[bytes]:
-    """Yield one line of JSON for each operation, with its newline."""
+    """Yield one newline-terminated line of JSON for each operation."""
     for operation in operations:
         yield msgspec.json.encode(operation) + b"\n"
 
 
 def from_lines(lines: Iterable[bytes]) -> list[Operation]:
-    """Read what `to_lines` wrote. Raises `msgspec.DecodeError`."""
+    """Parse the output of `to_lines`. Raises `msgspec.DecodeError`."""
     decoder = msgspec.json.Decoder(Operation)
     return [decoder.decode(line) for line in lines if line.strip()]

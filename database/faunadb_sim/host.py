@@ -1,14 +1,15 @@
-"""One machine with its disk, and on it one life of the program after the other.
+"""A simulated machine: its disk, its clock, and the successive member processes that run on it.
 
-A life begins as the product's does: open the data directory, recover, restore the core, put the
-member together. It ends in a kill (what was written stays), a loss of power (what was not synced
-may go), a clean stop, or an error of the disk. What was to happen to a life that has ended does
-not happen.
+A process starts as in the product: it opens the data directory, recovers, restores the Raft core
+and assembles the member. It ends with a kill (written data survives), a power loss (unsynced data
+may be lost), a clean shutdown or a disk error. Events scheduled for a process that has ended are
+dropped.
 
-A machine may lose its volume: it comes back under its old id with an empty directory, and nobody
-may hear it. Or its files rot: it has everything, or refuses to start for ever. Both `is_lost`.
+A host can lose its volume. It then restarts under its old member ID with an empty directory, and
+the other members must ignore it. Its files can also be corrupted, in which case it either recovers
+all its data or refuses to start. `is_lost` is set after a lost volume or a refusal.
 
-Trap: an assertion of the member is no fault of the machine; it ends the run.
+Note: a failed assertion in the member is not a simulated fault. It ends the run.
 """
 
 import errno
@@ -49,53 +50,61 @@ from faunadb.raft.state import CoreConfig
 from faunadb.server.bootstrap import describe
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
-from faunadb_sim.durability_model import Books
-from faunadb_sim.invariants import Watch, check_quorums_overlap
+from faunadb_sim.durability_model import DurabilityModel
+from faunadb_sim.invariants import InvariantChecker, check_quorums_overlap
 from faunadb_sim.log import SimLog, SimStoredLog
 from faunadb_sim.network import Network, SimPeers
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Gate, SimChance, SimClock, Violation, World
+from faunadb_sim.scheduler import (
+    US_PER_MS,
+    US_PER_S,
+    Gate,
+    Scheduler,
+    SimClock,
+    SimRandom,
+    Violation,
+)
 from faunadb_sim.snapshots import SimSnapshots, Target
 from faunadb_sim.workers import SimWorkers
 
 CLUSTER = b"c" * 16
 LIMITS = WalLimits(segment_bytes=128 * 1024, start_bytes=16 * 1024, memory_bytes=8 * 1024)
 TICK_US = int(TICK_S * US_PER_S)
-TURN_US_MAX = 150  # how long a turn of the event loop gathers events
-LOST_NOTICED = 0.7  # how often peers see at once that a process is gone
+BATCH_US_MAX = 150  # how long an event loop iteration collects events
+CRASH_DETECTED = 0.7  # probability that a peer promptly detects the end of a process
 SYNC_EVERY_US = 3 * US_PER_S
 
 
 class Incarnation(NamedTuple):
-    """Of the cluster (SAFETY 25)."""
+    """The cluster's incarnation (safety rule 25 in docs/internals/safety.md)."""
 
     number: int = 1
     salt: bytes = b"s" * 16
 
 
-class WatchedCore(Core):
-    """The core; tells whether it may have changed since it was looked at."""
+class ObservedCore(Core):
+    """A Raft core that sets `has_changed` when its invariants need to be checked again."""
 
-    has_moved = True
-    turned: Callable[[Update], None]  # hears of another role or configuration
+    has_changed = True
+    on_transition: Callable[[Update], None]  # called when the role or the configuration changes
 
     def step(self, event: Event) -> Update:
         update = Core.step(self, event)
-        if update is not EMPTY or type(event) is not Tick:  # else only a timer went on
-            self.has_moved = True
+        if update is not EMPTY or type(event) is not Tick:  # otherwise only a timer advanced
+            self.has_changed = True
             if update.role is not None or update.configuration is not None:
-                self.turned(update)
+                self.on_transition(update)
         return update
 
 
-class WatchedState(AppliedState):
-    """The applied state; tells what was applied, and what the store holds then."""
+class ObservedState(AppliedState):
+    """An `AppliedState` that reports the applied entries and the state hash after each flush."""
 
-    told: Callable[[int, Sequence[Entry]], None]
-    settled: Callable[[int, bytes], None]
+    on_apply: Callable[[int, Sequence[Entry]], None]
+    on_flush: Callable[[int, bytes], None]
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
-        self.told(self.applied, entries)
+        self.on_apply(self.applied, entries)
         super().apply(entries)
 
     def flush(self) -> None:
@@ -104,7 +113,7 @@ class WatchedState(AppliedState):
         before = self._machine.record
         AppliedState.flush(self)
         if self._machine.record is not before:
-            self.settled(self.applied, self._machine.record.state_hash)
+            self.on_flush(self.applied, self._machine.record.state_hash)
 
     @property
     def state_hash(self) -> bytes:
@@ -112,25 +121,25 @@ class WatchedState(AppliedState):
         return self._machine.record.state_hash
 
 
-class Life:
-    """One process: everything that a crash takes away."""
+class Process:
+    """One process lifetime of a member: all the state that a crash destroys."""
 
     def __init__(self, host: "Host", directory: DataDirectory) -> None:
-        world, member_id = host.world, host.id
+        scheduler, member_id = host.scheduler, host.id
         self.directory = directory
         self._host = host
-        process = world.chance.randbytes(16)
+        process = scheduler.rng.randbytes(16)
         self.state = self._open_state(process)
         self.log = SimLog(
-            world,
+            scheduler,
             directory.wal,
             host.later,
-            host.books,
+            host.durability,
             sync_us=host.sync_us,
             persisted=self._persisted,
         )
         self.snapshots = SimSnapshots(
-            world,
+            scheduler,
             host.options,
             host.network,
             directory=directory,
@@ -145,73 +154,75 @@ class Life:
         self.receiver = Receiver(
             host.disk, SimEngines(host.disk), directory.identity, directory.snapshots, describe
         )
-        found = directory.recovered
+        recovered = directory.recovered
         restored = restore(
-            found.hard_state,
-            found.snapshot,
-            found.entries,
-            applied=found.state_applied.index,
-            joined=found.joined,
+            recovered.hard_state,
+            recovered.snapshot,
+            recovered.entries,
+            applied=recovered.state_applied.index,
+            joined=recovered.joined,
         )
         nonce = directory.identity.nonce
-        self.core = WatchedCore(CoreConfig(), member_id, nonce, restored)
-        self.core.turned = self._turned
+        self.core = ObservedCore(CoreConfig(), member_id, nonce, restored)
+        self.core.on_transition = self._on_transition
         self.member = Member(
             identity=directory.identity,
             core=self.core,
             state=self.state,
             log=self.log,
-            stored_log=SimStoredLog(world, host.disk, host.later, host.act),
-            peers=SimPeers(host.network, member_id, nonce, host.watch.sent),
+            stored_log=SimStoredLog(scheduler, host.disk, host.later, host.act),
+            peers=SimPeers(host.network, member_id, nonce, host.checker.sent),
             snapshots=self.snapshots,
             clock=host.clock,
-            random=SimChance(world),
+            random=SimRandom(scheduler),
             process=process,
         )
 
-    def _open_state(self, process: bytes) -> WatchedState:
+    def _open_state(self, process: bytes) -> ObservedState:
         host = self._host
         workers = SimWorkers(
-            host.world,
-            host.language,
+            host.scheduler,
+            host.query_engine,
             engine=lambda: self.directory.engine,
             clock=host.clock,
             worker_number=lambda: self.state.worker_number,
             later=host.later,
             act=host.act,
         )
-        state = WatchedState(
+        state = ObservedState(
             self.directory.engine,
-            host.language,
+            host.query_engine,
             workers,
             host.clock,
             process,
-            supported_feature_level=host.options.understands(host.world.now_us),
+            supported_feature_level=host.options.feature_level_at(host.scheduler.now_us),
         )
-        state.told = partial(host.watch.applied, host.id)
-        state.settled = partial(host.watch.state_at, host.id)
-        host.watch.state_at(host.id, state.applied, state.state_hash)
+        state.on_apply = partial(host.checker.applied, host.id)
+        state.on_flush = partial(host.checker.state_at, host.id)
+        host.checker.state_at(host.id, state.applied, state.state_hash)
         return state
 
-    def _turned(self, update: Update) -> None:
-        world, core = self._host.world, self.core
+    def _on_transition(self, update: Update) -> None:
+        scheduler, core = self._host.scheduler, self.core
         if update.role is not None:
-            of = f" of m{core.leader}" if core.leader not in {0, core.member} else ""
+            leader = f" of m{core.leader}" if core.leader not in {0, core.member} else ""
             log = f"log {core.last.term}/{core.last.index}, commit {core.commit}"
-            world.say(f"m{core.member} is {core.role}{of} in term {core.term} ({log})")
-            world.reached["leader elected"] += core.role is Role.LEADER
+            scheduler.record(f"m{core.member} is {core.role}{leader} in term {core.term} ({log})")
+            scheduler.coverage["leader elected"] += core.role is Role.LEADER
         if update.configuration is not None and core.role is Role.LEADER:
             check_quorums_overlap(core.committed_configuration[1], update.configuration[1])
-            world.say(f"m{core.member} appends {_in_words(update.configuration[1])}")
-            world.reached["configuration appended"] += 1
+            scheduler.record(
+                f"m{core.member} appends {_format_configuration(update.configuration[1])}"
+            )
+            scheduler.coverage["configuration appended"] += 1
 
     def _swapped(self, kv: KeyValue) -> None:
-        self._host.world.reached["snapshot installed"] += 1
+        self._host.scheduler.coverage["snapshot installed"] += 1
         self.state.reopen(kv)
-        self._host.watch.state_at(self._host.id, self.state.applied, self.state.state_hash)
+        self._host.checker.state_at(self._host.id, self.state.applied, self.state.state_hash)
 
     def _persisted(self, tokens: Sequence[Token]) -> None:
-        """Tell the member what the log synced, as `server/runtime.py` does."""
+        """Report synced writes to the member, as `server/runtime.py` does."""
         written = [token for token in tokens if token.sequence > 0 or token.term == 0]
         for token in tokens:
             if token.sequence < 0:
@@ -224,44 +235,52 @@ class Life:
 
 
 class Host:
-    """See the module's docstring. `life` counts the lives; `process` is None between them."""
+    """One machine. `generation` changes at each process start and end.
+
+    `process` is None while no process is running.
+    """
 
     def __init__(
         self,
         member_id: MemberId,
         *,
-        world: World,
+        scheduler: Scheduler,
         options: Options,
         network: Network,
-        watch: Watch,
-        language: QueryEngine,
+        checker: InvariantChecker,
+        query_engine: QueryEngine,
         target: Callable[[MemberId], Target | None],
         incarnation: Incarnation,
     ) -> None:
         self.id = member_id
         self.incarnation = incarnation
-        self.world, self.options, self.network, self.watch = world, options, network, watch
-        self.language, self.target = language, target
-        self.clock = SimClock(world)
-        self.life = 0
-        self._gate = self._gate_of(self.life)
-        self.process: Life | None = None
+        self.scheduler, self.options, self.network, self.checker = (
+            scheduler,
+            options,
+            network,
+            checker,
+        )
+        self.query_engine, self.target = query_engine, target
+        self.clock = SimClock(scheduler)
+        self.generation = 0
+        self._gate = self._make_gate(self.generation)
+        self.process: Process | None = None
         self.paused_until_us = 0
         self.stalled_until_us = 0
         self.slow_until_us = 0
-        self.is_lost = False  # another member must take its place
+        self.is_lost = False  # the member must be replaced
         self.is_destroyed = False
         self._floor_us = 0
-        self._version: int | None = None  # of the program that was started last
-        self.has_rotted = False  # so it may be corrupt, now or later
-        self._turn_is_open = False
-        self._tick_label, self._turn_label = f"m{member_id} tick", f"m{member_id} turn"
-        self._late_label = f"m{member_id} late"
-        self.identity = self._begin_empty()
+        self._version: int | None = None  # feature level of the most recent process
+        self.is_corrupted = False  # a bit was flipped, so `Corrupt` is expected now or later
+        self._is_batch_open = False
+        self._tick_label, self._batch_label = f"m{member_id} tick", f"m{member_id} batch"
+        self._delayed_label = f"m{member_id} delayed"
+        self.identity = self._create_empty_directory()
 
-    def _begin_empty(self) -> Identity:
-        """Put an empty disk in and make its directory a member, as `serve` does."""
-        self.use(SimDisk(self.world.chance))
+    def _create_empty_directory(self) -> Identity:
+        """Attach an empty disk and create the member's identity on it, as `serve` does."""
+        self.attach_disk(SimDisk(self.scheduler.rng))
         return create_identity(
             self.disk,
             cluster_id=CLUSTER,
@@ -269,18 +288,18 @@ class Host:
             incarnation=self.incarnation.number,
             incarnation_salt=self.incarnation.salt,
             created_us=0,
-            random_bytes=self.world.chance.randbytes,
+            random_bytes=self.scheduler.rng.randbytes,
         )
 
-    def use(self, disk: SimDisk) -> None:
-        """Put another disk into the machine, with books of its own."""
+    def attach_disk(self, disk: SimDisk) -> None:
+        """Replace the host's disk and start a new durability model for it."""
         self.disk = disk
-        self.books = Books(
-            self.id, self.watch.truncating, self.watch.appending, self._is_on_platter
+        self.durability = DurabilityModel(
+            self.id, self.checker.truncating, self.checker.appending, self._is_log_on_disk
         )
-        self.watch.keep(self.books)
+        self.checker.track(self.durability)
 
-    # ------------------------------------------------------------ lives
+    # ------------------------------------------------------------ process lifecycle
 
     @property
     def is_up(self) -> bool:
@@ -288,7 +307,7 @@ class Host:
 
     @property
     def peer(self) -> Peer:
-        """How a configuration names this directory."""
+        """This member as it appears in a Raft configuration."""
         return Peer(self.id, f"m{self.id}", self.identity.nonce)
 
     @property
@@ -301,93 +320,95 @@ class Host:
         assert self.process is not None
         return self.process.receiver
 
-    def found(self, configuration: Configuration) -> None:
-        """Put the first entry of the cluster into the empty log, durably."""
+    def bootstrap(self, configuration: Configuration) -> None:
+        """Durably write the cluster's first configuration entry to the empty log."""
         directory = self._open()
         payload = encode_configuration(configuration)
         first = Entry.make(Term(1), Index(1), EntryKind.CONFIGURATION, payload)
         hard_state = HardState(Term(1), MemberId(0), Index(1))
         batch = [Write(Token(Term(1), 0), hard_state, None, (first,))]
-        self.books.submitted(batch[0])
+        self.durability.submitted(batch[0])
         directory.wal.write(batch)
         directory.wal.sync()
-        self.books.hard_state = hard_state
-        self.books.durable.take(batch[0])
+        self.durability.hard_state = hard_state
+        self.durability.durable.apply(batch[0])
         directory.close()
         self.disk.crash_process()
 
     def start(self) -> None:
-        """Begin a life, if there is none; a disk that fails at it ends it at once."""
+        """Start a process unless one is running. A disk fault during startup ends it again."""
         if self.process is None and not self.is_destroyed:
             self._guarded(self._start)
 
     def destroy(self) -> None:
-        """End the machine: nothing starts it but `mend`."""
+        """Kill the process and keep the host down until `revive` is called."""
         self.kill()
         self.is_destroyed = True
 
-    def mend(self) -> None:
-        """Bring a destroyed machine back, with its disk."""
+    def revive(self) -> None:
+        """Restart a destroyed host with its existing disk."""
         self.is_destroyed = False
         self.start()
 
-    def go_on_alone(self, number: int, floor_us: int) -> None:
-        """Begin incarnation `number` with what is here, as `--recover-single` does.
+    def recover_as_survivor(self, number: int, floor_us: int) -> None:
+        """Start incarnation `number` from this host's data, as `--recover-single` does.
 
-        The disk may fail at any step of it: ask again until there is a process.
+        The disk can fail at any step. Call this again until the host is up.
         """
         if self.incarnation.number != number:
-            self.books.go_on_alone()
+            self.durability.recover_as_survivor()
             self.incarnation, self._floor_us = Incarnation(number, b""), floor_us
-        self._guarded(self._go_on_alone)
+        self._guarded(self._recover_as_survivor)
 
-    def _go_on_alone(self) -> None:
+    def _recover_as_survivor(self) -> None:
         number = self.incarnation.number
         recover_single(
             self.disk,
             ExpectedIdentity(CLUSTER, self.id, number),
             number - 1,
             open_as=self._open_as,
-            random_bytes=self.world.chance.randbytes,
+            random_bytes=self.scheduler.rng.randbytes,
             created_us=0,
         )
-        self._know_itself()
+        self._load_identity()
         self._start()
 
     def adopt(self, disk: SimDisk, hard_state: HardState) -> None:
-        """Begin with a directory that a restore has made."""
-        self.use(disk)
-        self.books.hard_state = hard_state
-        self._know_itself()
+        """Attach a disk that holds a restored data directory."""
+        self.attach_disk(disk)
+        self.durability.hard_state = hard_state
+        self._load_identity()
 
-    def _know_itself(self) -> None:
+    def _load_identity(self) -> None:
         identity = read_identity(self.disk)
         assert identity is not None
         self.identity = identity
         self.incarnation = Incarnation(identity.incarnation, identity.incarnation_salt)
 
     def lose_volume(self) -> None:
-        """Take the disk away: the old id comes back with an empty directory of another nonce."""
+        """Replace the disk with an empty one. The member keeps its ID but gets a new nonce."""
         self.kill()
-        self.identity = self._begin_empty()
-        self.is_lost, self.has_rotted = True, False
+        self.identity = self._create_empty_directory()
+        self.is_lost, self.is_corrupted = True, False
 
     def _start(self) -> None:
-        self.watch.started(self.id)
-        self._next_life()
-        self._turn_is_open = False
+        self.checker.started(self.id)
+        self._next_generation()
+        self._is_batch_open = False
         directory = self._open()
-        self.books.recovered(directory.recovered)
+        self.durability.recovered(directory.recovered)
         for note in directory.notes:
-            self.world.say(f"m{self.id} {note}")
-        self.process = Life(self, directory)
+            self.scheduler.record(f"m{self.id} {note}")
+        self.process = Process(self, directory)
         version = self.process.state.supported_feature_level
         if self._version not in {None, version}:
-            self.world.fault("version change", f"m{self.id} from {self._version} to {version}")
+            self.scheduler.record_fault(
+                "version change", f"m{self.id} from {self._version} to {version}"
+            )
         self._version = version
-        self.world.say(f"m{self.id} starts")
-        self.later(self.world.between(0, TICK_US), self._tick_label, self._tick)
-        self.later(self.world.between(0, SYNC_EVERY_US), "state sync", self._sync_state)
+        self.scheduler.record(f"m{self.id} starts")
+        self.later(self.scheduler.uniform_us(0, TICK_US), self._tick_label, self._tick)
+        self.later(self.scheduler.uniform_us(0, SYNC_EVERY_US), "state sync", self._sync_state)
 
     def _open(self) -> DataDirectory:
         directory = self._open_as(ExpectedIdentity(CLUSTER, self.id, self.incarnation.number))
@@ -401,7 +422,7 @@ class Host:
             expected,
             boot=self.disk.boot,
             describe=describe,
-            random_bytes=self.world.chance.randbytes,
+            random_bytes=self.scheduler.rng.randbytes,
             pause=lambda: None,
             limits=LIMITS,
             begin=self._begin_incarnation,
@@ -414,17 +435,17 @@ class Host:
         return force_new_cluster(self.peer, hard_state, last, highest, payloads)
 
     def kill(self) -> None:
-        """End the process; the page cache stays."""
+        """Kill the process. The page cache survives."""
         self.disk.crash_process()
         self._end()
 
     def lose_power(self) -> None:
-        """End the machine: what was not synced may be lost."""
+        """Cut the power. Unsynced data may be lost."""
         self.disk.lose_power()
         self._end()
 
     def stop_cleanly(self) -> None:
-        """Sync, say that it was clean, and end."""
+        """Sync everything, write the clean shutdown marker and end the process."""
         if self.process is not None:
             self._guarded(self._close)
             if self.process is not None:
@@ -440,115 +461,128 @@ class Host:
         if self.process is None:
             return
         self.process = None
-        self._next_life()
+        self._next_generation()
         for other in self.network.members.values():
             if other is not self and isinstance(other, Host) and other.is_up:
-                self._be_missed_by(other)
+                self._notify_of_exit(other)
 
-    def _next_life(self) -> None:
-        self.life += 1
-        self._gate = self._gate_of(self.life)
+    def _next_generation(self) -> None:
+        self.generation += 1
+        self._gate = self._make_gate(self.generation)
 
-    def _be_missed_by(self, other: "Host") -> None:
-        def missed() -> None:
+    def _notify_of_exit(self, other: "Host") -> None:
+        def notify() -> None:
             if not self.is_up and self.network.reaches(other.id, self.id) is False:
                 other.act(lambda: other.member.peer_lost(self.id))
 
-        if (self.id, other.id) not in self.network.cut and self.world.chosen(LOST_NOTICED):
-            delay_us = self.world.between(US_PER_MS, 50 * US_PER_MS)
-            other.later(delay_us, f"m{other.id} misses m{self.id}", missed)
+        if (self.id, other.id) not in self.network.partitioned and self.scheduler.occurs(
+            CRASH_DETECTED
+        ):
+            delay_us = self.scheduler.uniform_us(US_PER_MS, 50 * US_PER_MS)
+            other.later(delay_us, f"m{other.id} disconnects from m{self.id}", notify)
 
     # ------------------------------------------------------------ events
 
     def later(self, delay_us: int, label: str, event: Callable[[], None]) -> None:
-        """Let something happen to this life; not while the process is paused."""
-        self.world.after(delay_us, label, event, self._gate)
+        """Schedule an event for the current process. It is postponed while the process is
+        paused.
+        """
+        self.scheduler.after(delay_us, label, event, self._gate)
 
-    def _gate_of(self, life: int) -> Gate:
+    def _make_gate(self, generation: int) -> Gate:
         def gate(label: str, event: Callable[[], None]) -> None:
-            if self.life != life:
+            if self.generation != generation:
                 return
-            if self.paused_until_us > self.world.now_us:
-                self.later(self.paused_until_us - self.world.now_us, label, event)
+            if self.paused_until_us > self.scheduler.now_us:
+                self.later(self.paused_until_us - self.scheduler.now_us, label, event)
             else:
                 self._guarded(event)
 
         return gate
 
     def act(self, event: Callable[[], None]) -> None:
-        """Let something happen to the member within a turn."""
+        """Run `event` now and schedule the member's next `flush_batch`."""
         event()
-        self._open_turn()
+        self._open_batch()
 
-    def came(self, nonce: bytes, message: Message) -> None:
+    def receive(self, nonce: bytes, message: Message) -> None:
         def receive() -> None:
             assert self.process is not None
             self.process.member.received(nonce, message)
-            self._open_turn()
+            self._open_batch()
 
-        self._gate(self._late_label, receive)
+        self._gate(self._delayed_label, receive)
 
-    def node_came(self, sender: MemberId, kind: int, body: bytes) -> None:
+    def receive_node_message(self, sender: MemberId, kind: int, body: bytes) -> None:
         self.do(lambda: self.member.received_node_message(sender, kind, body))
 
     def do(self, event: Callable[[], None]) -> None:
-        """Let something happen to the member now, if there is one, as a caller outside does."""
+        """Run `event` on behalf of an external caller. It is dropped if no process is running."""
         if self.process is not None:
-            self._gate(self._late_label, lambda: self.act(event))
+            self._gate(self._delayed_label, lambda: self.act(event))
 
-    def _open_turn(self) -> None:
-        if not self._turn_is_open:
-            self._turn_is_open = True
-            world = self.world
-            world.after(world.between(0, TURN_US_MAX), self._turn_label, self._end_turn, self._gate)
+    def _open_batch(self) -> None:
+        if not self._is_batch_open:
+            self._is_batch_open = True
+            scheduler = self.scheduler
+            scheduler.after(
+                scheduler.uniform_us(0, BATCH_US_MAX),
+                self._batch_label,
+                self._flush_batch,
+                self._gate,
+            )
 
-    def _end_turn(self) -> None:
+    def _flush_batch(self) -> None:
         assert self.process is not None
-        self._turn_is_open = False
+        self._is_batch_open = False
         self.process.member.flush_batch()
 
     def _tick(self) -> None:
         assert self.process is not None
-        self.world.after(TICK_US, self._tick_label, self._tick, self._gate)
+        self.scheduler.after(TICK_US, self._tick_label, self._tick, self._gate)
         self.process.member.tick()
-        self._open_turn()
+        self._open_batch()
 
     def _guarded(self, event: Callable[[], None]) -> None:
-        """Let it happen; what the disk does to it is part of the game."""
+        """Run `event`, end the process on an injected disk fault, and check the invariants."""
         try:
             event()
-        except OSError as problem:
-            self.world.say(f"m{self.id} ends: {problem}")
-            self.world.reached["ended by ENOSPC"] += problem.errno == errno.ENOSPC
+        except OSError as error:
+            self.scheduler.record(f"m{self.id} ends: {error}")
+            self.scheduler.coverage["ended by ENOSPC"] += error.errno == errno.ENOSPC
             self.kill()
         except PowerLoss:
-            self.world.say(f"m{self.id} loses power within an operation")
+            self.scheduler.record(f"m{self.id} loses power during a disk operation")
             self.lose_power()
-        except Corrupt as problem:
-            if not self.has_rotted:
+        except Corrupt as error:
+            if not self.is_corrupted:
                 raise Violation(
-                    f"member {self.id} is corrupt for no reason: {problem}"
-                ) from problem
-            self.world.fault("refused to start", f"m{self.id}: {problem}")
+                    f"member {self.id} reports corruption, but none was injected: {error}"
+                ) from error
+            self.scheduler.record_fault("refused to start", f"m{self.id}: {error}")
             self.kill()
             self.is_lost = True
         else:
             process = self.process
-            if process is not None and process.core.has_moved:
-                process.core.has_moved = False
-                self.watch.look(self.id, process.core, process.member.router.pending_count)
+            if process is not None and process.core.has_changed:
+                process.core.has_changed = False
+                self.checker.check_member(
+                    self.id, process.core, process.member.router.pending_count
+                )
 
     # ------------------------------------------------------------ the disk
 
     def sync_us(self) -> int:
-        """Draw how long the disk takes to write and sync."""
-        usual_us = self.options.disk_ms * US_PER_MS
-        slow = self.slow_until_us > self.world.now_us
-        took_us = self.world.between(usual_us / 2, usual_us * 2) * (20 if slow else 1)
-        return max(took_us, self.stalled_until_us - self.world.now_us)
+        """Return a random latency for a write and sync, including any injected slowdown or
+        stall.
+        """
+        typical_us = self.options.disk_ms * US_PER_MS
+        slow = self.slow_until_us > self.scheduler.now_us
+        latency_us = self.scheduler.uniform_us(typical_us / 2, typical_us * 2) * (20 if slow else 1)
+        return max(latency_us, self.stalled_until_us - self.scheduler.now_us)
 
     def _sync_state(self) -> None:
-        """Do what the flusher does: an error takes the marks of the state back."""
+        """Sync the state periodically and invalidate it on an error, as the flusher does."""
         assert self.process is not None
         try:
             self.process.directory.engine.force_sync()
@@ -557,12 +591,12 @@ class Host:
             raise
         self.later(SYNC_EVERY_US, "state sync", self._sync_state)
 
-    def _is_on_platter(self) -> bool:
+    def _is_log_on_disk(self) -> bool:
         assert self.process is not None
         return self.disk.is_durable(segment_path(self.process.log.segment))
 
 
-def _in_words(configuration: Configuration) -> str:
+def _format_configuration(configuration: Configuration) -> str:
     groups = {
         "voters": configuration.voters,
         "outgoing": configuration.voters_outgoing,
@@ -572,10 +606,10 @@ def _in_words(configuration: Configuration) -> str:
 
 
 def check_same_states(hosts: Sequence[Host]) -> None:
-    """Raise `Violation` when members that applied the same differ."""
+    """Raise `Violation` if two members have different states at the same applied index."""
     by_applied: dict[int, bytes] = {}
     for host in hosts:
         if host.process is not None:
             state = host.process.state
             if by_applied.setdefault(state.applied, state.state_hash) != state.state_hash:
-                raise Violation(f"member {host.id} has another state at {state.applied}")
+                raise Violation(f"member {host.id} has a different state at {state.applied}")

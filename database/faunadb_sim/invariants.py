@@ -1,17 +1,17 @@
-"""What must hold after every event, over all members at once (RAFT.md §5).
+"""Safety invariants, checked across all members after every event.
 
-    one leader in each term, one vote of each member
-    two logs with the same entry have the same history before it
-    a new leader has all that was committed in earlier terms
-    what is committed is on the platters of a quorum, and its leader is of its term
-    a quorum of a configuration overlaps every quorum of the one before it
-    all apply the same entries, and have the same state after the same entry
-    nobody says more than its own disk holds, and nobody takes back what is committed
-    an answer of a write is on the platters of a quorum
-    transaction times are the order of real time
+- Each term has at most one leader, and each member votes at most once per term.
+- Two logs that contain the same entry are identical up to that entry.
+- A new leader has every entry that was committed in earlier terms.
+- A leader commits only entries of its own term that are durable on a quorum.
+- Every quorum of a configuration overlaps every quorum of the previous one.
+- All members apply the same entries and have the same state after the same entry.
+- No member acknowledges more than its disk holds, and none truncates a committed entry.
+- An acknowledged write is durable on a quorum.
+- Transaction timestamps follow real time.
 
-Trap: these are statements about the world, not about one member's opinion: a member that was
-paused is allowed to be wrong, but not to be believed.
+Note: these invariants are about the whole cluster, not about one member's view. A member that was
+paused may have a stale view, provided that it has no effect on the others or on clients.
 """
 
 import heapq
@@ -25,66 +25,68 @@ from faunadb.raft.entries import Configuration, Entry, EntryKind, Index, MemberI
 from faunadb.raft.events import Role, Write
 from faunadb.raft.messages import AppendResponse, Message, VoteResponse
 from faunadb.raft.state import CoreConfig
-from faunadb_sim.durability_model import Books, Terms
+from faunadb_sim.durability_model import DurabilityModel, Terms
 from faunadb_sim.scheduler import Violation
 
 _CONFIG = CoreConfig()
-_PROPOSALS_OF_A_TURN_MAX = 8 * 1024 * 1024
+_BATCH_PROPOSAL_BYTES_MAX = 8 * 1024 * 1024
 
 
-class Watch:
-    """The books of all members and what the world has seen."""
+class InvariantChecker:
+    """Collects the observations from all members and raises `Violation` if an invariant fails."""
 
     def __init__(self) -> None:
-        self.books: dict[MemberId, Books] = {}
-        self._gone: dict[MemberId, Terms] = {}  # what was on volumes that were lost
+        self.durability: dict[MemberId, DurabilityModel] = {}
+        self._lost_volumes: dict[MemberId, Terms] = {}  # the durable logs of lost volumes
         self._entries: dict[tuple[int, int], tuple[bytes, int]] = {}  # bytes, term before it
-        self._chosen: dict[int, tuple[int, bytes]] = {}  # index -> term, bytes
+        self._committed: dict[int, tuple[int, bytes]] = {}  # index -> term, bytes
         self._leaders: dict[int, MemberId] = {}
         self._votes: dict[tuple[int, MemberId], MemberId] = {}
         self._hashes: dict[int, bytes] = {}
         self._index_of_ts: dict[int, int] = {}
         self._commit_seen: dict[MemberId, int] = {}
-        self.newest_ts = 0  # that anybody was told
-        self._answers: list[int] = []  # times of writes that were answered in this event
-        self._configuration: Configuration | None = None  # of the last commit that was judged
+        self.newest_ts = 0  # the highest timestamp returned to a client
+        self._acknowledged_ts: list[int] = []  # writes acknowledged in the current event
+        self._configuration: Configuration | None = None  # at the last checked commit
 
     @property
     def entries_committed(self) -> int:
-        return len(self._chosen)
+        return len(self._committed)
 
-    def keep(self, books: Books) -> None:
-        """Take note of another volume of a member. What the one before it held had been durable."""
-        former = self.books.get(books.member)
-        if former is not None:
-            self._gone[books.member] = former.durable
-        self.books[books.member] = books
+    def track(self, durability: DurabilityModel) -> None:
+        """Track a member's new volume. Entries on its previous volume still count as durable."""
+        previous = self.durability.get(durability.member)
+        if previous is not None:
+            self._lost_volumes[durability.member] = previous.durable
+        self.durability[durability.member] = durability
 
     def restored(self, at: Index) -> None:
-        """The log begins anew behind entry `at`: what came after it never was."""
+        """Forget everything after index `at`, where the log of a new incarnation continues."""
         self._leaders.clear()
         self._votes.clear()
         self._commit_seen.clear()
         self._entries = {id_: seen for id_, seen in self._entries.items() if id_[1] <= at}
-        self._chosen = {index: seen for index, seen in self._chosen.items() if index <= at}
+        self._committed = {index: seen for index, seen in self._committed.items() if index <= at}
         self._hashes = {index: seen for index, seen in self._hashes.items() if index <= at}
         self._configuration = None
 
     def started(self, member: MemberId) -> None:
-        """A process begins: what it knows as committed may be less than before."""
+        """Record a process start, after which the member's commit index may be lower than
+        before.
+        """
         self._commit_seen[member] = 0
 
     # ------------------------------------------------------------ the log
 
     def truncating(self, start: int, terms: dict[int, int]) -> None:
-        """Judge entries that a member throws away."""
+        """Check that a truncation removes no committed entry."""
         for index in range(start, max(terms, default=0) + 1):
-            chosen = self._chosen.get(index)
-            if chosen is not None and terms.get(index) == chosen[0]:
-                raise Violation(f"the committed entry {chosen[0]}/{index} is thrown away")
+            committed = self._committed.get(index)
+            if committed is not None and terms.get(index) == committed[0]:
+                raise Violation(f"the committed entry {committed[0]}/{index} is truncated")
 
     def appending(self, write: Write, term_before: int) -> None:
-        """Judge entries that a member appends: log matching."""
+        """Check appended entries for the log matching property."""
         before = term_before
         for entry in write.entries:
             seen = (entry.raw, before)
@@ -96,114 +98,120 @@ class Watch:
     # ------------------------------------------------------------ messages
 
     def sent(self, sender: MemberId, to: MemberId, message: Message) -> None:
-        """No message says more than the sender's disk holds (SAFETY 20)."""
-        books = self.books[sender]
-        if message.term > books.hard_state.term:
-            raise Violation(f"member {sender} speaks in term {message.term}: not durable")
-        if type(message) is VoteResponse and message.granted:
-            if books.hard_state.term == message.term and books.hard_state.vote != to:
-                raise Violation(f"the vote of {sender} for {to} is not on its disk")
-            self._voted(message.term, sender, to)
-        if type(message) is AppendResponse and not message.rejected:
-            self._acknowledged(books, message)
+        """Check that a message claims no more than the sender's disk holds.
 
-    def _voted(self, term: int, voter: MemberId, candidate: MemberId) -> None:
+        This is safety rule 20 in docs/internals/safety.md.
+        """
+        durability = self.durability[sender]
+        if message.term > durability.hard_state.term:
+            raise Violation(f"member {sender} sends a message in term {message.term}: not durable")
+        if type(message) is VoteResponse and message.granted:
+            if durability.hard_state.term == message.term and durability.hard_state.vote != to:
+                raise Violation(f"the vote of {sender} for {to} is not on its disk")
+            self._record_vote(message.term, sender, to)
+        if type(message) is AppendResponse and not message.rejected:
+            self._check_append_response(durability, message)
+
+    def _record_vote(self, term: int, voter: MemberId, candidate: MemberId) -> None:
         if self._votes.setdefault((term, voter), candidate) != candidate:
             raise Violation(f"member {voter} voted twice in term {term}")
 
     @staticmethod
-    def _acknowledged(books: Books, message: AppendResponse) -> None:
-        """Judge a promise: of its own term, which it names, and within which a log only grows.
+    def _check_append_response(durability: DurabilityModel, message: AppendResponse) -> None:
+        """Check an acknowledgement against what was durable in the message's own term.
 
-        The sync that made it true may have held the next leader's truncation, too. Who counts it
-        leads no more, or has no quorum: who voted for the next leader had looked at these entries.
+        The sync that covered the entries may also have covered the next leader's truncation. That
+        is safe: the recipient is no longer the leader or lacks a quorum, because the members that
+        voted for the next leader took these entries into account.
         """
-        if message.index > max(books.durable.last, books.reached.get(message.term, 0)):
-            raise Violation(f"member {books.member} acknowledges {message.index}: not durable")
+        if message.index > max(
+            durability.durable.last, durability.synced_by_term.get(message.term, 0)
+        ):
+            raise Violation(f"member {durability.member} acknowledges {message.index}: not durable")
 
     # ------------------------------------------------------------ the core
 
-    def look(self, member: MemberId, core: Core, pending_count: int) -> None:
-        """Judge a member after an event."""
+    def check_member(self, member: MemberId, core: Core, pending_count: int) -> None:
+        """Check a member's Raft core and resource limits after an event."""
         core.check()
         commit, seen = core.commit, self._commit_seen.get(member, 0)
         if commit < seen:
             raise Violation(f"the commit index of {member} fell from {seen} to {commit}")
         if core.role is Role.LEADER:
-            self._look_at_leader(member, core, seen)
+            self._check_leader(member, core, seen)
         self._commit_seen[member] = commit
-        if self._answers:
-            self._judge_answers()
+        if self._acknowledged_ts:
+            self._check_acknowledged_writes()
         if pending_count > QUERIES_PENDING_MAX:
             raise Violation(f"member {member} holds {pending_count} queries")
-        if core.uncommitted_bytes > _CONFIG.uncommitted_bytes_max + _PROPOSALS_OF_A_TURN_MAX:
+        if core.uncommitted_bytes > _CONFIG.uncommitted_bytes_max + _BATCH_PROPOSAL_BYTES_MAX:
             raise Violation(f"member {member} holds {core.uncommitted_bytes} uncommitted bytes")
 
-    def _look_at_leader(self, member: MemberId, core: Core, seen: int) -> None:
+    def _check_leader(self, member: MemberId, core: Core, seen: int) -> None:
         leader = self._leaders.get(core.term)
         if leader is None:
             self._leaders[core.term] = member
-            self._voted(core.term, member, member)
-            self._has_all_committed(member, core)
+            self._record_vote(core.term, member, member)
+            self._check_leader_completeness(member, core)
         elif leader != member:
             raise Violation(f"{leader} and {member} both lead in term {core.term}")
         elif core.commit > seen > 0:
-            self._commits(member, core)
+            self._check_commit(member, core)
 
-    def _has_all_committed(self, member: MemberId, core: Core) -> None:
+    def _check_leader_completeness(self, member: MemberId, core: Core) -> None:
         held: dict[int, int] = {
             entry.index: entry.term for entry in core.entries_after(core.base.index)
         }
-        for index, (term, _) in self._chosen.items():
+        for index, (term, _) in self._committed.items():
             if index > core.base.index and term < core.term and held.get(index) != term:
                 raise Violation(f"leader {member} of term {core.term} lacks {term}/{index}")
 
-    def _commits(self, member: MemberId, core: Core) -> None:
-        """A leader commits only what is of its own term and durable on a quorum (Raft 5.4.2)."""
+    def _check_commit(self, member: MemberId, core: Core) -> None:
+        """Check that the entry is of the leader's term and durable on a quorum (Raft 5.4.2)."""
         if core.commit <= core.base.index:
             return
         newest = core.entries_after(Index(core.commit - 1))[0]
         if newest.term != core.term:
-            raise Violation(f"leader {member} of term {core.term} commits {newest.id} by count")
+            raise Violation(f"leader {member} of term {core.term} commits {newest.id} by counting")
         self._configuration = core.configuration[1]
-        self._on_quorum(self._configuration, newest.index, newest.term)
+        self._check_on_quorum(self._configuration, newest.index, newest.term)
 
-    def _on_quorum(self, configuration: Configuration, index: int, term: int) -> None:
+    def _check_on_quorum(self, configuration: Configuration, index: int, term: int) -> None:
         for group in (configuration.voters, configuration.voters_outgoing):
             if not group:
                 continue
-            holding = [peer.id for peer in group if self._held(peer.id, index, term)]
+            holding = [peer.id for peer in group if self._was_durable(peer.id, index, term)]
             if 2 * len(holding) <= len(group):
                 raise Violation(f"{term}/{index} counts as committed, but only {holding} have it")
 
-    def _held(self, member: MemberId, index: int, term: int) -> bool:
-        """Say whether an entry is, or was, on the platter of a member."""
-        if member in self.books and self.books[member].durable.holds(index, term):
+    def _was_durable(self, member: MemberId, index: int, term: int) -> bool:
+        """Return whether the entry is durable on the member's current or lost volume."""
+        if member in self.durability and self.durability[member].durable.holds(index, term):
             return True
-        return member in self._gone and self._gone[member].holds(index, term)
+        return member in self._lost_volumes and self._lost_volumes[member].holds(index, term)
 
     # ------------------------------------------------------------ the state
 
     def applied(self, member: MemberId, before: int, entries: Sequence[Entry]) -> None:
-        """Judge what a member applies."""
-        durable = self.books[member].durable
+        """Check that applied entries are consecutive, durable, and the same on all members."""
+        durable = self.durability[member].durable
         for entry in entries:
             if entry.index != before + 1:
                 raise Violation(f"member {member} applied {entry.index} after {before}")
             before = entry.index
             if not durable.holds(entry.index, entry.term):
                 raise Violation(f"member {member} applied {entry.id}, not durable there")
-            self._choose(entry)
+            self._record_committed(entry)
 
     def state_at(self, member: MemberId, index: int, state_hash: bytes) -> None:
-        """Judge the state that a member has: from its log, recovery or a snapshot."""
+        """Check that all members have the same state at `index`, however they reached it."""
         if self._hashes.setdefault(index, state_hash) != state_hash:
-            raise Violation(f"member {member} has another state after entry {index}")
+            raise Violation(f"member {member} has a different state after entry {index}")
 
-    def _choose(self, entry: Entry) -> None:
-        known = self._chosen.get(entry.index)
+    def _record_committed(self, entry: Entry) -> None:
+        known = self._committed.get(entry.index)
         if known is None:
-            self._chosen[entry.index] = (entry.term, entry.raw)
+            self._committed[entry.index] = (entry.term, entry.raw)
             if entry.kind is EntryKind.DATA:
                 payload = decode_payload(entry.payload)
                 if isinstance(payload, Transaction):
@@ -213,50 +221,50 @@ class Watch:
 
     # ------------------------------------------------------------ answers
 
-    def answered(self, ts: int, *, is_write: bool) -> None:
-        """Take an answer as it leaves for a client; it is judged when its event is over."""
+    def responded(self, ts: int, *, is_write: bool) -> None:
+        """Record a response to a client. A write is checked when the current event has ended."""
         self.newest_ts = max(self.newest_ts, ts)
         if is_write:
-            self._answers.append(ts)
+            self._acknowledged_ts.append(ts)
 
-    def _judge_answers(self) -> None:
-        answers, self._answers = self._answers, []
-        for ts in answers:
+    def _check_acknowledged_writes(self) -> None:
+        responses, self._acknowledged_ts = self._acknowledged_ts, []
+        for ts in responses:
             index = self._index_of_ts.get(ts)
             if index is None:
-                raise Violation(f"a write at {ts} was answered, and nobody has applied it")
-            chosen = self._chosen.get(index)  # None: it was applied before a majority was lost
-            if self._configuration is not None and chosen is not None:
-                self._on_quorum(self._configuration, index, chosen[0])
+                raise Violation(f"a write at {ts} was acknowledged, but no member has applied it")
+            committed = self._committed.get(index)  # None if applied before a majority was lost
+            if self._configuration is not None and committed is not None:
+                self._check_on_quorum(self._configuration, index, committed[0])
 
 
 def check_quorums_overlap(before: Configuration, after: Configuration) -> None:
     """Raise `Violation` if the members can be split into a quorum of each (dissertation 4.1)."""
     members = {peer.id for c in (before, after) for peer in c.voters + c.voters_outgoing}
     for count in range(len(members) + 1):
-        for some in map(set, itertools.combinations(sorted(members), count)):
-            if _is_quorum(some, before) and _is_quorum(members - some, after):
-                raise Violation(f"{sorted(some)} and {sorted(members - some)} are both quorums")
+        for subset in map(set, itertools.combinations(sorted(members), count)):
+            if _is_quorum(subset, before) and _is_quorum(members - subset, after):
+                raise Violation(f"{sorted(subset)} and {sorted(members - subset)} are both quorums")
 
 
-def _is_quorum(members: set[MemberId], of: Configuration) -> bool:
-    groups = [group for group in (of.voters, of.voters_outgoing) if group]
+def _is_quorum(members: set[MemberId], configuration: Configuration) -> bool:
+    groups = [group for group in (configuration.voters, configuration.voters_outgoing) if group]
     return all(2 * sum(peer.id in members for peer in group) > len(group) for group in groups)
 
 
-def check_times(answers: Iterable[tuple[int, int, int]]) -> None:
-    """Raise `Violation` unless transaction times are unique and follow real time.
+def check_times(responses: Iterable[tuple[int, int, int]]) -> None:
+    """Raise `Violation` unless transaction timestamps are unique and follow real time.
 
-    `answers` are (asked, answered, ts), in microseconds.
+    Each response is (start, end, timestamp), in microseconds.
     """
     ended: list[tuple[int, int]] = []
     newest, seen = 0, set()
-    for asked, answered, ts in sorted(answers):
+    for start, end, ts in sorted(responses):
         if ts in seen:
-            raise Violation(f"two answers share the time {ts}")
+            raise Violation(f"two responses share the timestamp {ts}")
         seen.add(ts)
-        while ended and ended[0][0] < asked:
+        while ended and ended[0][0] < start:
             newest = max(newest, heapq.heappop(ended)[1])
         if ts <= newest:
-            raise Violation(f"time {ts} was given after {newest} had been answered")
-        heapq.heappush(ended, (answered, ts))
+            raise Violation(f"timestamp {ts} was assigned after {newest} had been returned")
+        heapq.heappush(ended, (end, ts))

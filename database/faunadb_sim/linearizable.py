@@ -1,18 +1,20 @@
-"""Could one copy of the data, asked by one client after the other, have given these answers?
+"""A linearizability checker for client histories.
 
-Wing and Gong's search with Lowe's memory of places ("Testing for linearizability", 2017), one
-key after the other (Herlihy and Wing: linearizability is local). What may be next is every
-operation that began before anything that is left had ended. Three rules keep it short:
+`check` uses the search of Wing and Gong with Lowe's memoization ("Testing for linearizability",
+2017). Keys are checked separately, because linearizability is a local property (Herlihy and Wing).
+The candidates for the next step are all operations that started before any remaining operation
+ended. Three rules keep the search small:
 
-    an operation that only looks is taken where it fits first: no other moment is better for it
-    what lets the operation that ends soonest fit is tried before everything else
-    operations of unknown outcome are tried last; where less of them was used, and the rest was
-    equal, there is nothing to gain by having used more
+- A read-only operation is linearized at the first point where it is valid. No later point is
+  better.
+- The operation that ends soonest, and operations that make it valid, are tried first.
+- Operations with an unknown outcome are tried last. A node is skipped if an otherwise equal node
+  that used only a subset of its unknown operations has been visited.
 
-`check_order` is for systems that also say *when* in their own time: it replays that order, in
-linear time, whatever the model.
+`check_order` is for histories with transaction timestamps. It replays the operations in timestamp
+order, in linear time, for any model.
 
-Trap: equal times count as concurrent; a clock that is too coarse hides violations.
+Note: operations with equal times count as concurrent, so a coarse clock can hide violations.
 """
 
 from collections import defaultdict
@@ -23,18 +25,18 @@ import msgspec
 
 from faunadb_sim.history import Kind, Operation, Outcome
 
-PLACES_MAX = 3_000_000  # of one key; beyond it we say that we cannot tell
+NODES_MAX = 3_000_000  # per key; a larger search raises `SearchLimitExceeded`
 REJECTED = object()
-_NEAR = 8  # operations shown around a violation
-_UNCHANGING: frozenset[Kind] = frozenset({"read"})
+_CONTEXT_OPERATIONS = 8  # operations shown around a violation
+_READ_ONLY: frozenset[Kind] = frozenset({"read"})
 
 
-class TooHard(Exception):
-    """Too many explanations to follow: neither linearizable nor not."""
+class SearchLimitExceeded(Exception):
+    """The search exceeded its node limit, so the result is unknown."""
 
 
 class Violation(msgspec.Struct, frozen=True):
-    """No order explains `operation` after all that ended before it."""
+    """An operation that cannot be linearized. `near` holds the operations around it."""
 
     key: str
     reason: str
@@ -47,70 +49,72 @@ class Violation(msgspec.Struct, frozen=True):
 
 
 class Model(Protocol):
-    """The data as one client alone would see it."""
+    """The sequential specification of a data type."""
 
     @property
     def initial(self) -> Hashable: ...
 
     def apply(self, state: Any, operation: Operation) -> Any:
-        """Return the state after `operation`, `REJECTED` when its result cannot be had here.
+        """Return the state after `operation`, or `REJECTED` if its result is impossible in `state`.
 
-        The result of an operation of unknown outcome is not looked at.
+        The result of an operation with an unknown outcome is ignored.
         """
         ...
 
 
-def check(operations: Iterable[Operation], places_max: int = PLACES_MAX) -> Violation | None:
-    """Return the first violation in a history of registers, unique inserts and lists.
+def check(operations: Iterable[Operation], nodes_max: int = NODES_MAX) -> Violation | None:
+    """Return the first violation in a history of registers, unique inserts and lists, or None.
 
-    Each key is judged alone, by the model that its operations are of. Raises `TooHard`.
+    Each key is checked against the model that matches its operations. Raises `SearchLimitExceeded`.
     """
     by_key: defaultdict[str, list[Operation]] = defaultdict(list)
     for operation in operations:
         by_key[operation.key].append(operation)
     for key in sorted(by_key):
-        violation = check_key(by_key[key], places_max)
+        violation = check_key(by_key[key], nodes_max)
         if violation is not None:
             return violation
     return None
 
 
-def check_key(operations: Sequence[Operation], places_max: int = PLACES_MAX) -> Violation | None:
-    """Return the first violation in the history of one key. Raises `TooHard`."""
-    relevant = [o for o in operations if _matters(o)]
+def check_key(operations: Sequence[Operation], nodes_max: int = NODES_MAX) -> Violation | None:
+    """Return the first violation in the history of one key. Raises `SearchLimitExceeded`."""
+    relevant = [o for o in operations if _is_relevant(o)]
     relevant.sort(key=lambda o: (o.start, o.end))
     if not any(operation.kind == "append" for operation in relevant):
-        return _Search(Register(), relevant, places_max).run()
+        return _Search(Register(), relevant, nodes_max).run()
     model = Lists(relevant)
     if model.contradiction is not None:
         return _violation(model.contradiction, relevant, "two reads saw different lists")
-    return _Search(model, relevant, places_max).run()
+    return _Search(model, relevant, nodes_max).run()
 
 
 def check_order(operations: Iterable[Operation], model: Model) -> Violation | None:
-    """Return the first violation of the order that the transaction times claim.
+    """Return the first violation when the operations are replayed in timestamp order, or None.
 
-    All operations are of one key and carry `ts`, but for those of unknown outcome, of which only
-    those that are known to have happened do; the others are left out.
+    All operations must be on one key. Operations without `ts` are ignored, so an operation with an
+    unknown outcome should have one only if it is known to have taken effect.
     """
-    ordered = sorted((o for o in operations if _matters(o) and o.ts), key=lambda o: o.ts)
+    ordered = sorted((o for o in operations if _is_relevant(o) and o.ts), key=lambda o: o.ts)
     state: Any = model.initial
     latest_start = ordered[0].start if ordered else 0
     previous: Operation | None = None
     for operation in ordered:
         if previous is not None and previous.ts == operation.ts:
-            return _violation(operation, ordered, f"two operations share the time {operation.ts}")
+            return _violation(operation, ordered, f"two operations share timestamp {operation.ts}")
         if operation.outcome is Outcome.OK and operation.end < latest_start:
-            return _violation(operation, ordered, "it ended before an earlier one had begun")
+            return _violation(
+                operation, ordered, "it ended before one with a lower timestamp began"
+            )
         latest_start = max(latest_start, operation.start)
         state, previous = model.apply(state, operation), operation
         if state is REJECTED:
-            return _violation(operation, ordered, "its result is not that of its place in time")
+            return _violation(operation, ordered, "its result is impossible at its timestamp")
     return None
 
 
 class Register:
-    """A value that is written, compared and set, or inserted once; None when there is none."""
+    """A value that supports write, compare-and-set and insert-once. None means absent."""
 
     initial = None
 
@@ -123,19 +127,21 @@ class Register:
             case "write":
                 return argument
             case "cas":
-                does = state == argument[0]
-                return REJECTED if known and does != result else argument[1] if does else state
+                succeeds = state == argument[0]
+                return (
+                    REJECTED if known and succeeds != result else argument[1] if succeeds else state
+                )
             case "insert":
-                does = state is None
-                return REJECTED if known and does != result else argument if does else state
-        raise ValueError(f"a register knows no {operation.kind}")
+                succeeds = state is None
+                return REJECTED if known and succeeds != result else argument if succeeds else state
+        raise ValueError(f"a register does not support {operation.kind}")
 
 
 class Lists:
-    """A list that grows at its end.
+    """An append-only list.
 
-    Every read shows a prefix of the longest one, so the state is how much of that is there; what
-    is appended beyond it, or elsewhere than there, can be seen by no read.
+    Every read must return a prefix of the longest read, so the state is only the length of that
+    prefix. An append that does not extend the prefix leads to a state that no read can observe.
     """
 
     initial = 0
@@ -155,14 +161,14 @@ class Lists:
                 if fits and self._longest[state] == operation.argument:
                     return state + 1
                 return self._UNSEEN
-        raise ValueError(f"a list knows no {operation.kind}")
+        raise ValueError(f"a list does not support {operation.kind}")
 
     def _is_prefix(self, seen: list[Any]) -> bool:
         return seen == self._longest[: len(seen)]
 
 
 class Bank:
-    """Accounts between which money moves; a read sees all balances at once."""
+    """Accounts with transfers between them. A read returns all balances atomically."""
 
     def __init__(self, balances: Iterable[int]) -> None:
         self.initial = tuple(balances)
@@ -172,106 +178,109 @@ class Bank:
             case "read":
                 return state if list(state) == operation.result else REJECTED
             case "transfer":
-                giver, taker, amount = operation.argument
-                does = state[giver] >= amount
-                if operation.outcome is Outcome.OK and does != operation.result:
+                source, target, amount = operation.argument
+                succeeds = state[source] >= amount
+                if operation.outcome is Outcome.OK and succeeds != operation.result:
                     return REJECTED
-                if not does:
+                if not succeeds:
                     return state
                 balances = list(state)
-                balances[giver] -= amount
-                balances[taker] += amount
+                balances[source] -= amount
+                balances[target] += amount
                 return tuple(balances)
-        raise ValueError(f"a bank knows no {operation.kind}")
+        raise ValueError(f"a bank does not support {operation.kind}")
 
 
-class _Place(msgspec.Struct, frozen=True):
-    """What of a history has taken effect: a node of the search.
+class _Node(msgspec.Struct, frozen=True):
+    """A search node: the set of linearized operations and the resulting state.
 
-    Known operations below `base` have, and those of the bits of `beyond` (bit n: base + n).
+    The set holds the known operations below `base`, and operation `base + n` for each bit n of
+    `beyond`.
     """
 
     base: int
     beyond: int
-    used: int  # bits: operations of unknown outcome
+    used: int  # bit set of the linearized operations with an unknown outcome
     state: Any
 
 
 class _Search:
-    """Depth first through the orders of one key, without recursion."""
+    """An iterative depth-first search over the possible orders of one key's operations."""
 
-    def __init__(self, model: Model, operations: list[Operation], places_max: int) -> None:
-        self._model, self._places_max = model, places_max
+    def __init__(self, model: Model, operations: list[Operation], nodes_max: int) -> None:
+        self._model, self._nodes_max = model, nodes_max
         self._operations = operations
         self._known = [o for o in operations if o.outcome is Outcome.OK]
         self._unknown = [o for o in operations if o.outcome is Outcome.UNKNOWN]
         self._seen: dict[tuple[int, int, Any], list[int]] = {}
         self._count = 0
-        self._stuck: tuple[int, Operation, Any] | None = None  # the furthest that we came
+        self._furthest: tuple[int, Operation, Any] | None = None  # the deepest point reached
 
     def run(self) -> Violation | None:
-        first = _Place(0, 0, 0, self._model.initial)
+        first = _Node(0, 0, 0, self._model.initial)
         self._is_new(first)
-        path = [iter(self._next(first))]
+        path = [iter(self._successors(first))]
         if not self._known:
             return None
         while path:
-            place = next(path[-1], None)
-            if place is None:
+            node = next(path[-1], None)
+            if node is None:
                 path.pop()
-            elif place.base == len(self._known):
+            elif node.base == len(self._known):
                 return None
-            elif self._is_new(place):
-                path.append(iter(self._next(place)))
-        assert self._stuck is not None, "nothing ends a search but an operation"
-        _, operation, state = self._stuck
-        reason = f"no order explains it; before it the data could be {state!r}"
+            elif self._is_new(node):
+                path.append(iter(self._successors(node)))
+        assert self._furthest is not None, "a failed search has an operation that blocked it"
+        _, operation, state = self._furthest
+        reason = f"no valid order exists; the state before it could be {state!r}"
         return _violation(operation, self._operations, reason[:500])
 
-    def _is_new(self, place: _Place) -> bool:
-        """Return whether nobody was here, or where less was used."""
+    def _is_new(self, node: _Node) -> bool:
+        """Record a visit. Return False if the node was seen with a subset of its `used` set."""
         self._count += 1
-        if self._count > self._places_max:
-            raise TooHard(f"{self._operations[0].key}: more than {self._places_max} places")
-        every = self._seen.setdefault((place.base, place.beyond, place.state), [])
-        if any(used & place.used == used for used in every):
+        if self._count > self._nodes_max:
+            raise SearchLimitExceeded(
+                f"{self._operations[0].key}: more than {self._nodes_max} nodes"
+            )
+        visited = self._seen.setdefault((node.base, node.beyond, node.state), [])
+        if any(used & node.used == used for used in visited):
             return False
-        every.append(place.used)
+        visited.append(node.used)
         return True
 
-    def _next(self, place: _Place) -> Iterator[_Place]:
-        """Yield where one more operation can lead, the likeliest first."""
-        ready, soonest = self._ready(place)
+    def _successors(self, node: _Node) -> Iterator[_Node]:
+        """Yield the nodes that one more operation leads to, the most promising first."""
+        ready, soonest = self._ready(node)
         changing: list[tuple[bool, int, int, Any]] = []
-        state = place.state
+        state = node.state
         for number in ready:
             operation = self._known[number]
             after = self._model.apply(state, operation)
             if after is REJECTED:
                 continue
-            if _only_looks(operation):  # it fits here: no other moment is better for it
-                yield self._with(place, number, state)
+            if _is_read_only(operation):  # valid here, and no later point is better
+                yield self._advance(node, number, state)
                 return
             is_soonest = operation is soonest
             helps = is_soonest or self._model.apply(after, soonest) is not REJECTED
             changing.append((not helps, 0 if is_soonest else operation.end, number, after))
-        self._note(place, soonest)
+        self._record_progress(node, soonest)
         for _, _, number, after in sorted(changing, key=lambda found: found[:3]):
-            yield self._with(place, number, after)
+            yield self._advance(node, number, after)
         for bit, operation in enumerate(self._unknown):
             if operation.start > soonest.end:
                 return
-            if not place.used >> bit & 1:
+            if not node.used >> bit & 1:
                 after = self._model.apply(state, operation)
                 if after != state:
-                    yield _Place(place.base, place.beyond, place.used | 1 << bit, after)
+                    yield _Node(node.base, node.beyond, node.used | 1 << bit, after)
 
-    def _ready(self, place: _Place) -> tuple[list[int], Operation]:
-        """Return what may be next: all that began before anything that is left had ended."""
+    def _ready(self, node: _Node) -> tuple[list[int], Operation]:
+        """Return the candidates for the next step, and the one among them that ends soonest."""
         ready: list[int] = []
-        soonest = self._known[place.base]
-        beyond = place.beyond
-        for number in range(place.base, len(self._known)):
+        soonest = self._known[node.base]
+        beyond = node.beyond
+        for number in range(node.base, len(self._known)):
             operation = self._known[number]
             if operation.start > soonest.end:
                 break
@@ -282,29 +291,29 @@ class _Search:
             beyond >>= 1
         return ready, soonest
 
-    def _with(self, place: _Place, number: int, state: Any) -> _Place:
-        base, beyond = place.base, place.beyond | 1 << number - place.base
+    def _advance(self, node: _Node, number: int, state: Any) -> _Node:
+        base, beyond = node.base, node.beyond | 1 << number - node.base
         ones = (~beyond & beyond + 1).bit_length() - 1
-        return _Place(base + ones, beyond >> ones, place.used, state)
+        return _Node(base + ones, beyond >> ones, node.used, state)
 
-    def _note(self, place: _Place, soonest: Operation) -> None:
-        done = place.base + place.beyond.bit_count()
-        if self._stuck is None or done > self._stuck[0]:
-            self._stuck = done, soonest, place.state
+    def _record_progress(self, node: _Node, soonest: Operation) -> None:
+        done = node.base + node.beyond.bit_count()
+        if self._furthest is None or done > self._furthest[0]:
+            self._furthest = done, soonest, node.state
 
 
-def _only_looks(operation: Operation) -> bool:
-    """Whether it changes nothing wherever it fits; a write of what is there already does not."""
+def _is_read_only(operation: Operation) -> bool:
+    """Return whether the operation can never change the state, unlike a same-value write."""
     return operation.kind == "read" or operation.result is False
 
 
-def _matters(operation: Operation) -> bool:
+def _is_relevant(operation: Operation) -> bool:
     if operation.outcome is Outcome.FAILED:
         return False
-    return operation.outcome is Outcome.OK or operation.kind not in _UNCHANGING
+    return operation.outcome is Outcome.OK or operation.kind not in _READ_ONLY
 
 
 def _violation(operation: Operation, operations: Sequence[Operation], reason: str) -> Violation:
     at = next(n for n, other in enumerate(operations) if other is operation)
-    near = operations[max(0, at - _NEAR) : at + _NEAR]
+    near = operations[max(0, at - _CONTEXT_OPERATIONS) : at + _CONTEXT_OPERATIONS]
     return Violation(operation.key, reason, operation, tuple(near))

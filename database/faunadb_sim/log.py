@@ -1,10 +1,11 @@
-"""The writer thread of the log, in virtual time: `node.ports.Log` over the real `Wal`.
+"""The WAL writer and reader threads in virtual time, on top of the real `Wal`.
 
-Writing a frame and syncing it are two events, so that a crash may fall between them; what is
-queued meanwhile becomes the next frame. Cutting and the spare segment are events of their own,
-as they are a thread of their own in the product.
+Writing a frame and syncing it are separate events, so a crash can occur between them. Writes queued
+in the meantime form the next frame. Compaction and segment preallocation are separate events too,
+because the product runs them on a separate thread.
 
-Trap: who says "persisted" here is the real `Wal`; the platter is looked at before it is believed.
+Note: the real `Wal` decides when a write is persisted. The `LogObserver` verifies that against the
+simulated disk before the member is notified.
 """
 
 from collections import deque
@@ -16,19 +17,19 @@ from faunadb.disk.wal.writer import FRAME_BYTES_MAX, Wal
 from faunadb.ports import Files, LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import LogRead, ReadLog, Token, Write
-from faunadb_sim.scheduler import US_PER_MS, US_PER_S, World
+from faunadb_sim.scheduler import US_PER_MS, US_PER_S, Scheduler
 
 QUEUE_WRITES_MAX = 20_000
 
 
 class Later(Protocol):
-    """Lets something happen to the process later, unless it has ended by then."""
+    """Schedules an event for a process. The event is dropped if the process ends first."""
 
     def __call__(self, delay_us: int, label: str, event: Callable[[], None]) -> None: ...
 
 
-class LogWatch(Protocol):
-    """Who keeps the books of what a log was given and what of it is durable."""
+class LogObserver(Protocol):
+    """Tracks which writes were submitted to a log and which of them are durable."""
 
     def submitted(self, write: Write | LogRestart) -> None: ...
 
@@ -38,51 +39,55 @@ class LogWatch(Protocol):
 
 
 class SimLog:
-    """Writes in order and reports in order. `sync_us` draws how long the disk takes."""
+    """A `Log` that persists and reports writes in order. `sync_us` returns each sync's latency."""
 
     def __init__(
         self,
-        world: World,
+        scheduler: Scheduler,
         wal: Wal,
         later: Later,
-        watch: LogWatch,
+        observer: LogObserver,
         *,
         sync_us: Callable[[], int],
         persisted: Callable[[Sequence[Token]], None],
     ) -> None:
-        self._world, self._wal, self._later, self._watch = world, wal, later, watch
+        self._scheduler, self._wal, self._later, self._observer = scheduler, wal, later, observer
         self._sync_us, self._persisted = sync_us, persisted
         self._queue: deque[Write | LogRestart] = deque()
         self._batch: list[Write | LogRestart] = []
         self._is_busy = False
         self._sync_started_us = 0
-        self._later(self._world.between(0, 50 * US_PER_MS), "log spare", self._keep_house)
-        self._cut_through = Index(0)
+        self._later(
+            self._scheduler.uniform_us(0, 50 * US_PER_MS), "log preallocate", self._maintain
+        )
+        self._compact_through = Index(0)
 
     def submit(self, write: Write | LogRestart) -> None:
         assert len(self._queue) < QUEUE_WRITES_MAX
-        self._watch.submitted(write)
+        self._observer.submitted(write)
         self._queue.append(write)
         if not self._is_busy:
             self._is_busy = True
-            self._later(self._world.between(0, 200), "log write", self._write)
+            self._later(self._scheduler.uniform_us(0, 200), "log write", self._write)
 
     def compact(self, through: Index) -> None:
-        if through > self._cut_through:
-            self._cut_through = through
-            self._later(self._world.between(0, 50 * US_PER_MS), "log cut", self._keep_house)
+        if through > self._compact_through:
+            self._compact_through = through
+            self._later(
+                self._scheduler.uniform_us(0, 50 * US_PER_MS), "log compact", self._maintain
+            )
 
     @property
     def segment(self) -> int:
-        """Return the number of the segment that holds the newest synced frame."""
+        """The number of the segment that holds the newest synced frame."""
         return self._wal.position().seq
 
     def oldest_sync_age_s(self) -> float:
         started_us = self._sync_started_us
-        return (self._world.now_us - started_us) / US_PER_S if started_us else 0.0
+        return (self._scheduler.now_us - started_us) / US_PER_S if started_us else 0.0
 
     def close(self) -> None:
-        """Write what is queued, as a clean stop does."""
+        """Write and sync everything that is queued, as a clean shutdown does."""
         if self._batch:
             self._sync_batch()
         while self._queue:
@@ -90,16 +95,20 @@ class SimLog:
             self._sync_batch()
 
     def _write(self) -> None:
-        self._sync_started_us = self._world.now_us
+        self._sync_started_us = self._scheduler.now_us
         self._write_batch()
         self._later(self._sync_us(), "log sync", self._sync)
 
     def _sync(self) -> None:
         tokens = self._sync_batch()
         self._sync_started_us = 0
-        self._later(self._world.between(0, 100), "log said", lambda: self._persisted(tokens))
+        self._later(
+            self._scheduler.uniform_us(0, 100), "log persisted", lambda: self._persisted(tokens)
+        )
         if self._wal.needs_preallocation():
-            self._later(self._world.between(0, 5 * US_PER_MS), "log spare", self._keep_house)
+            self._later(
+                self._scheduler.uniform_us(0, 5 * US_PER_MS), "log preallocate", self._maintain
+            )
         self._is_busy = bool(self._queue)
         if self._queue:
             self._write()
@@ -111,32 +120,36 @@ class SimLog:
             self._batch.append(write)
             if isinstance(write, Write):
                 size += sum(len(entry.raw) for entry in write.entries)
-        self._watch.framed(self._batch)
+        self._observer.framed(self._batch)
         self._wal.write(self._batch)
 
     def _sync_batch(self) -> tuple[Token, ...]:
         self._wal.sync()
         batch, self._batch = self._batch, []
-        self._watch.synced(batch)
+        self._observer.synced(batch)
         return tuple(write.token for write in batch)
 
-    def _keep_house(self) -> None:
-        self._wal.compact(self._cut_through)
+    def _maintain(self) -> None:
+        self._wal.compact(self._compact_through)
         self._wal.preallocate_segment()
 
 
 class SimStoredLog:
-    """Reads the log on disk for who is behind: `node.ports.StoredLog`, some milliseconds later."""
+    """A `StoredLog` that reads entries from disk for a lagging member, after a random delay."""
 
     def __init__(
-        self, world: World, files: Files, later: Later, act: Callable[[Callable[[], None]], None]
+        self,
+        scheduler: Scheduler,
+        files: Files,
+        later: Later,
+        act: Callable[[Callable[[], None]], None],
     ) -> None:
-        self._world, self._later, self._act = world, later, act
+        self._scheduler, self._later, self._act = scheduler, later, act
         self._reader = LogReader(files)
 
-    def read(self, wanted: ReadLog, done: Callable[[LogRead], None]) -> None:
-        def answer() -> None:
-            read = self._reader.read(wanted)
+    def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
+        def respond() -> None:
+            read = self._reader.read(request)
             self._act(lambda: done(read))
 
-        self._later(self._world.between(0, 20 * US_PER_MS), "log read", answer)
+        self._later(self._scheduler.uniform_us(0, 20 * US_PER_MS), "log read", respond)

@@ -1,9 +1,10 @@
-"""Links that lose, copy, delay, reorder, clog, overflow, and are cut, one way or both.
+"""The simulated network: directed links with latency and injected faults.
 
-Messages of consensus may suffer all of that. Messages of the node run over a connection in the
-product: they come in order and once, or not at all.
+Raft messages can be lost, duplicated, delayed and reordered. Node messages (everything else that
+members exchange) use a connection in the product, so they arrive in order and at most once. Any
+link can be clogged, overflow, or be partitioned in one or both directions.
 
-Trap: a cut loses what is under way, too.
+Note: a partition also drops the messages that are in flight.
 """
 
 from collections.abc import Callable
@@ -15,13 +16,13 @@ from faunadb.ports import Configuration
 from faunadb.raft.entries import MemberId
 from faunadb.raft.messages import Message, decode_message, encode_message
 from faunadb_sim.options import LINK_MESSAGES_MAX, Options
-from faunadb_sim.scheduler import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
-CUT_NOTICED = 0.5  # how often a sender on a cut link knows that it is not connected
+PARTITION_DETECTED = 0.5  # probability that a sender knows that its link is partitioned
 
 
 class Inbox(Protocol):
-    """The member at the end of a link."""
+    """The receiving member of a link."""
 
     @property
     def id(self) -> MemberId: ...
@@ -29,9 +30,9 @@ class Inbox(Protocol):
     @property
     def is_up(self) -> bool: ...
 
-    def came(self, nonce: bytes, message: Message) -> None: ...
+    def receive(self, nonce: bytes, message: Message) -> None: ...
 
-    def node_came(self, sender: MemberId, kind: int, body: bytes) -> None: ...
+    def receive_node_message(self, sender: MemberId, kind: int, body: bytes) -> None: ...
 
 
 class _Link(msgspec.Struct):
@@ -39,76 +40,80 @@ class _Link(msgspec.Struct):
 
     ends: tuple[MemberId, MemberId]
     name: str
-    under_way: int = 0
+    in_flight: int = 0
     clogged_until_us: int = 0
-    in_order_until_us: int = 0  # when the newest message of the node arrives
+    in_order_until_us: int = 0  # arrival time of the latest node message
 
 
 class Network:
-    """All directed links."""
+    """All directed links. Messages are subject to random faults unless `is_reliable` is set."""
 
-    def __init__(self, world: World, options: Options) -> None:
-        self._world, self._options = world, options
+    def __init__(self, scheduler: Scheduler, options: Options) -> None:
+        self._scheduler, self._options = scheduler, options
         self.members: dict[MemberId, Inbox] = {}
-        self.cut: set[tuple[MemberId, MemberId]] = set()
-        self.is_calm = True
-        usual_us = options.latency_ms * US_PER_MS
-        self._fastest_us, self._slowest_us = usual_us / 2, usual_us * 1.5
+        self.partitioned: set[tuple[MemberId, MemberId]] = set()
+        self.is_reliable = True
+        typical_us = options.latency_ms * US_PER_MS
+        self._fastest_us, self._slowest_us = typical_us / 2, typical_us * 1.5
         self._links: dict[tuple[MemberId, MemberId], _Link] = {}
-        self._called: dict[MemberId, frozenset[MemberId]] = {}  # by whom: see `net.peers`
+        self._dialed: dict[MemberId, frozenset[MemberId]] = {}  # the peers that each member dials
 
     def send(self, sender: MemberId, nonce: bytes, to: MemberId, message: Message) -> None:
-        """Send a message of consensus, as bytes."""
-        world, link = self._world, self._link(sender, to)
-        if to not in self.members or self._lost(link):
+        """Send a Raft message. It is encoded and decoded, as on a real connection."""
+        scheduler, link = self._scheduler, self._link(sender, to)
+        if to not in self.members or self._drops_message(link):
             return
         data = encode_message(message)
         name = f"{link.name} {type(message).__name__}"
 
         def arrive() -> None:
-            if inbox := self._take_off(link):
-                inbox.came(nonce, decode_message(data))
+            if inbox := self._dequeue(link):
+                inbox.receive(nonce, decode_message(data))
 
-        if not self.is_calm and world.chosen(self._options.copy):
-            world.small_fault("copy", name)
-            self._put_on(link, self._unordered_us(name), name, arrive)
-        self._put_on(link, self._unordered_us(name), name, arrive)
+        if not self.is_reliable and scheduler.occurs(self._options.duplication):
+            scheduler.record_message_fault("duplicate", name)
+            self._enqueue(link, self._raft_delay_us(name), name, arrive)
+        self._enqueue(link, self._raft_delay_us(name), name, arrive)
 
     def send_node(self, sender: MemberId, to: MemberId, kind: int, body: bytes) -> bool:
-        """Send a message of the node, behind all earlier ones; False when not connected."""
-        there = self.members.get(to)
-        broken = (sender, to) in self.cut or (to, sender) in self.cut
-        if there is None or not there.is_up or (broken and self._world.chosen(CUT_NOTICED)):
+        """Send a node message after all earlier ones. Return False if there is no connection."""
+        receiver = self.members.get(to)
+        is_partitioned = (sender, to) in self.partitioned or (to, sender) in self.partitioned
+        if (
+            receiver is None
+            or not receiver.is_up
+            or (is_partitioned and self._scheduler.occurs(PARTITION_DETECTED))
+        ):
             return False
-        world, link = self._world, self._link(sender, to)
-        if self._lost(link):
+        scheduler, link = self._scheduler, self._link(sender, to)
+        if self._drops_message(link):
             return True
 
         def arrive() -> None:
-            if inbox := self._take_off(link):
-                inbox.node_came(sender, kind, body)
+            if inbox := self._dequeue(link):
+                inbox.receive_node_message(sender, kind, body)
 
-        at_us = world.now_us + world.between(self._fastest_us, self._slowest_us)
+        at_us = scheduler.now_us + scheduler.uniform_us(self._fastest_us, self._slowest_us)
         link.in_order_until_us = max(link.in_order_until_us, at_us)
-        self._put_on(link, link.in_order_until_us - world.now_us, f"{link.name} node", arrive)
+        self._enqueue(link, link.in_order_until_us - scheduler.now_us, f"{link.name} node", arrive)
         return True
 
     def clog(self, sender: MemberId, to: MemberId, for_us: int) -> None:
-        """Let nothing that is sent from now on arrive within `for_us`."""
+        """Hold back the messages sent from now on until `for_us` has elapsed."""
         link = self._link(sender, to)
-        link.clogged_until_us = max(link.clogged_until_us, self._world.now_us + for_us)
+        link.clogged_until_us = max(link.clogged_until_us, self._scheduler.now_us + for_us)
 
-    def calls(self, member: MemberId, called: frozenset[MemberId]) -> None:
-        """Let a member be connected to these, and to who calls it: nobody else hears it."""
-        self._called[member] = called
+    def set_dialed(self, member: MemberId, peers: frozenset[MemberId]) -> None:
+        """Set the peers that `member` dials. Two members are linked if either dials the other."""
+        self._dialed[member] = peers
 
     def are_linked(self, one: MemberId, other: MemberId) -> bool:
-        return other in self._called.get(one, ()) or one in self._called.get(other, ())
+        return other in self._dialed.get(one, ()) or one in self._dialed.get(other, ())
 
     def reaches(self, sender: MemberId, to: MemberId) -> bool:
-        """Say whether something sent now would arrive."""
-        there = self.members.get(to)
-        return there is not None and there.is_up and (sender, to) not in self.cut
+        """Return whether the receiver is up and the link is not partitioned."""
+        receiver = self.members.get(to)
+        return receiver is not None and receiver.is_up and (sender, to) not in self.partitioned
 
     def _link(self, sender: MemberId, to: MemberId) -> _Link:
         link = self._links.get((sender, to))
@@ -116,44 +121,44 @@ class Network:
             link = self._links[sender, to] = _Link((sender, to), f"{sender}>{to}")
         return link
 
-    def _lost(self, link: _Link) -> bool:
-        if link.ends in self.cut:
+    def _drops_message(self, link: _Link) -> bool:
+        if link.ends in self.partitioned:
             return True
-        if not self.is_calm and self._world.chosen(self._options.loss):
-            self._world.small_fault("loss", link.name)
+        if not self.is_reliable and self._scheduler.occurs(self._options.loss):
+            self._scheduler.record_message_fault("loss", link.name)
             return True
         return False
 
-    def _unordered_us(self, name: str) -> int:
-        """Draw how long a message takes that others may overtake."""
-        delay_us = self._world.between(self._fastest_us, self._slowest_us)
-        if not self.is_calm and self._world.chosen(self._options.disorder):
-            self._world.small_fault("disorder", name)
-            delay_us += self._world.between(0, 60 * US_PER_MS)
+    def _raft_delay_us(self, name: str) -> int:
+        """Return a random latency, occasionally long enough to reorder messages."""
+        delay_us = self._scheduler.uniform_us(self._fastest_us, self._slowest_us)
+        if not self.is_reliable and self._scheduler.occurs(self._options.reordering):
+            self._scheduler.record_message_fault("reorder", name)
+            delay_us += self._scheduler.uniform_us(0, 60 * US_PER_MS)
         return delay_us
 
-    def _put_on(self, link: _Link, delay_us: int, name: str, arrive: Callable[[], None]) -> None:
-        world = self._world
-        room = LINK_MESSAGES_MAX if self.is_calm else self._options.link_messages_max
-        if link.under_way >= room:
-            world.small_fault("full link", name)
+    def _enqueue(self, link: _Link, delay_us: int, name: str, arrive: Callable[[], None]) -> None:
+        scheduler = self._scheduler
+        capacity = LINK_MESSAGES_MAX if self.is_reliable else self._options.link_messages_max
+        if link.in_flight >= capacity:
+            scheduler.record_message_fault("full link", name)
             return
-        link.under_way += 1
-        if link.clogged_until_us > world.now_us:
-            delay_us = max(delay_us, link.clogged_until_us - world.now_us)
-        world.after(delay_us, name, arrive)
+        link.in_flight += 1
+        if link.clogged_until_us > scheduler.now_us:
+            delay_us = max(delay_us, link.clogged_until_us - scheduler.now_us)
+        scheduler.after(delay_us, name, arrive)
 
-    def _take_off(self, link: _Link) -> Inbox | None:
-        """Return who gets the message that has come to the end of a link, if anybody."""
-        link.under_way -= 1
+    def _dequeue(self, link: _Link) -> Inbox | None:
+        """Take a message off the link. Return its receiver, or None if it cannot be delivered."""
+        link.in_flight -= 1
         sender, to = link.ends
-        if sender not in self.members:  # of an earlier incarnation: its hello would be refused
+        if sender not in self.members:  # the handshake rejects earlier incarnations
             return None
         return self.members[to] if self.reaches(sender, to) else None
 
 
 class SimPeers:
-    """`ports.Peers` of one member; `sent` sees every message of consensus before it leaves."""
+    """The `Peers` port of one member. `sent` observes every outgoing Raft message."""
 
     def __init__(
         self,
@@ -165,7 +170,9 @@ class SimPeers:
         self._network, self._own, self._nonce, self._sent = network, own, nonce, sent
 
     def set_peers(self, configuration: Configuration) -> None:
-        self._network.calls(self._own, frozenset(peer.id for peer in configuration.all_peers()))
+        self._network.set_dialed(
+            self._own, frozenset(peer.id for peer in configuration.all_peers())
+        )
 
     def send(self, to: MemberId, message: Message) -> None:
         self._sent(self._own, to, message)

@@ -1,9 +1,10 @@
-"""What the operator does for a cluster: members that are lost are replaced, missing ones added.
+"""A model of the operator that replaces lost members and adds missing ones.
 
-One change at a time, on the committed configuration of whoever leads; what is refused or lost on
-the way is asked again at the next look. `next_change` decides, `Caretaker` acts.
+It requests one membership change at a time, based on the leader's committed configuration. A change
+that is rejected or lost is requested again at the next reconcile. `next_change` decides, and
+`OperatorModel` acts.
 
-Trap: a leader may be deposed and not know it. What it is asked then never commits.
+Note: a deposed leader may still consider itself the leader. A change sent to it never commits.
 """
 
 from collections.abc import Callable, Collection
@@ -12,77 +13,83 @@ from typing import NamedTuple
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult, Role
 from faunadb_sim.host import Host
-from faunadb_sim.scheduler import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
-LOOK_US = 300 * US_PER_MS
+RECONCILE_INTERVAL_US = 300 * US_PER_MS
 
 
 class Change(NamedTuple):
-    """`peer` None: a new member. `outgoing`: who loses its vote in a swap."""
+    """A membership change. `peer` is None for a new member. A swap demotes `outgoing`."""
 
     op: ChangeOp
     peer: Peer | None
     outgoing: MemberId = MemberId(0)
 
 
-def next_change(now: Configuration, lost: Collection[MemberId], voters: int) -> Change | None:
-    """Return the next step to `voters` voters of which none is lost, None when that is so."""
-    gone = [peer for peer in now.voters if peer.id in lost]
-    broken = [peer for peer in now.learners if peer.id in lost]
-    if broken:
-        return Change(ChangeOp.REMOVE, broken[0])
-    if not gone and len(now.voters) >= voters:
+def next_change(current: Configuration, lost: Collection[MemberId], voters: int) -> Change | None:
+    """Return the next step toward `voters` voters and no lost member, or None if none is needed."""
+    lost_voters = [peer for peer in current.voters if peer.id in lost]
+    lost_learners = [peer for peer in current.learners if peer.id in lost]
+    if lost_learners:
+        return Change(ChangeOp.REMOVE, lost_learners[0])
+    if not lost_voters and len(current.voters) >= voters:
         return None
-    if not now.learners:
+    if not current.learners:
         return Change(ChangeOp.ADD_LEARNER, None)
-    if gone:
-        return Change(ChangeOp.SWAP, now.learners[0], gone[0].id)
-    return Change(ChangeOp.PROMOTE, now.learners[0])
+    if lost_voters:
+        return Change(ChangeOp.SWAP, current.learners[0], lost_voters[0].id)
+    return Change(ChangeOp.PROMOTE, current.learners[0])
 
 
-class Caretaker:
-    """Looks again and again. `add` puts one more machine into the world."""
+class OperatorModel:
+    """Reconciles the membership periodically. `add` creates a host with an empty member."""
 
     def __init__(
-        self, world: World, hosts: dict[MemberId, Host], add: Callable[[], Host], voters: int
+        self,
+        scheduler: Scheduler,
+        hosts: dict[MemberId, Host],
+        add: Callable[[], Host],
+        voters: int,
     ) -> None:
-        self._world, self._hosts, self._add, self._voters = world, hosts, add, voters
+        self._scheduler, self._hosts, self._add, self._voters = scheduler, hosts, add, voters
 
-    def begin(self) -> None:
-        self._world.after(LOOK_US, "caretaker", self._look)
+    def start(self) -> None:
+        self._scheduler.after(RECONCILE_INTERVAL_US, "operator", self._reconcile)
 
-    def is_content(self, configuration: Configuration) -> bool:
-        """Say whether nothing is left to do."""
+    def is_converged(self, configuration: Configuration) -> bool:
+        """Return whether `configuration` needs no further change."""
         return next_change(configuration, self._lost(), self._voters) is None
 
     def _lost(self) -> set[MemberId]:
         return {host.id for host in self._hosts.values() if host.is_lost}
 
-    def _look(self) -> None:
-        self.begin()
-        leading = [
+    def _reconcile(self) -> None:
+        self.start()
+        leaders = [
             host
             for host in self._hosts.values()
             if host.process is not None and host.member.core.role is Role.LEADER
         ]
-        if leading:
-            self._care(max(leading, key=lambda host: host.member.core.term))
+        if leaders:
+            self._repair(max(leaders, key=lambda host: host.member.core.term))
 
-    def _care(self, leader: Host) -> None:
-        at, configuration = leader.member.core.committed_configuration
+    def _repair(self, leader: Host) -> None:
+        expected, configuration = leader.member.core.committed_configuration
         change = next_change(configuration, self._lost(), self._voters)
         if change is None:
             return
         op, peer, outgoing = change
-        peer = peer or self._unused(configuration)
-        self._world.fault(f"repair {op.value}", f"m{peer.id} for m{outgoing}")
-        self._ask(leader, lambda token: ChangeRequested(token, op, peer, at, outgoing))
+        peer = peer or self._unused_peer(configuration)
+        self._scheduler.record_fault(f"repair {op.value}", f"m{peer.id} for m{outgoing}")
+        self._request_change(
+            leader, lambda token: ChangeRequested(token, op, peer, expected, outgoing)
+        )
 
-    def _unused(self, configuration: Configuration) -> Peer:
-        """Return a member that never was one of the cluster: one that waits, or a new one.
+    def _unused_peer(self, configuration: Configuration) -> Peer:
+        """Return a member that has never been in the cluster: an existing spare host or a new one.
 
-        One that waited is started again: its version may be older than what the cluster uses by
-        now, and `net.frames.judge`, which is not simulated, would not let it in.
+        A spare host is restarted, because its version may be older than the cluster's feature level
+        by now. The peer handshake, which is not simulated, would reject it.
         """
         for host in self._hosts.values():
             if host.id > configuration.highest_member_id and not host.is_lost:
@@ -91,8 +98,8 @@ class Caretaker:
                 return host.peer
         return self._add().peer
 
-    def _ask(self, leader: Host, asked: Callable[[int], ChangeRequested]) -> None:
-        def told(answer: ChangeResult) -> None:
-            self._world.say(f"repair: {answer.error or 'done'}")
+    def _request_change(self, leader: Host, make_request: Callable[[int], ChangeRequested]) -> None:
+        def on_result(result: ChangeResult) -> None:
+            self._scheduler.record(f"repair: {result.error or 'done'}")
 
-        leader.do(lambda: leader.member.change_membership(asked, told))
+        leader.do(lambda: leader.member.change_membership(make_request, on_result))

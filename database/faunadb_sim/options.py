@@ -1,115 +1,120 @@
-"""What kind of storm a seed is: how large the cluster, which faults exist at all, how often.
+"""The parameters of a run, generated from its seed: cluster size, workload and fault rates.
 
-Swarm testing (Groce et al., 2012): a run in which a kind of fault is missing reaches states that
-a run with all of them never does.
+Each seed disables a random subset of the fault kinds. This is swarm testing (Groce et al., 2012): a
+run without some kinds of fault reaches states that a run with all of them never does.
 """
 
 from random import Random
 
 import msgspec
 
-LINK_MESSAGES_MAX = 5_000  # of a link that is well
+LINK_MESSAGES_MAX = 5_000  # messages in flight on a healthy link
 
 
 class Options(msgspec.Struct, frozen=True):
-    """Drawn from the seed. Rates are per second of virtual time; others are probabilities."""
+    """The parameters of one run.
+
+    `loss`, `duplication` and `reordering` are probabilities per message. `without_request_id` and
+    `long_queries` are probabilities per query. The other faults are rates per second of virtual
+    time. 0 disables a fault.
+    """
 
     voters: int
-    learner: bool  # one more member, without a vote at first
-    storm_s: float
+    learner: bool  # start with an additional non-voting member
+    fault_phase_s: float
 
-    loss: float  # of a message
-    copy: float
-    disorder: float
+    loss: float
+    duplication: float
+    reordering: float
     latency_ms: float
-    cuts: float  # rate; half of them go one way only
-    clogs: float  # rate; a link holds its messages back, then all come at once
-    link_messages_max: int  # under way on one link in the storm; more are dropped
+    partitions: float  # half of them are one-way
+    clogs: float  # a link holds its messages back and then delivers them all at once
+    link_messages_max: int  # in flight per link during fault injection; more are dropped
 
-    disk_ms: float  # a usual write and sync
+    disk_ms: float  # typical latency of a write and sync
     stalls: float
     slow_disks: float
     disk_errors: float
     full_disks: float
-    rot: float  # of files
+    bit_rot: float
     lost_volumes: float
-    power_at_operation: float  # rate of losses of power at the n-th disk operation from now
+    power_at_operation: float  # power losses in the middle of a sequence of disk operations
 
     power_losses: float
     kills: float
     clean_stops: float
     pauses: float
-    blackouts: float  # all at once
+    blackouts: float  # all machines lose power at once
     short_restarts: bool
 
-    skew_s: float  # of one member's wall clock
-    clock_jumps: float  # of that one, there and back
+    skew_s: float  # offset of one member's wall clock
+    clock_jumps: float  # that clock jumps between the skewed and the true time
     schema_changes: float
-    changes: float  # of membership
-    transfers: float
+    changes: float  # membership changes
+    transfers: float  # leadership transfers
     snapshots: bool
     log_entries_kept: int
 
     clients: int
     think_ms: float
-    anonymous: float  # queries that carry no request id
-    long_queries: float  # over the step budget of the event loop
+    without_request_id: float
+    long_queries: float  # writes that exceed the event loop's step budget
 
-    release_s: float  # of virtual time between two versions of the program; 0: there is one
+    release_s: float  # virtual time between software releases; 0 for a single version
 
-    quorum_first: bool  # after the storm a minority stays down until the others have written
-    disaster: str  # "", or what comes between two storms: see `run.py`
+    quorum_first: bool  # after fault injection, a minority stays down until a write succeeds
+    disaster: str  # "", "recover", "restore" or "lose": see `run.py`
 
-    def understands(self, now_us: int) -> int:
-        """Return the feature level of a program that is started now."""
+    def feature_level_at(self, now_us: int) -> int:
+        """Return the feature level of a process that starts at `now_us`."""
         return 1 + int(now_us / 1_000_000 / self.release_s) if self.release_s else 1
 
 
-def draw_options(seed: int) -> Options:
-    """Return the storm of a seed."""
-    chance = Random(f"options {seed}")  # noqa: S311 - no secret
+def generate_options(seed: int) -> Options:
+    """Return the options for `seed`."""
+    rng = Random(f"options {seed}")  # noqa: S311 - a run must be repeatable
 
-    def some(probability: float, low: float, high: float) -> float:
-        value = chance.uniform(low, high)
-        return value if chance.random() < probability else 0.0
+    def maybe(probability: float, low: float, high: float) -> float:
+        value = rng.uniform(low, high)
+        return value if rng.random() < probability else 0.0
 
     return Options(
-        voters=chance.choice([1, 3, 3, 3, 3, 5]),
-        learner=chance.random() < 0.3,
-        storm_s=chance.uniform(5, 9),
-        loss=some(0.6, 0.001, 0.15),
-        copy=some(0.6, 0.001, 0.1),
-        disorder=some(0.6, 0.001, 0.2),
-        latency_ms=chance.choice([0.3, 1, 1, 5, 20]),
-        cuts=some(0.6, 0.3, 2.0),
-        disk_ms=chance.choice([0.2, 0.5, 2, 10]),
-        stalls=some(0.4, 0.3, 1.2),
-        slow_disks=some(0.4, 0.3, 1.2),
-        disk_errors=some(0.5, 0.5, 3.0),
-        power_at_operation=some(0.5, 0.5, 3.0),
-        power_losses=some(0.6, 0.2, 1.5),
-        kills=some(0.6, 0.2, 1.5),
-        clean_stops=some(0.4, 0.3, 1.0),
-        pauses=some(0.4, 0.5, 1.5),
-        blackouts=some(0.4, 0.2, 0.8),
-        short_restarts=chance.random() < 0.7,
-        skew_s=chance.choice([0, 0, 0, 2, -3, 3600, -3600]),
-        changes=some(0.4, 0.5, 3.0),
-        transfers=some(0.4, 0.5, 2.0),
-        snapshots=chance.random() < 0.7,
-        log_entries_kept=chance.choice([0, 5, 50]),
-        clients=chance.choice([2, 4, 6]),
-        think_ms=chance.choice([2, 10, 30]),
-        anonymous=some(0.5, 0.05, 0.5),
-        long_queries=some(0.4, 0.01, 0.05),
-        full_disks=some(0.4, 0.3, 1.0),
-        rot=some(0.4, 0.5, 2.0),
-        lost_volumes=some(0.4, 0.3, 1.0),
-        clock_jumps=some(0.5, 0.5, 3.0),
-        schema_changes=some(0.5, 0.5, 4.0),
-        disaster=chance.choice(["", "", "", "recover", "restore", "lose"]),
-        release_s=some(0.5, 1.0, 4.0),
-        clogs=some(0.4, 0.3, 2.0),
-        link_messages_max=chance.choice([4, 16, LINK_MESSAGES_MAX, LINK_MESSAGES_MAX]),
-        quorum_first=chance.random() < 0.5,
+        voters=rng.choice([1, 3, 3, 3, 3, 5]),
+        learner=rng.random() < 0.3,
+        fault_phase_s=rng.uniform(5, 9),
+        loss=maybe(0.6, 0.001, 0.15),
+        duplication=maybe(0.6, 0.001, 0.1),
+        reordering=maybe(0.6, 0.001, 0.2),
+        latency_ms=rng.choice([0.3, 1, 1, 5, 20]),
+        partitions=maybe(0.6, 0.3, 2.0),
+        disk_ms=rng.choice([0.2, 0.5, 2, 10]),
+        stalls=maybe(0.4, 0.3, 1.2),
+        slow_disks=maybe(0.4, 0.3, 1.2),
+        disk_errors=maybe(0.5, 0.5, 3.0),
+        power_at_operation=maybe(0.5, 0.5, 3.0),
+        power_losses=maybe(0.6, 0.2, 1.5),
+        kills=maybe(0.6, 0.2, 1.5),
+        clean_stops=maybe(0.4, 0.3, 1.0),
+        pauses=maybe(0.4, 0.5, 1.5),
+        blackouts=maybe(0.4, 0.2, 0.8),
+        short_restarts=rng.random() < 0.7,
+        skew_s=rng.choice([0, 0, 0, 2, -3, 3600, -3600]),
+        changes=maybe(0.4, 0.5, 3.0),
+        transfers=maybe(0.4, 0.5, 2.0),
+        snapshots=rng.random() < 0.7,
+        log_entries_kept=rng.choice([0, 5, 50]),
+        clients=rng.choice([2, 4, 6]),
+        think_ms=rng.choice([2, 10, 30]),
+        without_request_id=maybe(0.5, 0.05, 0.5),
+        long_queries=maybe(0.4, 0.01, 0.05),
+        full_disks=maybe(0.4, 0.3, 1.0),
+        bit_rot=maybe(0.4, 0.5, 2.0),
+        lost_volumes=maybe(0.4, 0.3, 1.0),
+        clock_jumps=maybe(0.5, 0.5, 3.0),
+        schema_changes=maybe(0.5, 0.5, 4.0),
+        disaster=rng.choice(["", "", "", "recover", "restore", "lose"]),
+        release_s=maybe(0.5, 1.0, 4.0),
+        clogs=maybe(0.4, 0.3, 2.0),
+        link_messages_max=rng.choice([4, 16, LINK_MESSAGES_MAX, LINK_MESSAGES_MAX]),
+        quorum_first=rng.random() < 0.5,
     )

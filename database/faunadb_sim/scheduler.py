@@ -1,11 +1,12 @@
-"""What happens next: a heap of (time, sequence, event), one clock, one source of chance.
+"""The discrete-event scheduler, with the virtual clock and the random number generator of a run.
 
-Time is microseconds since the world began. Everything random of a run is drawn from `chance`,
-in the order of events, so that a seed is a whole run.
+Time is in microseconds since the start of the run. All randomness comes from `Scheduler.rng`, in
+event order, so a seed determines the entire run.
 
-House rules: nothing here or above it looks at a real clock, an address or the order of a set.
-Trap: the digest covers what every event said of itself; an event that says too little hides
-that two runs of one seed went different ways.
+Invariants: no simulator code depends on a real clock, a memory address or the order of a set.
+
+Note: the digest covers only event labels and recorded messages. If they carry too little detail,
+two runs of one seed can diverge and still have the same digest.
 """
 
 import hashlib
@@ -17,128 +18,129 @@ from random import Random
 
 import msgspec
 
-from faunadb_sim.transcript import Story
+from faunadb_sim.transcript import Transcript
 
 US_PER_MS = 1_000
 US_PER_S = 1_000_000
-EVENTS_WAITING_MAX = 200_000  # far more than the network and the clocks of five members hold
-EPOCH_US = 1_700_000_000 * US_PER_S  # what a true wall clock shows at the beginning
+EVENTS_WAITING_MAX = 200_000  # far more than five members and their network need
+EPOCH_US = 1_700_000_000 * US_PER_S  # the true wall-clock time at the start of a run
 
-Gate = Callable[[str, Callable[[], None]], None]  # gets a label and its event when they are due
+# Receives a due event with its label, and runs, postpones or drops it.
+Gate = Callable[[str, Callable[[], None]], None]
 
 
 class Violation(Exception):
-    """A promise was broken."""
+    """A safety or liveness property does not hold."""
 
 
-class World:
-    """One run's time and chance. `story` is told what happens, if there is one."""
+class Scheduler:
+    """The event queue of one run. Events are also reported to `transcript`, if there is one."""
 
-    def __init__(self, seed: int, story: Story | None = None) -> None:
+    def __init__(self, seed: int, transcript: Transcript | None = None) -> None:
         self.seed = seed
-        self.chance = Random(seed)  # noqa: S311 - a run must be repeatable
+        self.rng = Random(seed)  # noqa: S311 - a run must be repeatable
         self.now_us = 0
         self.event_count = 0
         self.faults: Counter[str] = Counter()
-        self.reached: Counter[str] = Counter()  # what the faults are there to bring about
+        self.coverage: Counter[str] = Counter()  # counts of situations that faults should provoke
         self._heap: list[tuple[int, int, str, Callable[[], None], Gate | None]] = []
         self._sequence = 0
         self._digest = hashlib.blake2b(digest_size=16)
-        self._said: list[int | str] = []  # not in the digest yet
-        self._story = story
+        self._undigested: list[int | str] = []
+        self._transcript = transcript
 
     @property
     def is_traced(self) -> bool:
-        """Say whether a person reads along, and wants to see where it broke."""
-        return self._story is not None
+        """Whether the run has a transcript. A traced run raises its failure with a traceback."""
+        return self._transcript is not None
 
     def after(
         self, delay_us: int, label: str, event: Callable[[], None], gate: Gate | None = None
     ) -> None:
-        """Let `event` happen `delay_us` from now; with a `gate`, if and when that lets it."""
+        """Schedule `event` in `delay_us`. If `gate` is given, it decides whether the event runs."""
         assert delay_us >= 0
         self._sequence += 1
         heappush(self._heap, (self.now_us + delay_us, self._sequence, label, event, gate))
 
     def run(self, until_us: int) -> None:
-        """Let events happen until a time."""
-        heap, said = self._heap, self._said
+        """Run all events that are due up to `until_us`, and advance the clock to that time."""
+        heap, undigested = self._heap, self._undigested
         while heap and heap[0][0] <= until_us:
             self.now_us, _, label, event, gate = heappop(heap)
             self.event_count += 1
-            said.append(self.now_us)
-            said.append(label)
-            if self._story is not None:
-                self._story.detail(self.now_us, "", label)
+            undigested.append(self.now_us)
+            undigested.append(label)
+            if self._transcript is not None:
+                self._transcript.detail(self.now_us, "", label)
             if gate is None:
                 event()
             else:
                 gate(label, event)
-        self._take_said()
+        self._update_digest()
         assert len(heap) <= EVENTS_WAITING_MAX
         self.now_us = max(self.now_us, until_us)
 
-    def say(self, what: str) -> None:
-        """Make `what` part of the run's digest and of its story."""
-        self._said += self.now_us, what
-        if self._story is not None:
-            self._story.tell(self.now_us, what)
+    def record(self, message: str) -> None:
+        """Add `message` to the digest and the transcript."""
+        self._undigested += self.now_us, message
+        if self._transcript is not None:
+            self._transcript.write_line(self.now_us, message)
 
-    def mention(self, kind: str, what: str) -> None:
-        """Say one of many of a kind, which the story sums up."""
-        self._said += self.now_us, what
-        if self._story is not None:
-            self._story.detail(self.now_us, kind, what)
+    def record_detail(self, kind: str, message: str) -> None:
+        """Record a frequent message, which the transcript normally only counts under `kind`."""
+        self._undigested += self.now_us, message
+        if self._transcript is not None:
+            self._transcript.detail(self.now_us, kind, message)
 
-    def _take_said(self) -> None:
-        self._digest.update(msgspec.msgpack.encode(self._said))
-        self._said.clear()
+    def _update_digest(self) -> None:
+        self._digest.update(msgspec.msgpack.encode(self._undigested))
+        self._undigested.clear()
 
-    def fault(self, kind: str, what: str = "") -> None:
-        """Count a fault that was fired."""
+    def record_fault(self, kind: str, message: str = "") -> None:
+        """Count and record an injected fault."""
         self.faults[kind] += 1
-        self.say(f"FAULT {kind} {what}")
+        self.record(f"FAULT {kind} {message}")
 
-    def small_fault(self, kind: str, what: str) -> None:
-        """Count a fault that hit one message."""
+    def record_message_fault(self, kind: str, message: str) -> None:
+        """Count an injected fault that affects one network message, and record it as a detail."""
         self.faults[kind] += 1
-        self.mention(kind, f"FAULT {kind} {what}")
+        self.record_detail(kind, f"FAULT {kind} {message}")
 
-    def chosen(self, probability: float) -> bool:
-        """Draw whether something of this probability happens."""
-        return self.chance.random() < probability
+    def occurs(self, probability: float) -> bool:
+        """Return True with the given probability."""
+        return self.rng.random() < probability
 
-    def between(self, low_us: float, high_us: float) -> int:
-        """Draw a duration."""
-        return floor(low_us + (high_us - low_us) * self.chance.random())
+    def uniform_us(self, low_us: float, high_us: float) -> int:
+        """Return a uniformly distributed duration."""
+        return floor(low_us + (high_us - low_us) * self.rng.random())
 
     def digest(self) -> str:
-        """Return what two runs of one seed have in common."""
-        self._take_said()
+        """Return a hash of the run so far. It is the same for every run of a seed."""
+        self._update_digest()
         return self._digest.hexdigest()
 
 
 class SimClock:
-    """`ports.Clock` of one member; its wall clock may be wrong by `skew_us`."""
+    """The `Clock` of one member. Its wall clock is offset by `skew_us`."""
 
-    def __init__(self, world: World, skew_us: int = 0) -> None:
-        self._world, self.skew_us = world, skew_us
+    def __init__(self, scheduler: Scheduler, skew_us: int = 0) -> None:
+        self._scheduler, self.skew_us = scheduler, skew_us
 
     def monotonic_s(self) -> float:
-        return self._world.now_us / US_PER_S
+        return self._scheduler.now_us / US_PER_S
 
     def wall_us(self) -> int:
-        return EPOCH_US + self._world.now_us + self.skew_us
+        return EPOCH_US + self._scheduler.now_us + self.skew_us
 
 
-class SimChance:
-    """`ports.Random` over the chance of the run."""
+class SimRandom:
+    """A `Random` port backed by the run's random number generator."""
 
-    def __init__(self, world: World) -> None:
-        self._chance = world.chance
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._rng = scheduler.rng
 
     def random(self) -> float:
-        return self._chance.random()
+        return self._rng.random()
 
     def bytes(self, count: int) -> bytes:
-        return self._chance.randbytes(count)
+        return self._rng.randbytes(count)

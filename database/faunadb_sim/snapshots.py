@@ -28,7 +28,7 @@ from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
 from faunadb_sim.network import Network
 from faunadb_sim.options import Options
-from faunadb_sim.scheduler import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
 DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
 NEVER_DUE_BYTES = 2**60
@@ -41,22 +41,22 @@ class Target(Protocol):
     def id(self) -> MemberId: ...
 
     @property
-    def life(self) -> int: ...
+    def generation(self) -> int: ...
 
     @property
     def receiver(self) -> Receiver: ...
 
-    def came(self, nonce: bytes, message: Message) -> None: ...
+    def receive(self, nonce: bytes, message: Message) -> None: ...
 
     def later(self, delay_us: int, label: str, event: Callable[[], None]) -> None: ...
 
 
 class SimSnapshots:
-    """Implements `member.SnapshotService` for one life of a process."""
+    """Implements `SnapshotService` for one process lifetime."""
 
     def __init__(
         self,
-        world: World,
+        scheduler: Scheduler,
         options: Options,
         network: Network,
         *,
@@ -69,7 +69,7 @@ class SimSnapshots:
         act: Callable[[Callable[[], None]], None],
         swapped: Callable[[KeyValue], None],
     ) -> None:
-        self._world, self._network = world, network
+        self._scheduler, self._network = scheduler, network
         self._directory, self._files = directory, files
         self._own, self._target, self._later = own, target, later
         self._act, self._swapped = act, swapped
@@ -124,7 +124,7 @@ class SimSnapshots:
         self._has_planned_work = False
 
     def _submit_take(self) -> None:
-        duration_us = self._world.between(0, 300 * US_PER_MS)
+        duration_us = self._scheduler.uniform_us(0, 300 * US_PER_MS)
         self._thread.submit(
             "snapshot take", duration_us, self._finish_take, begin=self._policy.begin_take
         )
@@ -134,10 +134,10 @@ class SimSnapshots:
         if result is None:
             return
         snapshot = result.snapshot
-        self._world.reached["snapshot taken"] += snapshot is not None
-        self._world.say(f"m{self._own} took {snapshot.path if snapshot else 'nothing'}")
+        self._scheduler.coverage["snapshot taken"] += snapshot is not None
+        self._scheduler.record(f"m{self._own} took {snapshot.path if snapshot else 'nothing'}")
         for message in result.corrupt:
-            self._world.say(f"m{self._own} {message}")
+            self._scheduler.record(f"m{self._own} {message}")
 
     # ------------------------------------------------------------ installing
 
@@ -147,16 +147,16 @@ class SimSnapshots:
         def build() -> None:
             built = self._policy.build_state(token)
             self._later(
-                self._world.between(0, 20 * US_PER_MS), "snapshot swap", partial(swap, built)
+                self._scheduler.uniform_us(0, 20 * US_PER_MS), "snapshot swap", partial(swap, built)
             )
 
         def swap(built: BuiltState) -> None:
-            self._world.say(f"m{self._own} installs a snapshot")
+            self._scheduler.record(f"m{self._own} installs a snapshot")
             self._act(partial(self._policy.swap_state, token, built, self._swapped))
             self._policy.end_install(token)
             self._thread.submit("snapshot old", US_PER_MS, self._directory.remove_old)
 
-        self._thread.submit("snapshot build", self._world.between(0, 100 * US_PER_MS), build)
+        self._thread.submit("snapshot build", self._scheduler.uniform_us(0, 100 * US_PER_MS), build)
 
     # ------------------------------------------------------------ sending
 
@@ -176,26 +176,26 @@ class SimSnapshots:
         self._policy.begin_send(request.to, snapshot)
         source = ChunkReader(self._files, snapshot)
         transfer = _Transfer(self._own, self._directory.identity.nonce, snapshot, source, target)
-        self._carry(transfer, done)
+        self._advance_transfer(transfer, done)
 
-    def _carry(self, transfer: "_Transfer", done: Callable[[bool], None]) -> None:
-        """Do one step of a transfer after the other while both ends live and are connected."""
+    def _advance_transfer(self, transfer: "_Transfer", done: Callable[[bool], None]) -> None:
+        """Schedule the next step of a transfer, or end it if it is finished or interrupted."""
         target = transfer.target
-        if transfer.verdict is not None or not self._connected(target.id) or transfer.is_stale:
+        if transfer.succeeded is not None or not self._connected(target.id) or transfer.is_stale:
             transfer.source.close()
             self._policy.end_send()
-            if transfer.has_rotted:
+            if transfer.is_source_corrupt:
                 self._directory.snapshots.discard(transfer.snapshot)
-            self._finished(done, ok=transfer.verdict is True)
+            self._finished(done, ok=transfer.succeeded is True)
             return
-        target.later(self._world.between(200, 3_000), "snapshot step", transfer.step)
-        self._later(5 * US_PER_MS, "snapshot next", lambda: self._carry(transfer, done))
+        target.later(self._scheduler.uniform_us(200, 3_000), "snapshot step", transfer.step)
+        self._later(5 * US_PER_MS, "snapshot next", lambda: self._advance_transfer(transfer, done))
 
     def _connected(self, to: MemberId) -> bool:
         return self._network.reaches(self._own, to) and self._network.reaches(to, self._own)
 
     def _finished(self, done: Callable[[bool], None], *, ok: bool) -> None:
-        self._world.say(f"m{self._own} sent a snapshot: {ok}")
+        self._scheduler.record(f"m{self._own} sent a snapshot: {ok}")
         self._act(lambda: done(ok))
         self._is_sending = bool(self._sends)
         if self._sends:
@@ -246,7 +246,7 @@ class _SnapshotThread:
 
 
 class _Transfer:
-    """One snapshot on its way; each `step` is one message that arrived at the target."""
+    """A snapshot transfer in progress. `succeeded` is None until the receiver has decided."""
 
     def __init__(
         self,
@@ -257,26 +257,26 @@ class _Transfer:
         target: Target,
     ) -> None:
         self.snapshot, self.source, self.target = snapshot, source, target
-        self.has_rotted = False
-        self._sender, self._nonce, self._life = sender, nonce, target.life
+        self.is_source_corrupt = False
+        self._sender, self._nonce, self._generation = sender, nonce, target.generation
         self._offset: int | None = None
-        self.verdict: bool | None = None
+        self.succeeded: bool | None = None
 
     @property
     def is_stale(self) -> bool:
-        """Say whether the process that it went to has ended."""
-        return self.target.life != self._life
+        """Whether the receiving process has ended."""
+        return self.target.generation != self._generation
 
     def step(self) -> None:
-        """Let the next message arrive; another sender may have come between."""
-        if self.verdict is not None or self.is_stale:
+        """Deliver the next message. It fails if another sender has taken over the receiver."""
+        if self.succeeded is not None or self.is_stale:
             return
         try:
-            self._take_next()
+            self._deliver_next()
         except (Malformed, Corrupt):
-            self.verdict = False
+            self.succeeded = False
 
-    def _take_next(self) -> None:
+    def _deliver_next(self) -> None:
         receiver, source = self.target.receiver, self.source
         if self._offset is None:
             self._offset = receiver.begin(source.manifest_block, source.digest)
@@ -284,13 +284,13 @@ class _Transfer:
             self._offset = receiver.add(self._offset, self._chunk(self._offset))
         else:
             meta = receiver.finish().meta
-            self.verdict = True
+            self.succeeded = True
             message = InstallSnapshot(self._sender, Term(meta.id.term), meta)
-            self.target.came(self._nonce, message)
+            self.target.receive(self._nonce, message)
 
     def _chunk(self, offset: int) -> bytes:
         try:
             return self.source.chunk(offset)
         except Corrupt:
-            self.has_rotted = True
+            self.is_source_corrupt = True
             raise

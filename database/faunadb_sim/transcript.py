@@ -1,33 +1,35 @@
-"""What a person reads of a run: phases, faults, who leads, who comes and goes.
+"""The human-readable transcript of a run: phases, faults, elections and membership changes.
 
-Ticks and messages are left out, and operations and lost messages are summed up between two lines,
-unless every event is asked for.
+By default, ticks and messages are omitted, and client operations and message faults appear as
+counts between the lines.
 
-House rules: it only listens; a run is the same with and without it.
+Invariants: a transcript only observes. A run is identical with and without it.
 """
 
 from collections import Counter
 from collections.abc import Callable
 
 
-class Story:
-    """Gives lines to `write`, each with its virtual second."""
+class Transcript:
+    """Passes lines to `write`, each prefixed with the virtual time in seconds."""
 
     def __init__(self, write: Callable[[str], None], *, every_event: bool = False) -> None:
         self._write, self._every_event = write, every_event
-        self._meanwhile: Counter[str] = Counter()
+        self._detail_counts: Counter[str] = Counter()
 
-    def tell(self, now_us: int, what: str) -> None:
-        """Write a line, after the sum of the details since the last one."""
-        if self._meanwhile:
-            sums = ", ".join(f"{kind} {count}" for kind, count in sorted(self._meanwhile.items()))
-            self._write(f"{'':10}   ({sums})")
-            self._meanwhile.clear()
-        self._write(f"{now_us / 1e6:10.6f} {what}")
+    def write_line(self, now_us: int, message: str) -> None:
+        """Write a line, preceded by the counts of the details since the previous line."""
+        if self._detail_counts:
+            counts = ", ".join(
+                f"{kind} {count}" for kind, count in sorted(self._detail_counts.items())
+            )
+            self._write(f"{'':10}   ({counts})")
+            self._detail_counts.clear()
+        self._write(f"{now_us / 1e6:10.6f} {message}")
 
-    def detail(self, now_us: int, kind: str, what: str) -> None:
-        """Count a detail under its kind; one without a kind is not worth that."""
+    def detail(self, now_us: int, kind: str, message: str) -> None:
+        """Count a detail under `kind` (unless that is ""), or write it if `every_event` is set."""
         if self._every_event:
-            self.tell(now_us, what)
+            self.write_line(now_us, message)
         elif kind:
-            self._meanwhile[kind] += 1
+            self._detail_counts[kind] += 1

@@ -1,7 +1,7 @@
-"""Worker processes in virtual time: what is over the step budget is evaluated later, elsewhere.
+"""Worker processes in virtual time, for queries that exceed the event loop's step budget.
 
-The state is read when the job is done, as a worker reads the file that the member goes on
-writing; its effects then meet whatever came between.
+A job reads the state after a random delay, as a real worker reads the file that the member keeps
+writing. Its result arrives after another delay, so its effects can conflict with newer writes.
 """
 
 from collections.abc import Callable
@@ -20,18 +20,18 @@ from faunadb.store.effects import Effects
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 from faunadb_sim.log import Later
-from faunadb_sim.scheduler import US_PER_MS, World
+from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
-_Came = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
+_OnResult = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
 
 
 class SimWorkers:
-    """Implements `tip.Workers` for one life of a process."""
+    """Implements `Workers` for one process lifetime."""
 
     def __init__(
         self,
-        world: World,
-        language: QueryEngine,
+        scheduler: Scheduler,
+        query_engine: QueryEngine,
         *,
         engine: Callable[[], Engine],
         clock: Clock,
@@ -39,7 +39,12 @@ class SimWorkers:
         later: Later,
         act: Callable[[Callable[[], None]], None],
     ) -> None:
-        self._world, self._language, self._engine, self._clock = world, language, engine, clock
+        self._scheduler, self._query_engine, self._engine, self._clock = (
+            scheduler,
+            query_engine,
+            engine,
+            clock,
+        )
         self._worker_number, self._later, self._act = worker_number, later, act
         self._ids: dict[int, IdSource] = {}
 
@@ -51,10 +56,10 @@ class SimWorkers:
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
+        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
             done(outcome if isinstance(outcome, FaunaError) else Evaluated(*outcome))
 
-        self._queue(query, ts, term, deadline_s, came)
+        self._queue(query, ts, term, deadline_s, on_result)
 
     def read(
         self,
@@ -63,24 +68,26 @@ class SimWorkers:
         deadline_s: float,
         done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
+        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
             done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
 
-        self._queue(query, ts, 0, deadline_s, came)
+        self._queue(query, ts, 0, deadline_s, on_result)
 
-    def _queue(self, query: Query, ts: int, term: int, deadline_s: float, came: _Came) -> None:
+    def _queue(
+        self, query: Query, ts: int, term: int, deadline_s: float, on_result: _OnResult
+    ) -> None:
         evaluated: list[tuple[QueryResponse, Effects]] = []
 
         def evaluate() -> None:
             evaluated.append(self._evaluate(query, ts, term))
-            self._later(self._world.between(0, 20 * US_PER_MS), "worker done", finish)
+            self._later(self._scheduler.uniform_us(0, 20 * US_PER_MS), "worker done", finish)
 
         def finish() -> None:
             late = self._clock.monotonic_s() >= deadline_s
             outcome = DeadlineExceeded("The query took too long.") if late else evaluated[0]
-            self._act(lambda: came(outcome))
+            self._act(lambda: on_result(outcome))
 
-        self._later(self._world.between(0, 20 * US_PER_MS), "worker begin", evaluate)
+        self._later(self._scheduler.uniform_us(0, 20 * US_PER_MS), "worker begin", evaluate)
 
     def _evaluate(self, query: Query, ts: int, term: int) -> tuple[QueryResponse, Effects]:
         number = self._worker_number()
@@ -88,7 +95,11 @@ class SimWorkers:
         with self._engine().read() as reader:
             schemas, budget = SchemaCache(), Budget(STEPS_IN_WORKER)
             if term:
-                at = EvaluationParams(ts, budget, lambda: False, ids.generate)
-                return self._language.evaluate_write_on_state(query, schemas, reader, at, term)
-            root = self._language.view(reader, partial(schemas.at, reader, ts=ts), ts, ids.generate)
-            return self._language.execute_with_effects(query, root, budget, (0, 0), term)
+                params = EvaluationParams(ts, budget, lambda: False, ids.generate)
+                return self._query_engine.evaluate_write_on_state(
+                    query, schemas, reader, params, term
+                )
+            root = self._query_engine.view(
+                reader, partial(schemas.at, reader, ts=ts), ts, ids.generate
+            )
+            return self._query_engine.execute_with_effects(query, root, budget, (0, 0), term)

@@ -1,20 +1,20 @@
-"""Bugs to plant in a copy of the product, and the test that must notice each (RAFT.md 5).
+"""The mutation catalogue: deliberate bugs in the product, each with the test that must detect it.
 
-    make mutation                       all of them; one that survives fails
-    PYTHONPATH=tests python -m mutation NAME ...     those whose name contains one of the words
+    make mutation                                  run all; fails if a mutation survives
+    PYTHONPATH=tests python -m mutation WORD ...   run those whose name or file has a WORD
 
-`BUGS` is the whole catalogue; one module an area. The simulator plants the same bugs again:
-those that have `says` (tests/unit/faunadb_sim/test_mutations.py).
+`MUTATIONS` combines one module per area. The simulator must also detect every mutation that lists
+`violations` (see tests/unit/faunadb_sim/test_mutations.py).
 """
 
-from mutation.databases import BUGS as DATABASES
-from mutation.disk import BUGS as DISK
-from mutation.mutant import Bug
-from mutation.node import BUGS as NODE
-from mutation.raft import BUGS as RAFT
-from mutation.state import BUGS as STATE
-from mutation.transactions import BUGS as TRANSACTIONS
+from mutation.databases import MUTATIONS as DATABASES
+from mutation.disk import MUTATIONS as DISK
+from mutation.model import Mutation
+from mutation.node import MUTATIONS as NODE
+from mutation.raft import MUTATIONS as RAFT
+from mutation.state import MUTATIONS as STATE
+from mutation.transactions import MUTATIONS as TRANSACTIONS
 
-BUGS: tuple[Bug, ...] = (*RAFT, *DISK, *NODE, *STATE, *TRANSACTIONS, *DATABASES)
+MUTATIONS: tuple[Mutation, ...] = (*RAFT, *DISK, *NODE, *STATE, *TRANSACTIONS, *DATABASES)
 
-__all__ = ["BUGS", "Bug"]
+__all__ = ["MUTATIONS", "Mutation"]

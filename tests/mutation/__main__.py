@@ -1,17 +1,19 @@
-"""Plant every bug in a copy of the product, one after the other, and run the test named beside it.
+"""The mutation test runner. Applies each mutation to a copy of the product and runs its test.
 
-    PYTHONPATH=tests python -m mutation [WORD ...]     bugs whose name or file contains a word
+    PYTHONPATH=tests python -m mutation [WORD ...]
+        run the mutations whose name or file contains a WORD (default: all)
     PYTHONPATH=tests python -m mutation --survey tests/unit/faunadb/raft WORD ...
-                                                      all tests there that notice them
+        list every test in that directory that detects them
 
-A bug is killed when its own test fails, with the error that the catalogue says. It is an error
-when the text of a bug is not found, when its test passes, or ends in another way (also when the
-module cannot be imported), and when a test fails without its bug.
+A mutation is killed when its test fails with the exception that the catalogue specifies. The run
+fails if the text to replace is not found, if the test passes or ends in any other way (including an
+import error), or if a test fails without its mutation.
 
-House rules: the checkout is only read. Each run is a fork of a process that has imported what
-all of them need; it never imported the product.
-Trap: sources change within the second that the clock of a file shows, so compiled files are
-believed by the hash of their source.
+Invariants: the checkout is never modified. Each run is a fork of this process, which has imported
+the shared third-party modules but never the product.
+
+Note: a source file can change twice within the resolution of its modification time, so bytecode is
+validated by the hash of its source.
 """
 
 import argparse
@@ -33,45 +35,48 @@ import hypothesis
 import msgspec
 import pytest
 
-from mutation import BUGS, Bug
-from mutation.mutant import HANG, copy_database, plant
+from mutation import MUTATIONS, Mutation
+from mutation.model import HANG, apply_mutation, copy_database
 
 CHECKOUT = Path(__file__).parents[2]
-RUN_S_MAX = 60.0  # the slowest takes 5 s where nothing else runs
+RUN_S_MAX = 60.0  # the slowest test takes 5 s on an idle machine
 BASELINE_S_MAX = 300.0
-LEFT_OUT = ("e2e", "integration", "fauna_operator", "fauna_plugin", "devcluster", "mutation")
+EXCLUDED = ("e2e", "integration", "fauna_operator", "fauna_plugin", "devcluster", "mutation")
 PRELOADED = ("lmdb", "crc32c", "sortedcontainers", "cryptography.x509", "pyuca")
 OPTIONS = [
     "-q",
     "-p",
     "no:cacheprovider",
-    "--hypothesis-seed=1",  # the same examples each time
+    "--hypothesis-seed=1",  # generate the same examples in every run
     "-W",
-    "ignore::pytest.PytestAssertRewriteWarning",  # of what was imported before
+    "ignore::pytest.PytestAssertRewriteWarning",  # caused by the preloaded modules
 ]
 
 
 class Run(msgspec.Struct):
-    """One fork: the tests it runs, in a copy of its own; `bug` is None for the run without."""
+    """A forked process that runs `tests` in the source copy `slot`.
 
-    bug: Bug | None
+    `mutation` is None for the baseline run.
+    """
+
+    mutation: Mutation | None
     tests: tuple[str, ...]
     slot: Path
-    changed: Path | None = None
-    before: str = ""
+    mutated_file: Path | None = None
+    original_text: str = ""
     pid: int = 0
-    began_s: float = 0.0
+    started_s: float = 0.0
 
 
-class Verdict(msgspec.Struct):
-    """What came of a run: by test "" when it passed, or the error that it failed with."""
+class RunResult(msgspec.Struct):
+    """The outcome of each test in a run: "" if it passed, otherwise the name of its exception."""
 
     by_test: dict[str, str]
     seconds: float
 
 
 class Recorder:
-    """A plugin of pytest that notes how each test ended."""
+    """A pytest plugin that records the outcome of each test."""
 
     def __init__(self) -> None:
         self.by_test: dict[str, str] = {}
@@ -82,7 +87,7 @@ class Recorder:
     ) -> Iterator[None]:
         yield
         if call.excinfo is not None:
-            self.by_test[item.nodeid] = _name(call.excinfo.value)
+            self.by_test[item.nodeid] = _exception_name(call.excinfo.value)
         else:
             self.by_test.setdefault(item.nodeid, "")
 
@@ -92,186 +97,199 @@ class Recorder:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="mutation", description="Plant bugs, run their tests.")
-    parser.add_argument("words", nargs="*")
-    parser.add_argument("--survey", help="run everything in this folder against each bug")
-    asked = parser.parse_args()
-    bugs = [b for b in BUGS if not asked.words or any(w in b.name + b.file for w in asked.words)]
+    parser = argparse.ArgumentParser(
+        prog="mutation", description="Apply each mutation and check that its test fails."
+    )
+    parser.add_argument("words", nargs="*", help="select mutations by part of name or file")
+    parser.add_argument("--survey", help="run all tests in this directory against each mutation")
+    args = parser.parse_args()
+    mutations = [
+        b for b in MUTATIONS if not args.words or any(w in b.name + b.file for w in args.words)
+    ]
     _check_catalogue()
     for name in PRELOADED:
         importlib.import_module(name)
-    began_s = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="planted-") as folder:
-        slots = _slots(Path(folder), os.cpu_count() or 1)
-        if asked.survey:
-            _survey(bugs, asked.survey, slots)
+    started_s = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="mutation-") as directory:
+        slots = _make_slots(Path(directory), os.cpu_count() or 1)
+        if args.survey:
+            _survey(mutations, args.survey, slots)
             return
-        wrong = _judge(bugs, slots)
-    seconds = time.monotonic() - began_s
-    print(f"planted: {len(bugs)} bugs, {len(bugs) - len(wrong)} killed, {seconds:.0f} s")
-    if wrong:
-        sys.exit("\n".join(["planted: not as the catalogue says:", *wrong]))
+        unexpected = _run_catalogue(mutations, slots)
+    seconds = time.monotonic() - started_s
+    print(f"{len(mutations)} mutations, {len(mutations) - len(unexpected)} killed, {seconds:.0f} s")
+    if unexpected:
+        sys.exit("\n".join(["Outcomes that differ from the catalogue:", *unexpected]))
 
 
 def _check_catalogue() -> None:
-    """Find what could not be true of any product."""
-    names = [bug.name for bug in BUGS]
-    changes = [(bug.file, bug.old, bug.new) for bug in BUGS]
-    assert len(names) == len(set(names)), "a name stands for one bug"
-    assert len(changes) == len(set(changes)), "a bug counts once"
+    """Check that the catalogue has no duplicates."""
+    names = [mutation.name for mutation in MUTATIONS]
+    changes = [(mutation.file, mutation.old, mutation.new) for mutation in MUTATIONS]
+    assert len(names) == len(set(names)), "two mutations have the same name"
+    assert len(changes) == len(set(changes)), "two mutations make the same change"
 
 
-def _slots(folder: Path, count: int) -> list[Path]:
-    """Make copies of the product with its tests, compiled."""
-    first = folder / "0"
+def _make_slots(directory: Path, count: int) -> list[Path]:
+    """Create `count` compiled copies of the product and its tests."""
+    first = directory / "0"
     first.mkdir()
     copy_database(CHECKOUT, first)
     shutil.copy(CHECKOUT / "pyproject.toml", first)
-    ignored = shutil.ignore_patterns("__pycache__", *LEFT_OUT)
+    ignored = shutil.ignore_patterns("__pycache__", *EXCLUDED)
     shutil.copytree(CHECKOUT / "tests", first / "tests", ignore=ignored)
     compileall.compile_dir(
         first, quiet=2, invalidation_mode=py_compile.PycInvalidationMode.CHECKED_HASH
     )
-    slots = [folder / str(number) for number in range(count)]
+    slots = [directory / str(number) for number in range(count)]
     for slot in slots[1:]:
         shutil.copytree(first, slot)
     return slots
 
 
-def _judge(bugs: list[Bug], slots: list[Path]) -> list[str]:
-    """Run everything; return a line for each thing that is not as the catalogue says."""
-    tests = tuple(sorted({bug.test for bug in bugs}))
-    wrong = []
-    for run, verdict in _all([(None, tests), *((bug, (bug.test,)) for bug in bugs)], slots):
-        if run.bug is None:
-            problems = _of_baseline(tests, verdict)
-            print(f"     {verdict.seconds:5.1f} s  {len(tests)} tests without a bug")
+def _run_catalogue(mutations: list[Mutation], slots: list[Path]) -> list[str]:
+    """Run the baseline and every mutation. Return one line for each unexpected outcome."""
+    tests = tuple(sorted({mutation.test for mutation in mutations}))
+    unexpected = []
+    for run, result in _run_all(
+        [(None, tests), *((mutation, (mutation.test,)) for mutation in mutations)], slots
+    ):
+        if run.mutation is None:
+            problems = _baseline_problems(tests, result)
+            print(f"     {result.seconds:5.1f} s  {len(tests)} tests without a mutation")
         else:
-            problems = _of_bug(run.bug, verdict)
-            word = "NOT " if problems else ""
-            print(f"{word:4} {verdict.seconds:5.1f} s  {run.bug.name}", flush=True)
-        wrong += problems
-    return wrong
+            problems = _mutation_problems(run.mutation, result)
+            flag = "FAIL" if problems else ""
+            print(f"{flag:4} {result.seconds:5.1f} s  {run.mutation.name}", flush=True)
+        unexpected += problems
+    return unexpected
 
 
-def _of_baseline(tests: tuple[str, ...], verdict: Verdict) -> list[str]:
-    failed = [f"  without a bug: {test}: {why}" for test, why in verdict.by_test.items() if why]
-    ran = {test: _of(test, verdict) for test in tests}
-    return failed + [f"  without a bug: {test} does not exist" for test in tests if not ran[test]]
+def _baseline_problems(tests: tuple[str, ...], result: RunResult) -> list[str]:
+    failed = [
+        f"  without a mutation: {test}: {outcome}"
+        for test, outcome in result.by_test.items()
+        if outcome
+    ]
+    ran = {test: _test_outcomes(test, result) for test in tests}
+    return failed + [
+        f"  without a mutation: {test} does not exist" for test in tests if not ran[test]
+    ]
 
 
-def _of_bug(bug: Bug, verdict: Verdict) -> list[str]:
-    ended = _of(bug.test, verdict)
-    if bug.fails in ended:
+def _mutation_problems(mutation: Mutation, result: RunResult) -> list[str]:
+    outcomes = _test_outcomes(mutation.test, result)
+    if mutation.fails_with in outcomes:
         return []
-    how = ", ".join(sorted({why or "passes" for why in ended})) or "does not run"
-    return [f"  {bug.name} ({bug.file}): {bug.test} {how}; expected {bug.fails}"]
+    actual = ", ".join(sorted({outcome or "passes" for outcome in outcomes})) or "does not run"
+    subject = f"{mutation.name} ({mutation.file})"
+    return [f"  {subject}: {mutation.test} {actual}; expected {mutation.fails_with}"]
 
 
-def _of(test: str, verdict: Verdict) -> list[str]:
-    """Return how a test ended, for each of its parameters."""
+def _test_outcomes(test: str, result: RunResult) -> list[str]:
+    """Return the outcome of `test` for each of its parameters."""
     return [
-        why
-        for name, why in verdict.by_test.items()
+        outcome
+        for name, outcome in result.by_test.items()
         if name == test or name.startswith(f"{test}[") or test.startswith(name)
     ]
 
 
-def _survey(bugs: list[Bug], folder: str, slots: list[Path]) -> None:
-    for run, verdict in _all([(bug, (folder,)) for bug in bugs], slots):
-        assert run.bug is not None
-        print(f"{run.bug.name} ({verdict.seconds:.0f} s)", flush=True)
-        for test, why in verdict.by_test.items():
-            if why:
-                print(f"    {why} {test}", flush=True)
+def _survey(mutations: list[Mutation], directory: str, slots: list[Path]) -> None:
+    for run, result in _run_all([(mutation, (directory,)) for mutation in mutations], slots):
+        assert run.mutation is not None
+        print(f"{run.mutation.name} ({result.seconds:.0f} s)", flush=True)
+        for test, outcome in result.by_test.items():
+            if outcome:
+                print(f"    {outcome} {test}", flush=True)
 
 
 # -------------------------------------------------------------------- forks
 
 
-def _all(
-    wanted: list[tuple[Bug | None, tuple[str, ...]]], slots: list[Path]
-) -> Iterator[tuple[Run, Verdict]]:
-    """Run all, as many at once as there are slots; yield each when it ends."""
-    free, running, waiting = list(slots), dict[int, Run](), list(wanted)
+def _run_all(
+    jobs: list[tuple[Mutation | None, tuple[str, ...]]], slots: list[Path]
+) -> Iterator[tuple[Run, RunResult]]:
+    """Run the jobs, one per slot at a time, and yield each as it ends."""
+    free, running, waiting = list(slots), dict[int, Run](), list(jobs)
     while waiting or running:
         while waiting and free:
-            bug, tests = waiting.pop(0)
-            run = _begin(bug, tests, free.pop())
+            mutation, tests = waiting.pop(0)
+            run = _start(mutation, tests, free.pop())
             running[run.pid] = run
         for run in list(running.values()):
-            verdict = _ended(run)
-            if verdict is not None:
+            result = _poll(run)
+            if result is not None:
                 del running[run.pid]
                 free.append(run.slot)
-                yield run, verdict
+                yield run, result
         time.sleep(0.02)
 
 
-def _begin(bug: Bug | None, tests: tuple[str, ...], slot: Path) -> Run:
-    run = Run(bug, tests, slot)
-    if bug is not None:
-        run.before = (slot / "database/faunadb" / bug.file).read_text()
-        run.changed = plant(bug, slot / "database")
-    (slot / "verdict.json").unlink(missing_ok=True)
+def _start(mutation: Mutation | None, tests: tuple[str, ...], slot: Path) -> Run:
+    run = Run(mutation, tests, slot)
+    if mutation is not None:
+        run.original_text = (slot / "database/faunadb" / mutation.file).read_text()
+        run.mutated_file = apply_mutation(mutation, slot / "database")
+    (slot / "result.json").unlink(missing_ok=True)
     sys.stdout.flush()
-    run.began_s = time.monotonic()
+    run.started_s = time.monotonic()
     run.pid = os.fork()
     if run.pid == 0:
         try:
             _child(run)
-        except BaseException:  # noqa: BLE001 it is said, and nobody is above to take it
+        except BaseException:  # noqa: BLE001 - the top of the forked process
             traceback.print_exc()
         finally:
-            os._exit(1)  # whatever happened: what the parent opened is the parent's to close
+            os._exit(1)  # never run the cleanup handlers inherited from the parent
     return run
 
 
 def _child(run: Run) -> None:
-    """Run the tests of a copy and write how they ended."""
+    """Run the tests in the run's slot and write their outcomes to a file."""
     os.setsid()
     os.chdir(run.slot)
-    said = os.open("said.txt", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
-    os.dup2(said, 1)
-    os.dup2(said, 2)
+    output_fd = os.open("output.txt", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+    os.dup2(output_fd, 1)
+    os.dup2(output_fd, 2)
     sys.dont_write_bytecode = True
     os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
     os.environ["PYTHONPATH"] = f"{run.slot}/database:{run.slot}/tests"
     sys.path[:] = [path for path in sys.path if not path.startswith(str(CHECKOUT / "tests"))]
     hypothesis.settings.register_profile(
-        "planted", phases=[hypothesis.Phase.explicit, hypothesis.Phase.generate]
+        "mutation", phases=[hypothesis.Phase.explicit, hypothesis.Phase.generate]
     )
-    hypothesis.settings.load_profile("planted")  # the smallest example is of no interest
+    hypothesis.settings.load_profile("mutation")  # skip shrinking
     recorder = Recorder()
     pytest.main([*OPTIONS, *run.tests], plugins=[recorder])
-    Path("verdict.json").write_text(json.dumps(recorder.by_test))
+    Path("result.json").write_text(json.dumps(recorder.by_test))
 
 
-def _ended(run: Run) -> Verdict | None:
-    """Return the verdict of a run that has ended; end it at its limit."""
-    seconds = time.monotonic() - run.began_s
+def _poll(run: Run) -> RunResult | None:
+    """Return the result of a run, or None if it is still running. Kill it at its time limit."""
+    seconds = time.monotonic() - run.started_s
     pid, _ = os.waitpid(run.pid, os.WNOHANG)
     if pid:
-        found = run.slot / "verdict.json"
-        by_test = json.loads(found.read_text()) if found.exists() else {}
+        result_file = run.slot / "result.json"
+        by_test = json.loads(result_file.read_text()) if result_file.exists() else {}
         if not by_test:
-            print((run.slot / "said.txt").read_text()[-2000:])
-    elif seconds > (RUN_S_MAX if run.bug else BASELINE_S_MAX):
+            print((run.slot / "output.txt").read_text()[-2000:])
+    elif seconds > (RUN_S_MAX if run.mutation else BASELINE_S_MAX):
         os.killpg(run.pid, signal.SIGKILL)
         os.waitpid(run.pid, 0)
         by_test = dict.fromkeys(run.tests, HANG)
     else:
         return None
-    if run.changed is not None:
-        run.changed.write_text(run.before)
-    return Verdict(by_test, seconds)
+    if run.mutated_file is not None:
+        run.mutated_file.write_text(run.original_text)
+    return RunResult(by_test, seconds)
 
 
-def _name(problem: BaseException) -> str:
-    """Return the name of an error, of the first one in a group."""
-    while isinstance(problem, BaseExceptionGroup):
-        problem = problem.exceptions[0]
-    return type(problem).__name__
+def _exception_name(error: BaseException) -> str:
+    """Return the type name of an exception, or of the first exception in a group."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return type(error).__name__
 
 
 if __name__ == "__main__":

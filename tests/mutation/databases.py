@@ -1,80 +1,80 @@
-"""Bugs that let one database see, open or outlive another."""
+"""Mutations that break the isolation between databases."""
 
-from mutation.mutant import Bug
+from mutation.model import Mutation
 
 STORE = "tests/unit/faunadb/store/test_databases.py"
-STORIES = "tests/unit/faunadb/fql/test_databases.py"
+SCENARIOS = "tests/unit/faunadb/fql/test_databases.py"
 
-BUGS = (
-    Bug(
-        name="a database outlives the one above it",
+MUTATIONS = (
+    Mutation(
+        name="child database remains reachable after its parent is deleted",
         file="store/databases.py",
         old="return known if len(known) == len(found) else None",
         new="return known or None",
-        test=f"{STORE}::test_a_deletion_takes_all_below_out_of_reach_at_once",
+        test=f"{STORE}::test_deleting_database_makes_descendants_unreachable_immediately",
     ),
-    Bug(
-        name="a deleted database is removed under a query that reads it",
+    Mutation(
+        name="deleted database is garbage-collected while a query reads it",
         file="store/mvcc_gc.py",
-        old="recent if gone is not None and gone <= recent else 0",
-        new="recent if gone is not None else 0",
-        test=f"{STORE}::test_its_pairs_go_when_no_query_can_need_them",
+        old="deleted_us is not None and deleted_us <= oldest_readable_us",
+        new="deleted_us is not None",
+        test=f"{STORE}::test_deleted_database_is_collected_after_retention_period",
     ),
-    Bug(
-        name="a dropped collection is removed under a query that reads it",
+    Mutation(
+        name="dropped collection is garbage-collected while a query reads it",
         file="store/mvcc_gc.py",
-        old=" or self._owner(reader, key, recent)",
+        old=" or self._owner(reader, key, oldest_readable_us)",
         new="",
         test="tests/unit/faunadb/store/test_mvcc_gc.py"
-        "::test_who_began_before_a_collection_was_dropped_reads_all_of_it",
+        "::test_query_started_before_drop_can_read_collection_and_index",
     ),
-    Bug(
-        name="a deletion above does not conflict with who writes below",
+    Mutation(
+        name="deleting a parent database does not conflict with a write in its child",
         file="store/transaction.py",
-        old="            buffer=self._buffer.elsewhere(number),\n",
+        old="            buffer=self._buffer.for_database(number),\n",
         new="",
-        test=f"{STORE}::test_databases_conflict_with_nobody_else",
+        test=f"{STORE}::test_query_conflicts_only_with_its_database_and_ancestor_definitions",
     ),
-    Bug(
-        name="a schema above conflicts with who writes below",
+    Mutation(
+        name="parent schema change conflicts with a write in a child database",
         file="store/buffer.py",
         old="        self._points.discard(keys.schema_prefix(self.scope))\n",
         new="",
-        test=f"{STORE}::test_databases_conflict_with_nobody_else",
+        test=f"{STORE}::test_query_conflicts_only_with_its_database_and_ancestor_definitions",
     ),
-    Bug(
-        name="every key opens the databases below its own",
+    Mutation(
+        name="non-admin key can access child databases",
         file="fql/auth/database_scope.py",
         old='if path and secret.data.get("role") != "admin":',
         new="if False:",
-        test=f"{STORIES}::test_story",
+        test=f"{SCENARIOS}::test_scenario",
     ),
-    Bug(
-        name="a key for a child acts where it was made",
+    Mutation(
+        name="key for a child database acts on the parent",
         file="fql/auth/database_scope.py",
-        old="        here = _down(here, (child,))\n",
+        old="        database = _descend(database, (child,))\n",
         new="        pass\n",
-        test=f"{STORIES}::test_story",
+        test=f"{SCENARIOS}::test_scenario",
     ),
-    Bug(
-        name="a cursor opens in every database",
+    Mutation(
+        name="cursor is accepted in any database",
         file="fql/executor/cursors.py",
         old="VERSION, kind, rt.schema.scope, rt.context.incarnation,\n    ):",
         new="VERSION, kind, scope, rt.context.incarnation,\n    ):",
-        test=f"{STORIES}::test_story",
+        test=f"{SCENARIOS}::test_scenario",
     ),
-    Bug(
-        name="programs of one database are run in another",
-        file="node/query/engine.py",
+    Mutation(
+        name="program cache is shared between databases",
+        file="node/query/program_cache.py",
         old="key = (query.format, typecheck, schema.scope, schema.version)",
         new="key = (query.format, typecheck, 0, 0)",
-        test=f"{STORIES}::test_a_body_is_compiled_for_its_database",
+        test=f"{SCENARIOS}::test_query_is_compiled_per_database",
     ),
-    Bug(
-        name="an answer is kept for whoever knows its request id",
+    Mutation(
+        name="request ID is not scoped to the caller",
         file="api/auth/header.py",
-        old="    whose = msgspec.msgpack.encode(caller)\n",
-        new='    whose = b""\n',
-        test="tests/unit/faunadb/api/test_headers.py::test_a_request_id_is_its_callers",
+        old="    encoded_caller = msgspec.msgpack.encode(caller)\n",
+        new='    encoded_caller = b""\n',
+        test="tests/unit/faunadb/api/test_headers.py::test_request_id_is_scoped_to_its_caller",
     ),
 )

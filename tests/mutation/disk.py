@@ -1,234 +1,235 @@
-"""Bugs of what is durable: `faunadb/disk`."""
+"""Mutations of the WAL, snapshots and recovery, mostly in `faunadb/disk`."""
 
-from mutation.mutant import Bug
+from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/disk"
-EVERY = f"{TESTS}/test_faults.py::test_fail_every_operation"
+FAIL_EVERY_OPERATION = f"{TESTS}/test_faults.py::test_fail_every_operation"
 
-BUGS = (
-    Bug(
-        name="the log is not synced",
+MUTATIONS = (
+    Mutation(
+        name="WAL is not synced",
         file="disk/wal/writer.py",
         old="        self._file.fdatasync()\n        self._unsynced = False",
         new="        self._unsynced = False",
-        test=f"{EVERY}[power-power]",
-        says=("calls durable what its disk does not have",),
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
+        violations=("reported a sync that did not reach its disk",),
     ),
-    Bug(
-        name="the first frame of a new segment is not synced",
+    Mutation(
+        name="first frame of a new segment is not synced",
         file="disk/wal/writer.py",
         old="        file.fdatasync()\n        self._files.rename(NEW_TMP",
         new="        self._files.rename(NEW_TMP",
-        test=f"{EVERY}[power-power]",
-        fails="Corrupt",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="the name of a new segment is not synced",
+    Mutation(
+        name="directory is not synced after creating a segment",
         file="disk/wal/writer.py",
         old="        self._files.rename(NEW_TMP, segment_path(self._seq))\n"
         "        self._files.fsync_directory(DIRECTORY)\n",
         new="        self._files.rename(NEW_TMP, segment_path(self._seq))\n",
-        test=f"{EVERY}[power-power]",
-        says=("calls durable what its disk does not have",),
-        fails="Corrupt",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
+        violations=("reported a sync that did not reach its disk",),
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="a recycled segment gets its name without a sync",
+    Mutation(
+        name="directory is not synced after reusing a segment",
         file="disk/wal/writer.py",
         old="            file = self._open_next(first_index, length)\n"
         "        self._files.fsync_directory(DIRECTORY)\n",
         new="            file = self._open_next(first_index, length)\n",
-        test=f"{EVERY}[power-power]",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
     ),
-    Bug(
-        name="a spare is replaced while it becomes a segment",
+    Mutation(
+        name="preallocated segment is replaced while it is being activated",
         file="disk/wal/writer.py",
-        old="        with self._spare_name:\n            self._files.rename(SPARE_TMP, SPARE)",
-        new="        if True:\n            self._files.rename(SPARE_TMP, SPARE)",
+        old="        with self._preallocated_name_lock:\n"
+        "            self._files.rename(PREALLOCATED_TMP, PREALLOCATED)",
+        new="        if True:\n            self._files.rename(PREALLOCATED_TMP, PREALLOCATED)",
         test=f"{TESTS}/test_threads.py"
-        "::test_a_spare_keeps_its_name_until_it_is_a_segment[fill another]",
-        fails="Corrupt",
+        "::test_preallocated_segment_is_not_replaced_during_a_roll[fill another]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="a vote is written once",
+    Mutation(
+        name="vote is written without a mirror frame",
         file="disk/wal/writer.py",
-        old="twin = voted !=",
-        new="twin = False and voted !=",
-        test=f"{TESTS}/wal/test_scan.py::test_a_vote_survives_the_loss_of_either_copy",
+        old="mirror = old_term_and_vote !=",
+        new="mirror = False and old_term_and_vote !=",
+        test=f"{TESTS}/wal/test_scan.py::test_vote_survives_the_loss_of_either_copy",
     ),
-    Bug(
-        name="what recovery read is not repeated",
+    Mutation(
+        name="recovery does not rewrite the last operations that it read",
         file="disk/wal/scan.py",
         old="            operations=self._operations,",
         new="            operations=(),",
-        test=f"{TESTS}/wal/test_scan.py::test_what_recovery_read_is_repeated_once_more",
+        test=f"{TESTS}/wal/test_scan.py::test_unsynced_frame_read_by_recovery_survives_power_loss",
     ),
-    Bug(
-        name="a segment is cut that holds what nobody else has",
+    Mutation(
+        name="compaction removes a segment that no snapshot covers",
         file="disk/wal/writer.py",
         old="if oldest.index_max > through or oldest.seq",
         new="if oldest.seq",
-        test=f"{TESTS}/wal/test_reader.py::test_what_is_read_is_what_was_committed[0]",
-        fails="Corrupt",
+        test=f"{TESTS}/wal/test_reader.py::test_reader_returns_exactly_the_committed_entries[0]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="an entry that is not known to be committed leaves memory at the start",
+    Mutation(
+        name="recovery evicts uncommitted entries from memory",
         file="disk/wal/scan.py",
         old="if entry.index > self.hard_state.commit:",
         new="if False:",
-        test=f"{TESTS}/wal/test_scan.py::test_memory_begins_behind_what_is_committed",
+        test=f"{TESTS}/wal/test_scan.py::test_scan_keeps_old_committed_entries_as_stubs",
     ),
-    Bug(
-        name="a member that is behind is given what may be truncated yet",
+    Mutation(
+        name="log reader returns uncommitted entries",
         file="disk/wal/reader.py",
         old="count = max(0, commit - self._expected + 1)",
         new="count = len(self._pending)",
-        test=f"{TESTS}/wal/test_reader.py::test_what_is_not_committed_is_not_read",
+        test=f"{TESTS}/wal/test_reader.py::test_uncommitted_entries_are_not_returned",
     ),
-    Bug(
-        name="the log is cut behind the newest snapshot",
+    Mutation(
+        name="log is compacted up to the newest snapshot",
         file="disk/snapshots.py",
-        old="        return kept[-KEPT].id.index",
-        new="        return kept[-1].id.index",
-        test=f"{TESTS}/test_recovery.py::test_the_older_snapshot_serves_when_the_newest_is_damaged",
-        fails="Corrupt",
+        old="        return retained[-RETAINED_COUNT].id.index",
+        new="        return retained[-1].id.index",
+        test=f"{TESTS}/test_recovery.py::test_older_snapshot_is_used_if_newest_is_corrupt",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="the data of a snapshot are not synced",
+    Mutation(
+        name="snapshot data is not synced",
         file="disk/snapshots.py",
         old="            file.fdatasync()\n        finally",
         new="            pass\n        finally",
-        test=f"{EVERY}[power-power]",
-        fails="Corrupt",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="the name of a snapshot is not synced",
+    Mutation(
+        name="directory is not synced after renaming a snapshot",
         file="disk/snapshots.py",
         old='        self._files.rename(path, target)\n        self._files.fsync_directory("")',
         new="        self._files.rename(path, target)",
-        test=f"{EVERY}[power-power]",
-        fails="Corrupt",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="a state is believed after the machine lost power",
+    Mutation(
+        name="state is trusted after a power loss",
         file="disk/state_dirs.py",
-        old="return mark == Valid(self._boot, number)",
-        new="return mark is not None",
-        test=f"{TESTS}/test_recovery.py::test_a_loss_of_power_discards_the_state",
-        says=("must not be believed",),
+        old="return marker == ValidMarker(self._boot, number)",
+        new="return marker is not None",
+        test=f"{TESTS}/test_recovery.py::test_state_is_rebuilt_after_power_loss",
+        violations=("must not be opened",),
     ),
-    Bug(
-        name="the mark of a clean stop stays while the state is written",
+    Mutation(
+        name="clean shutdown marker remains while the state is written",
         file="disk/state_dirs.py",
         old="        if _CLEAN in self._files.list(path):",
         new="        if False:",
-        test=f"{EVERY}[power-power]",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
     ),
-    Bug(
-        name="a clean stop does not sync the state",
+    Mutation(
+        name="clean shutdown does not sync the state",
         file="disk/directory.py",
         old="        self.engine.force_sync()\n",
         new="",
-        test=f"{TESTS}/test_recovery.py::test_a_clean_stop_keeps_the_state_over_a_loss_of_power",
+        test=f"{TESTS}/test_recovery.py::test_state_is_kept_after_clean_shutdown_and_power_loss",
     ),
-    Bug(
-        name="marks are not synced",
+    Mutation(
+        name="marker files are not synced",
         file="disk/marker_files.py",
         old="        file.pwrite(block, 0)\n        file.fdatasync()",
         new="        file.pwrite(block, 0)",
-        test=f"{EVERY}[power-power]",
-        fails="Corrupt",
+        test=f"{FAIL_EVERY_OPERATION}[power-power]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="a resumed transfer trusts what was never synced",
+    Mutation(
+        name="resumed transfer trusts data that was never synced",
         file="disk/snapshot_transfer.py",
-        old="            self._write(self._file, data)  #",
-        new="            self._hasher.update(data); self._offset += len(data)  #",
-        test=f"{TESTS}/test_snapshot_transfer.py::test_what_a_failed_sync_left_is_written_again",
-        fails="Corrupt",
+        old="            self._write(self._file, data)",
+        new="            self._hasher.update(data); self._offset += len(data)",
+        test=f"{TESTS}/test_snapshot_transfer.py::test_data_is_rewritten_after_failed_sync",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="what was received is not synced",
+    Mutation(
+        name="received snapshot is not synced",
         file="disk/snapshot_transfer.py",
         old="            file.fdatasync()  #",
         new="            pass  #",
-        test=f"{TESTS}/test_snapshot_transfer.py::test_an_interrupted_installation_is_finished[True]",
-        fails="Corrupt",
+        test=f"{TESTS}/test_snapshot_transfer.py::test_recovery_completes_interrupted_installation[True]",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="what was received is believed for its checksums",
+    Mutation(
+        name="SHA-256 of a received snapshot is not verified",
         file="disk/snapshot_transfer.py",
         old="if sha256 != manifest.data_sha256:",
         new="if False:",
-        test=f"{TESTS}/test_snapshot_transfer.py::test_checksums_alone_are_not_believed",
-        fails="Failed",
+        test=f"{TESTS}/test_snapshot_transfer.py::test_wrong_sha256_is_rejected_despite_valid_chunks",
+        fails_with="Failed",
     ),
-    Bug(
-        name="a half finished installation is taken for a state",
+    Mutation(
+        name="partly installed snapshot is accepted as the state",
         file="disk/recovery.py",
         old="return applied.index >= max(_first_index(scan) - 1, installed)",
         new="return True",
-        test=f"{EVERY}[process-eio]",
+        test=f"{FAIL_EVERY_OPERATION}[process-eio]",
     ),
-    Bug(
-        name="a value of the state that rotted is served",
+    Mutation(
+        name="corrupt value is returned from the state",
         file="disk/lmdb_engine.py",
         old="    if _pack_crc(crc32c(value, crc32c(key))) != stored[:CRC_BYTES]:\n",
         new="    if False:\n",
-        test=f"{TESTS}/test_lmdb_engine.py::test_a_value_that_rots_is_never_served",
-        fails="Failed",
+        test=f"{TESTS}/test_lmdb_engine.py::test_corrupt_value_is_never_returned",
+        fails_with="Failed",
     ),
-    Bug(
-        name="a short disk keeps the older snapshot and refuses writes",
+    Mutation(
+        name="older snapshot is kept when disk space is low",
         file="disk/space.py",
-        old="drop_older_snapshot=short and space.older_snapshot > 0,",
+        old="drop_older_snapshot=is_space_low and space.older_snapshot > 0,",
         new="drop_older_snapshot=False,",
-        test=f"{TESTS}/test_space.py::test_what_goes_first",
+        test=f"{TESTS}/test_space.py::test_admission_tightens_as_free_space_shrinks",
     ),
-    Bug(
-        name="a snapshot of another incarnation is received",
+    Mutation(
+        name="snapshot from another incarnation is accepted",
         file="disk/snapshots.py",
         old="    ours = (identity.cluster_id, identity.incarnation, identity.incarnation_salt)\n",
         new="    ours = (identity.cluster_id, manifest.incarnation, manifest.incarnation_salt)\n",
-        test=f"{TESTS}/test_incarnation.py::test_a_snapshot_of_another_incarnation_is_not_received",
-        fails="Failed",
+        test=f"{TESTS}/test_incarnation.py::test_receiver_rejects_snapshot_of_another_incarnation",
+        fails_with="Failed",
     ),
-    Bug(
-        name="a state that kills its reader is believed again at the next start",
+    Mutation(
+        name="state that crashed the process is reused at the next start",
         file="disk/recovery.py",
         old="if number and has_crashed(files):",
         new="if False:",
-        test=f"{TESTS}/test_crash_marker.py::test_a_state_that_kills_is_built_anew[SIGBUS-True]",
+        test=f"{TESTS}/test_crash_marker.py::test_state_is_rebuilt_after_fatal_signal[SIGBUS-True]",
     ),
-    Bug(
-        name="a state that cannot be opened is refused for ever",
+    Mutation(
+        name="state that cannot be opened is not rebuilt",
         file="disk/recovery.py",
-        old="        except Corrupt as problem:\n            if engine is not None:\n",
-        new="        except LookupError as problem:\n            if engine is not None:\n",
-        test=f"{TESTS}/test_crash_marker.py::test_a_state_that_cannot_be_opened_is_built_anew",
-        fails="Corrupt",
+        old="        except Corrupt as error:\n            if engine is not None:\n",
+        new="        except LookupError as error:\n            if engine is not None:\n",
+        test=f"{TESTS}/test_crash_marker.py::test_state_that_cannot_be_opened_is_rebuilt",
+        fails_with="Corrupt",
     ),
-    Bug(
-        name="a snapshot that rotted is offered again",
+    Mutation(
+        name="corrupt snapshot is offered again",
         file="server/snapshot_transport.py",
-        old="            self._kept.give_up(self._snapshot)\n",
+        old="            self._snapshots.discard(self._snapshot)\n",
         new="",
         test="tests/unit/faunadb/server/test_snapshot_transport.py::"
-        "test_a_snapshot_that_rotted_is_given_up[a bit]",
+        "test_snapshot_found_corrupt_while_sending_is_discarded[a bit]",
     ),
-    Bug(
-        name="damage is looked past only as far as was read",
+    Mutation(
+        name="search for valid frames after damage stops at the read-ahead limit",
         file="disk/wal/scan.py",
         old="        self._read(self.size_bytes)\n",
         new="",
-        test=f"{TESTS}/wal/test_scan.py::test_a_whole_frame_is_looked_for_beyond_what_was_read_ahead",
-        fails="Failed",
+        test=f"{TESTS}/wal/test_scan.py::test_search_for_valid_frame_extends_beyond_read_ahead",
+        fails_with="Failed",
     ),
-    Bug(
-        name="a removed file is cut under its reader",
+    Mutation(
+        name="removed file is truncated while a reader has it open",
         file="disk/files.py",
         old="        fcntl.fcntl(file.fd, fcntl.F_SETLEASE, fcntl.F_WRLCK)\n",
         new="",
-        test=f"{TESTS}/test_files.py::test_a_snapshot_that_is_being_sent_stays_whole",
+        test=f"{TESTS}/test_files.py::test_file_that_is_being_read_is_not_truncated",
     ),
 )

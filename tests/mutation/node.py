@@ -1,184 +1,183 @@
-"""Bugs of time, reads and leadership: `faunadb/node`."""
+"""Mutations of timestamps, reads, routing and leadership, mostly in `faunadb/node`."""
 
-from mutation.mutant import Bug
+from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/node"
 
-BUGS = (
-    Bug(
-        name="a new leader does not look into its inherited tail",
+MUTATIONS = (
+    Mutation(
+        name="new leader ignores its inherited log tail",
         file="node/applied_state.py",
         old="overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])",
         new="overlay.load([((entry.term, entry.index), None) for entry in tail])",
-        test=f"{TESTS}/test_member.py::test_a_new_leader_sees_the_tail_that_it_inherited",
-        says=("applied twice", "appended once", "not linearizable"),
+        test=f"{TESTS}/test_member.py::test_new_leader_sees_inherited_uncommitted_entries",
+        violations=("applied twice", "appended once", "not linearizable"),
     ),
-    Bug(
-        name="a new leader's timestamps begin anywhere",
+    Mutation(
+        name="new leader's timestamps ignore earlier timestamps",
         file="node/member.py",
-        old="counter=Counter(self.state.highest_us(tail)),",
-        new="counter=Counter(0),",
-        test=f"{TESTS}/test_member.py::test_a_new_leader_begins_above_all_that_was_told",
-        # the last: its snapshot lies before the schema that was acknowledged
-        says=(
-            "had been answered",
+        old="counter=TimestampCounter(self.state.highest_us(tail)),",
+        new="counter=TimestampCounter(0),",
+        test=f"{TESTS}/cluster/test_clock.py::test_new_leader_starts_above_all_issued_timestamps",
+        # `unbound_variable` occurs when a query's timestamp precedes an acknowledged schema change.
+        violations=(
+            "had been returned",
             "too far in the future",
-            "share the time",
-            "the order of the log is the order of timestamps",
-            "request id was not drawn",
+            "share the timestamp",
+            "timestamps must increase in log order",
+            "The request ID is dated",
             "unbound_variable",
         ),
     ),
-    Bug(
-        name="a member that has not spoken understands everything",
+    Mutation(
+        name="member that has not reported is assumed to support every feature level",
         file="node/cluster/feature_level.py",
-        old="self._heard.get(member, 0)",
-        new="self._heard.get(member, 1 << 30)",
-        test=f"{TESTS}/test_member.py::test_a_member_that_is_silent_holds_the_feature_level",
+        old="self._reported.get(member, 0)",
+        new="self._reported.get(member, 1 << 30)",
+        test=f"{TESTS}/cluster/test_feature_level.py::test_unreachable_member_blocks_feature_level",
     ),
-    Bug(
-        name="one clock moves the time of all",
+    Mutation(
+        name="one fast clock advances cluster time",
         file="node/cluster/clock.py",
         old="monotonic_us + offsets[(len(offsets) - 1) // 2]",
         new="monotonic_us + offsets[-1]",
-        test=f"{TESTS}/cluster/test_clock.py::test_a_minority_of_clocks_moves_nothing",
+        test=f"{TESTS}/cluster/test_clock.py::test_skewed_minority_does_not_move_median",
     ),
-    Bug(
-        name="a minority of clocks is believed",
+    Mutation(
+        name="cluster time is derived from a minority of clocks",
         file="node/cluster/clock.py",
         old="return offsets if len(offsets) * 2 > len(members) else None",
         new="return offsets or None",
-        test=f"{TESTS}/cluster/test_clock.py::test_no_time_before_a_majority_was_heard",
+        test=f"{TESTS}/cluster/test_clock.py::test_median_requires_reports_from_majority_of_voters",
     ),
-    Bug(
-        name="two timestamps may be equal",
+    Mutation(
+        name="two transactions can get the same timestamp",
         file="node/cluster/clock.py",
         old="first = max(self.last_us + 1, now_us or 0)",
         new="first = max(self.last_us, now_us or 0)",
-        test=f"{TESTS}/cluster/test_clock.py::test_no_timestamp_comes_twice",
+        test=f"{TESTS}/cluster/test_clock.py::test_timestamps_increase_strictly_whatever_the_clock",
     ),
-    Bug(
-        name="any time that a client names is believed",
+    Mutation(
+        name="client timestamp far in the future is accepted",
         file="node/cluster/clock.py",
         old="if last_txn_ts > max(self.last_us, now_us + LAST_TXN_TS_AHEAD_MAX_US):",
         new="if False:",
-        test=f"{TESTS}/cluster/test_clock.py::test_a_client_s_time_is_believed_for_a_minute",
-        fails="Failed",
+        test=f"{TESTS}/cluster/test_clock.py::test_client_timestamp_may_be_at_most_one_minute_ahead",
+        fails_with="Failed",
     ),
-    Bug(
-        name="a read is told a time above every committed ceiling",
+    Mutation(
+        name="read timestamp exceeds the committed ceiling",
         file="node/leader.py",
         old="if ts >= self._ceiling_us:",
         new="if False:",
-        test=f"{TESTS}/test_leader.py::test_reads_raise_a_ceiling_and_resigning_tells_them",
-        fails="ValueError",
+        test=f"{TESTS}/test_leader.py::test_read_point_raises_ceiling_and_fails_on_resignation",
+        fails_with="ValueError",
     ),
-    Bug(
-        name="a read is released without its proof",
+    Mutation(
+        name="read is released before leadership is confirmed",
         file="node/cluster/read_index.py",
         old="if r.confirmed and r.index <= applied]",
         new="if r.index <= applied]",
-        test=f"{TESTS}/cluster/test_read_index.py::test_both_the_proof_and_the_state_are_needed",
+        test=f"{TESTS}/cluster/test_read_index.py::test_release_needs_confirmation_and_applied_state",
     ),
-    Bug(
-        name="a read is released before its view is applied",
+    Mutation(
+        name="read is released before its index is applied",
         file="node/cluster/read_index.py",
         old="if r.confirmed and r.index <= applied]",
         new="if r.confirmed]",
-        test=f"{TESTS}/cluster/test_read_index.py::test_both_the_proof_and_the_state_are_needed",
+        test=f"{TESTS}/cluster/test_read_index.py::test_release_needs_confirmation_and_applied_state",
     ),
-    Bug(
-        name="a read misses what waits for the store",
+    Mutation(
+        name="read misses applied entries that are not flushed",
         file="node/applied_state.py",
-        old="Outcome | NotReadOnly:\n        self.settle()\n",
+        old="Outcome | NotReadOnly:\n        self.flush()\n",
         new="Outcome | NotReadOnly:\n",
-        test=f"{TESTS}/test_member.py::test_whoever_looks_finds_what_was_applied",
+        test=f"{TESTS}/test_member.py::test_read_sees_applied_writes_before_next_tick",
     ),
-    Bug(
-        name="a follower reads before it has applied the point",
+    Mutation(
+        name="follower reads before it has applied the read point",
         file="node/member.py",
         old="        if point.index <= self.state.applied:\n",
         new="        if True:\n",
-        test=f"{TESTS}/test_member.py::test_a_follower_waits_until_it_has_applied_the_point",
+        test=f"{TESTS}/cluster/test_pending_reads.py::test_follower_waits_until_read_point_is_applied",
     ),
-    Bug(
-        name="a leader whose clock is off leads on",
+    Mutation(
+        name="leader with a skewed clock keeps its leadership",
         file="node/member.py",
-        old="if self.own_id in off:",
-        new="if False:",
-        test=f"{TESTS}/test_member.py::test_one_clock_an_hour_off_moves_nothing",
-        says=("whose clock is off",),
+        old="if self.own_id not in excluded:",
+        new="if True:",
+        test=f"{TESTS}/cluster/test_clock.py::test_one_skewed_clock_does_not_affect_timestamps",
+        violations=("skewed clock was not replaced",),
     ),
-    Bug(
-        name="leadership is handed to another clock that is off",
-        file="node/member.py",
-        old="voters = {peer.id for peer in self.core.configuration[1].voters} - off",
-        new="voters = {peer.id for peer in self.core.configuration[1].voters}",
-        test=f"{TESTS}/test_member.py::test_leadership_goes_to_a_clock_that_is_right",
+    Mutation(
+        name="leadership is transferred to a member with a skewed clock",
+        file="node/cluster/peer_health.py",
+        old="voters = {peer.id for peer in core.configuration[1].voters} - excluded",
+        new="voters = {peer.id for peer in core.configuration[1].voters}",
+        test=f"{TESTS}/cluster/test_clock.py::test_leadership_moves_to_member_with_correct_clock",
     ),
-    Bug(
-        name="a member sends a client's write on under another id",
+    Mutation(
+        name="router replaces the client's request ID",
         file="node/routing/router.py",
         old="        if pending.query.request is None:\n",
         new="        if True:\n",
         test=f"{TESTS}/routing/test_router_outcomes.py"
-        "::test_a_write_of_a_lost_leader_is_sent_again_under_its_id",
+        "::test_write_is_resent_to_new_leader_with_same_request_id",
     ),
-    Bug(
-        name="what a second leader refuses is called never applied",
+    Mutation(
+        name="rejection of a resent write is reported as not applied",
         file="node/routing/router.py",
-        old="if isinstance(outcome, FaunaError) and pending.handed_count > 1:",
+        old="if isinstance(outcome, FaunaError) and pending.send_count > 1:",
         new="if False:",
-        test=f"{TESTS}/routing/test_router.py"
-        "::test_what_one_leader_refuses_an_earlier_one_may_have_applied",
+        test=f"{TESTS}/routing/test_router.py::test_rejection_by_second_leader_is_unknown_outcome",
     ),
-    Bug(
-        name="a write that was proposed is called never applied",
+    Mutation(
+        name="proposed write is reported as not applied",
         file="node/routing/router.py",
         old="if not pending.read_only and (pending.proposed or pending.sent_to):",
         new="if False:",
-        test=f"{TESTS}/routing/test_router_outcomes.py::test_one_answer_and_a_true_one",
+        test=f"{TESTS}/routing/test_router_outcomes.py::test_query_gets_exactly_one_accurate_outcome",
     ),
-    Bug(
-        name="a long scan keeps its reader of the state",
+    Mutation(
+        name="long scan never releases its read transaction",
         file="node/query/sliced_reader.py",
-        old="return self._clock.monotonic_s() - self._since_s >= SLICE_S",
+        old="return self._clock.monotonic_s() - self._opened_s >= SLICE_S",
         new="return False",
-        test=f"{TESTS}/query/test_sliced_reader.py::test_lmdb_lets_go_of_a_scan_that_is_under_way",
+        test=f"{TESTS}/query/test_sliced_reader.py::test_lmdb_scan_resumes_after_transaction_is_released",
     ),
-    Bug(
-        name="a scan that goes on skips records",
+    Mutation(
+        name="resumed scan skips records",
         file="node/query/sliced_reader.py",
         old='start = pair[0] + b"\\0"',
         new='start = pair[0][:-1] + b"\\xff"',
-        test=f"{TESTS}/query/test_sliced_reader.py::test_a_scan_in_slices_is_a_scan",
+        test=f"{TESTS}/query/test_sliced_reader.py::test_sliced_scan_equals_plain_scan",
     ),
-    Bug(
-        name="a member of another incarnation is welcome",
+    Mutation(
+        name="peer from another incarnation is accepted",
         file="net/frames.py",
         old="return number == own.incarnation and (unknown or salt == own.incarnation_salt)",
         new="return unknown or salt == own.incarnation_salt",
-        test="tests/unit/faunadb/net/test_frames.py::test_who_is_welcome",
+        test="tests/unit/faunadb/net/test_frames.py::test_hello_is_validated_against_identity_and_configuration",
     ),
-    Bug(
-        name="reads that nobody waits for are kept while the log hangs",
+    Mutation(
+        name="expired reads are kept while the WAL is stalled",
         file="node/member.py",
-        old="            self._forget_late_reads()\n",
+        old="            self._pending_reads.drop_expired(self._clock.monotonic_s())\n",
         new="",
-        test=f"{TESTS}/test_member.py::test_reads_that_are_late_are_let_go",
+        test=f"{TESTS}/cluster/test_pending_reads.py::test_pending_reads_expire_at_deadline",
     ),
-    Bug(
-        name="a disk that is well again counts a second later",
+    Mutation(
+        name="end of a disk stall is reported late",
         file="node/member.py",
         old="if stall_ticks != self._stall_ticks:",
-        new="if stall_ticks or self._ticks % CLOCK_EVERY_TICKS == 0:",
-        test=f"{TESTS}/test_member.py::test_a_disk_that_is_well_again_counts_at_once",
+        new="if stall_ticks or self._ticks % STATUS_EVERY_TICKS == 0:",
+        test=f"{TESTS}/test_member.py::test_member_campaigns_as_soon_as_disk_recovers",
     ),
-    Bug(
-        name="all voters take their snapshots at once",
+    Mutation(
+        name="all voters take snapshots at the same time",
         file="node/member.py",
-        old="return ticket == SERVED",
-        new="return ticket is not None",
+        old="may_start=ticket == GRANTED",
+        new="may_start=ticket is not None",
         test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_take_snapshots_one_at_a_time",
     ),
 )

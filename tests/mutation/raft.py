@@ -1,325 +1,317 @@
-"""Bugs of consensus: `faunadb/raft`."""
+"""Mutations of the Raft implementation in `faunadb/raft`."""
 
-from mutation.mutant import Bug
+from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/raft"
-COUNT = "index = joint_value(s.membership.voters, s.membership.outgoing, reached)"
-GRANTED = "granted = free and s.joined and m.last >= s.log.last"
+QUORUM_INDEX = "index = joint_value(s.membership.voters, s.membership.outgoing, reached)"
+GRANTED = "granted = can_vote and s.joined and m.last >= s.log.last"
 
-BUGS = (
-    Bug(
-        name="a leader counts its own entry before it is synced",
+MUTATIONS = (
+    Mutation(
+        name="leader counts its own entry before it is synced",
         file="raft/leader.py",
         old="reached[s.me] = s.log.synced",
         new="reached[s.me] = s.log.last.index",
         test=f"{TESTS}/test_scripts.py::test_script[replication]",
-        says=("counts as committed",),
+        violations=("counts as committed",),
     ),
-    Bug(
-        name="an entry of an old term is committed by counting (Raft, figure 8)",
+    Mutation(
+        name="entry from an earlier term is committed by counting replicas (Raft, figure 8)",
         file="raft/leader.py",
         old="if index <= before or s.log.term_at(index) != s.term:",
         new="if index <= before:",
         test=f"{TESTS}/test_scripts.py::test_script[figure8]",
-        says=("by count",),
+        violations=("by counting",),
     ),
-    Bug(
-        name="a learner counts for the quorum",
+    Mutation(
+        name="learner counts toward the quorum",
         file="raft/leader.py",
-        old=COUNT,
-        new="index = joint_value({p.id for p in s.membership.current.everyone()}, (), reached)",
-        test=f"{TESTS}/test_replication.py::test_learners_do_not_count",
-        says=("counts as committed",),
+        old=QUORUM_INDEX,
+        new="index = joint_value({p.id for p in s.membership.current.all_peers()}, (), reached)",
+        test=f"{TESTS}/test_replication.py::test_learners_do_not_count_towards_commit",
+        violations=("counts as committed",),
     ),
-    Bug(
-        name="the outgoing voters do not count while a swap is on its way",
+    Mutation(
+        name="joint quorum ignores the outgoing voters",
         file="raft/leader.py",
-        old=COUNT,
+        old=QUORUM_INDEX,
         new="index = joint_value(s.membership.voters, (), reached)",
-        test=f"{TESTS}/test_chaos.py::test_storm[3]",
+        test=f"{TESTS}/test_chaos.py::test_random_faults[3]",
     ),
-    Bug(
-        name="a leader outside the configuration counts itself",
+    Mutation(
+        name="leader outside the configuration counts itself",
         file="raft/leader.py",
-        old=COUNT,
+        old=QUORUM_INDEX,
         new="index = joint_value(s.membership.voters | {s.me}, s.membership.outgoing, reached)",
-        test=f"{TESTS}/test_changes.py"
-        "::test_a_leader_outside_the_configuration_does_not_count_itself",
+        test=f"{TESTS}/test_changes.py::test_leader_outside_configuration_does_not_count_itself",
     ),
-    Bug(
-        name="the vote is not persisted",
+    Mutation(
+        name="vote is not persisted",
         file="raft/state.py",
         old="hard_state = HardState(self.term, self.vote, self.log.commit)",
-        new="hard_state = HardState(self.term, NOBODY, self.log.commit)",
-        test=f"{TESTS}/test_durability.py::test_term_and_vote_are_one_write_before_the_answer",
-        says=("is not on its disk", "came back with", "no leader opened"),
+        new="hard_state = HardState(self.term, NO_MEMBER, self.log.commit)",
+        test=f"{TESTS}/test_durability.py::test_term_and_vote_are_written_together_before_response",
+        violations=("is not on its disk", "restarted with", "no leader enabled writes"),
     ),
-    Bug(
-        name="an acknowledgement leaves before the sync",
+    Mutation(
+        name="append is acknowledged before the sync",
         file="raft/follower.py",
         old="s.send_synced(m.sender, AppendResponse(s.me, s.term, through))",
         new="s.send(m.sender, AppendResponse(s.me, s.term, through))",
         test=f"{TESTS}/test_scripts.py::test_script[conflict]",
-        says=("not durable",),
+        violations=("not durable",),
     ),
-    Bug(
-        name="a term leaves before it is durable",
+    Mutation(
+        name="term is sent before it is durable",
         file="raft/state.py",
-        old="if now and not self.durable:",
+        old="if immediate and not self.durable:",
         new="if False:",
         test=f"{TESTS}/test_scripts.py::test_script[conflict]",
-        says=("not durable",),
+        violations=("not durable",),
     ),
-    Bug(
-        name="a member votes twice in a term",
+    Mutation(
+        name="member votes twice in one term",
         file="raft/election.py",
-        old="free = s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)",
-        new="free = True",
-        test=f"{TESTS}/test_durability.py::test_a_vote_survives_a_restart",
-        says=("voted twice", "is not on its disk", "s.leader == s.me == s.vote"),
+        old="can_vote = s.vote == m.sender or (s.vote == NO_MEMBER and s.leader == NO_MEMBER)",
+        new="can_vote = True",
+        test=f"{TESTS}/test_durability.py::test_vote_survives_restart",
+        violations=("voted twice", "is not on its disk", "s.leader == s.me == s.vote"),
     ),
-    Bug(
-        name="who ask at the same time all campaign",
+    Mutation(
+        name="simultaneous pre-candidates all campaign",
         file="raft/election.py",
         old="m.sender < s.me and",
         new="False and",
-        test=(
-            f"{TESTS}/test_elections.py::test_who_miss_their_leader_at_once_do_not_split_the_vote"
-        ),
+        test=(f"{TESTS}/test_elections.py::test_simultaneous_campaigns_do_not_split_vote"),
     ),
-    Bug(
-        name="a vote does not look at the log",
+    Mutation(
+        name="vote is granted without comparing logs",
         file="raft/election.py",
         old=GRANTED,
-        new="granted = free and s.joined",
-        test=f"{TESTS}/test_elections.py::test_votes_go_to_logs_as_new_as_ours",
+        new="granted = can_vote and s.joined",
+        test=f"{TESTS}/test_elections.py::test_vote_requires_up_to_date_log",
     ),
-    Bug(
-        name="a log is compared by its length, not by its term first",
+    Mutation(
+        name="vote compares logs by length and ignores the term",
         file="raft/election.py",
         old=GRANTED,
-        new="granted = free and s.joined and m.last.index >= s.log.last.index",
-        test=f"{TESTS}/test_elections.py::test_votes_go_to_logs_as_new_as_ours",
+        new="granted = can_vote and s.joined and m.last.index >= s.log.last.index",
+        test=f"{TESTS}/test_elections.py::test_vote_requires_up_to_date_log",
     ),
-    Bug(
-        name="an empty directory votes",
+    Mutation(
+        name="member with an empty data directory votes",
         file="raft/election.py",
         old=GRANTED,
-        new="granted = free and m.last >= s.log.last",
-        test=f"{TESTS}/test_elections.py::test_an_empty_directory_neither_votes_nor_campaigns",
+        new="granted = can_vote and m.last >= s.log.last",
+        test=f"{TESTS}/test_elections.py::test_empty_directory_neither_votes_nor_campaigns",
     ),
-    Bug(
-        name="a follower truncates without a conflict",
+    Mutation(
+        name="follower truncates its log without a conflict",
         file="raft/follower.py",
         old="if s.log.term_at(entry.index) != entry.term:",
         new="if True:",
         test=f"{TESTS}/test_scripts.py::test_script[stale_appends]",
-        says=("is thrown away",),
+        violations=("is truncated",),
     ),
-    Bug(
-        name="a member applies what is not durable there",
+    Mutation(
+        name="member applies entries that are not durable locally",
         file="raft/log.py",
         old="through = min(self.commit, self.synced)",
         new="through = self.commit",
-        test=f"{TESTS}/test_log.py::test_the_machine_gets_what_is_committed_and_synced_once",
-        says=("not durable there",),
+        test=f"{TESTS}/test_log.py::test_take_ready_returns_committed_and_synced_entries_once",
+        violations=("not durable there",),
     ),
-    Bug(
-        name="a late completion counts what was truncated",
+    Mutation(
+        name="late sync completion counts truncated entries",
         file="raft/log.py",
         old="write[1] = min(write[1], covered)",
         new="pass",
-        test=f"{TESTS}/test_log.py::test_a_late_completion_does_not_count_what_was_truncated",
+        test=f"{TESTS}/test_log.py::test_late_completion_does_not_count_for_replaced_entry",
     ),
-    Bug(
-        name="a truncated configuration is not rolled back",
+    Mutation(
+        name="truncated configuration is not rolled back",
         file="raft/state.py",
         old="if self.membership.truncate(from_index):",
         new="if False:",
         test=f"{TESTS}/test_scripts.py::test_script[truncated_configuration]",
     ),
-    Bug(
-        name="a new leader reads before its own term has committed",
+    Mutation(
+        name="new leader serves reads before committing in its term",
         file="raft/state.py",
-        old="return self.log.commit >= self.own_start",
+        old="return self.log.commit >= self.term_start_index",
         new="return True",
         test=f"{TESTS}/test_scripts.py::test_script[new_leader_reads]",
     ),
-    Bug(
-        name="an answer confirms whatever round is the newest",
+    Mutation(
+        name="stale response confirms the newest read round",
         file="raft/leader.py",
         old="for read in s.reads.confirm(round_):",
         new="for read in s.reads.confirm(s.reads.round):",
-        test=f"{TESTS}/test_read_index.py::test_late_and_doubled_answers_confirm_no_later_read",
+        test=f"{TESTS}/test_read_index.py::test_late_or_duplicate_response_does_not_confirm_later_read",
     ),
-    Bug(
-        name="another attempt at a read round has the number of the first",
+    Mutation(
+        name="read round number is reused",
         file="raft/leader.py",
         old="round_ = s.reads.begin()",
         new="round_ = max(1, s.reads.round); s.reads.begin(); s.reads.round = round_",
-        test=f"{TESTS}/test_read_index.py"
-        "::test_reads_that_come_while_one_is_asked_are_asked_together",
+        test=f"{TESTS}/test_read_index.py::test_follower_batches_concurrent_reads",
     ),
-    Bug(
-        name="a follower commits what a message does not prove",
+    Mutation(
+        name="follower commits beyond the entries that the append matched",
         file="raft/follower.py",
         old="s.commit_to(Index(min(m.commit, through)))",
         new="s.commit_to(Index(min(m.commit, s.log.last.index)))",
-        test=f"{TESTS}/test_replication.py::test_an_empty_append_commits_no_more_than_it_proves",
+        test=f"{TESTS}/test_replication.py::test_empty_append_does_not_commit_beyond_prev",
     ),
-    Bug(
-        name="a heartbeat tells more commits than its follower has acknowledged",
+    Mutation(
+        name="heartbeat commit index exceeds the follower's match index",
         file="raft/leader.py",
         old="commit = min(s.log.commit, peer.match)",
         new="commit = s.log.commit",
         test=f"{TESTS}/test_scripts.py::test_script[conflict]",
     ),
-    Bug(
-        name="a joint configuration is never left",
+    Mutation(
+        name="joint configuration is never left",
         file="raft/leader.py",
         old="if configuration.voters_outgoing:",
         new="if False:",
-        test=f"{TESTS}/test_changes.py::test_a_joint_configuration_is_left_by_the_next_leader",
+        test=f"{TESTS}/test_changes.py::test_next_leader_leaves_joint_configuration",
     ),
-    Bug(
-        name="a candidate counts its own vote before it is synced",
+    Mutation(
+        name="candidate counts its own vote before it is synced",
         file="raft/election.py",
         old="if s.me not in s.votes and s.durable:",
         new="if s.me not in s.votes:",
-        test=f"{TESTS}/test_elections.py::test_a_candidates_own_vote_counts_when_it_is_synced",
+        test=f"{TESTS}/test_elections.py::test_candidate_counts_own_vote_only_after_sync",
     ),
-    Bug(
-        name="a leader that hears nobody leads on",
+    Mutation(
+        name="leader without quorum contact does not step down",
         file="raft/leader.py",
-        old="if s.now - _last_contact(s) > s.config.election_ticks:",
+        old="if s.now - _last_quorum_contact(s) > s.config.election_ticks:",
         new="if False:",
-        test=f"{TESTS}/test_elections.py::test_a_leader_that_hears_no_majority_steps_down",
+        test=f"{TESTS}/test_elections.py::test_leader_without_quorum_contact_steps_down",
     ),
-    Bug(
-        name="a snapshot older than the log is installed",
+    Mutation(
+        name="snapshot older than the commit index is installed",
         file="raft/follower.py",
-        old="if wanted.index > s.log.commit:",
+        old="if snapshot_id.index > s.log.commit:",
         new="if True:",
-        test=f"{TESTS}/test_bootstrap.py"
-        "::test_a_snapshot_that_the_log_contains_only_raises_the_commit_index",
+        test=f"{TESTS}/test_bootstrap.py::test_snapshot_covered_by_log_only_advances_commit_index",
     ),
-    Bug(
-        name="another directory under a member's id is heard",
+    Mutation(
+        name="message with the wrong directory nonce is accepted",
         file="raft/core.py",
         old="return expected is None or expected == nonce",
         new="return True",
-        test=f"{TESTS}/test_elections.py::test_another_directory_under_a_voters_id_is_not_heard",
+        test=f"{TESTS}/test_elections.py::test_message_with_wrong_nonce_is_ignored",
     ),
-    Bug(
-        name="a configuration is changed while a change is pending",
+    Mutation(
+        name="configuration changes while another change is pending",
         file="raft/leader.py",
         old="if s.membership.pending or configuration.voters_outgoing:",
         new="if False:",
         test=f"{TESTS}/test_scripts.py::test_script[growing]",
     ),
-    Bug(
-        name="a new leader changes the configuration before it has committed",
+    Mutation(
+        name="new leader changes the configuration before committing in its term",
         file="raft/leader.py",
-        old="if not s.own_term_committed:  # the known",
-        new="if False:  # the known",
+        old='if not s.own_term_committed:\n        return "',
+        new='if False:\n        return "',
         test=f"{TESTS}/test_scripts.py::test_script[alone]",
     ),
-    Bug(
-        name="a configuration is changed whatever it was",
+    Mutation(
+        name="configuration change ignores the expected configuration",
         file="raft/leader.py",
-        old="if asked.expected != at:",
+        old="if request.expected != committed_id:",
         new="if False:",
         test=f"{TESTS}/test_scripts.py::test_script[growing]",
     ),
-    Bug(
-        name="a learner that lags is promoted",
+    Mutation(
+        name="lagging learner is promoted",
         file="raft/leader.py",
         old="return planned if isinstance(planned, str) else "
-        "_not_ready(s, asked.member) or planned",
+        "_check_caught_up(s, request.member) or planned",
         new="return planned",
         test=f"{TESTS}/test_scripts.py::test_script[growing]",
     ),
-    Bug(
-        name="a vote request disturbs who hears its leader",
+    Mutation(
+        name="vote request disrupts a follower with an active leader",
         file="raft/state.py",
-        old="return self.leader != NOBODY "
+        old="return self.leader != NO_MEMBER "
         "and self.now - self.contact_at < self.config.election_ticks",
         new="return False",
-        test=f"{TESTS}/test_elections.py"
-        "::test_a_vote_request_does_not_disturb_who_hears_its_leader",
+        test=f"{TESTS}/test_elections.py::test_member_in_contact_with_leader_ignores_vote_request",
     ),
-    Bug(
-        name="a leader whose disk hangs leads on",
+    Mutation(
+        name="leader with a stalled disk does not step down",
         file="raft/leader.py",
         old="if s.stall_ticks >= s.config.election_ticks and",
         new="if False and",
-        test=f"{TESTS}/test_durability.py::test_a_leader_whose_disk_hangs_is_replaced",
+        test=f"{TESTS}/test_durability.py::test_leader_with_stalled_disk_is_replaced",
     ),
-    Bug(
-        name="a transfer is never given up",
+    Mutation(
+        name="leadership transfer never times out",
         file="raft/leader.py",
         old="if peer is None or s.now >= s.transfer_until:",
         new="if peer is None:",
         test=f"{TESTS}/test_scripts.py::test_script[late_member]",
     ),
-    Bug(
-        name="a follower that lost its log is taken to have it",
+    Mutation(
+        name="leader does not probe a follower that lost its log",
         file="raft/leader.py",
-        old="if not send_entries(s, peer) and peer.flow is Flow.REPLICATE:",
+        old="if not send_entries(s, peer) and peer.state is ProgressState.REPLICATE:",
         new="if not send_entries(s, peer) and False:",
         test=f"{TESTS}/test_scripts.py::test_script[growing]",
     ),
-    Bug(
-        name="a slow peer is sent everything at once",
+    Mutation(
+        name="in-flight limit for a slow peer is ignored",
         file="raft/progress.py",
         old="return len(self._inflight) < messages_max and self.inflight_bytes < bytes_max",
         new="return True",
-        test=f"{TESTS}/test_replication.py::test_a_slow_peer_is_sent_only_so_much",
+        test=f"{TESTS}/test_replication.py::test_inflight_limits_throttle_slow_peer",
     ),
-    Bug(
-        name="entries that cannot follow each other are a message",
+    Mutation(
+        name="append with non-consecutive entries is accepted",
         file="raft/messages.py",
         old='raise Malformed(f"entry {entry_term}/{entry_index} cannot follow {term}/{index}")',
         new="pass",
-        test=f"{TESTS}/test_messages.py::test_lying_blocks_are_malformed",
-        fails="Failed",
+        test=f"{TESTS}/test_messages.py::test_invalid_entry_block_is_malformed",
+        fails_with="Failed",
     ),
-    Bug(
-        name="bytes of a peer that are no text end the process",
+    Mutation(
+        name="undecodable peer message crashes the process",
         file="raft/messages.py",
-        old='raise Malformed(f"not a message: {problem}") from problem',
+        old='raise Malformed(f"cannot decode Raft message: {error}") from error',
         new="raise",
         test="tests/unit/faunadb/test_decoders.py"
-        "::test_whatever_comes_is_decoded_or_refused[peer: consensus]",
+        "::test_mutated_input_is_decoded_or_rejected[peer: consensus]",
     ),
-    Bug(
-        name="a sole voter votes anew at every tick while its vote is being synced",
+    Mutation(
+        name="sole voter restarts its election while its vote is being synced",
         file="raft/follower.py",
         old="if sole and s.role is not Role.CANDIDATE:",
         new="if sole:",
-        test=f"{TESTS}/test_elections.py::test_a_sole_voter_with_a_slow_disk_is_elected",
+        test=f"{TESTS}/test_elections.py::test_sole_voter_with_slow_disk_is_elected",
     ),
-    Bug(
-        name="a peer is sent what was read for where it was before",
+    Mutation(
+        name="stale log read is sent to a peer",
         file="raft/leader.py",
         old="if read.after == peer.next - 1:",
         new="if True:",
-        test=f"{TESTS}/test_replication.py::test_what_was_read_for_another_place_is_not_sent",
+        test=f"{TESTS}/test_replication.py::test_log_read_for_wrong_position_is_not_sent",
     ),
-    Bug(
-        name="a machine is given what was read from the disk before it was synced",
+    Mutation(
+        name="log replay includes entries beyond the in-memory base",
         file="raft/log.py",
         old="self._replayed = entries[: self.base.index - self.emitted]",
         new="self._replayed = entries",
-        test=f"{TESTS}/test_bootstrap.py"
-        "::test_a_machine_that_is_further_back_than_memory_is_given_the_disk",
+        test=f"{TESTS}/test_bootstrap.py::test_entries_missing_from_memory_are_applied_from_disk",
     ),
-    Bug(
-        name="a member leads whose machine lacks what memory does not hold",
+    Mutation(
+        name="member can lead while its state machine needs a log replay",
         file="raft/log.py",
-        old="return self.lacks_entries or behind > READY_ENTRIES_MAX",
+        old="return self.needs_replay or behind > READY_ENTRIES_MAX",
         new="return behind > READY_ENTRIES_MAX",
-        test=f"{TESTS}/test_bootstrap.py"
-        "::test_a_machine_that_is_further_back_than_memory_is_given_the_disk",
+        test=f"{TESTS}/test_bootstrap.py::test_entries_missing_from_memory_are_applied_from_disk",
     ),
 )

@@ -1,118 +1,117 @@
-"""Bugs of the replicated state: `faunadb/state_machine.py` and what `faunadb/store` keeps."""
+"""Mutations of the replicated state machine and the storage layer in `faunadb/store`."""
 
-from mutation.mutant import Bug
+from mutation.model import Mutation
 
 MACHINE = "tests/unit/faunadb/test_state_machine.py"
 STORE = "tests/unit/faunadb/store"
 
-BUGS = (
-    Bug(
-        name="the applied index is not in the transaction of its data",
+MUTATIONS = (
+    Mutation(
+        name="applied index is not written in the same transaction as the data",
         file="state_machine.py",
-        old="        self._writer.put_many([bookkeeping_pair(self.record())])\n",
+        old="        self._writer.put_many([metadata_pair(self.record())])\n",
         new="",
-        test=f"{MACHINE}::test_batches_and_crashes_make_no_difference",
+        test=f"{MACHINE}::test_state_is_independent_of_batching_and_crashes",
     ),
-    Bug(
-        name="a request is applied twice without a word",
+    Mutation(
+        name="duplicate request is applied without an error",
         file="state_machine.py",
-        old="known = key in self._requests or self._writer.get(key) is not None",
-        new="known = False",
-        test=f"{MACHINE}::test_a_request_that_was_applied_is_a_crash",
-        fails="Failed",
+        old="is_duplicate = key in self._requests or self._writer.get(key) is not None",
+        new="is_duplicate = False",
+        test=f"{MACHINE}::test_duplicate_request_fails_assertion",
+        fails_with="Failed",
     ),
-    Bug(
-        name="what is removed stays in the state hash",
+    Mutation(
+        name="removed pairs remain in the state hash",
         file="state_machine.py",
-        old="        self._hash -= _hash_of(pairs)\n",
+        old="        self._hash -= _sum_hashes(pairs)\n",
         new="",
-        test=f"{MACHINE}::test_a_deleted_key_leaves_the_hash",
+        test=f"{MACHINE}::test_deleted_key_is_removed_from_state_hash",
     ),
-    Bug(
-        name="the state depends on the hash seed of its process",
+    Mutation(
+        name="state hash depends on Python's hash seed",
         file="state_machine.py",
-        old="total += number(digest(_pack_length(len(key)) + key + raw))",
+        old="total += to_int(digest(_pack_length(len(key)) + key + raw))",
         new="total += hash((key, raw))",
-        test=f"{MACHINE}::test_the_hash_seed_of_python_makes_no_difference",
+        test=f"{MACHINE}::test_state_is_independent_of_python_hash_seed",
     ),
-    Bug(
-        name="a removal does not see what its own batch wrote",
+    Mutation(
+        name="removal misses writes from its own batch",
         file="state_machine.py",
         old="                self._flush()\n                pairs",
         new="                pairs",
-        test=f"{MACHINE}::test_a_removal_sees_what_its_own_batch_wrote",
+        test=f"{MACHINE}::test_version_removal_sees_writes_of_same_batch",
     ),
-    Bug(
-        name="the hash at an entry is that of its batch",
+    Mutation(
+        name="hash entry reports the hash from before its batch",
         file="state_machine.py",
         old="return Hashed(index, self._state_hash())",
         new="return Hashed(index, self._record.state_hash)",
-        test=f"{MACHINE}::test_batches_and_crashes_make_no_difference",
+        test=f"{MACHINE}::test_state_is_independent_of_batching_and_crashes",
     ),
-    Bug(
-        name="an entry of an unknown kind is skipped",
+    Mutation(
+        name="entry of an unknown kind is skipped",
         file="state_machine.py",
         old='raise Malformed(f"entry {entry.index} is of unknown kind {entry.kind}")',
-        new="return Nothing(entry.index)",
-        test=f"{MACHINE}::test_what_is_not_understood_is_never_skipped",
-        fails="Failed",
+        new="return NoopApplied(entry.index)",
+        test=f"{MACHINE}::test_malformed_entry_aborts_its_batch",
+        fails_with="Failed",
     ),
-    Bug(
-        name="the oldest request is the one that came first",
+    Mutation(
+        name="oldest request is tracked by arrival order",
         file="state_machine.py",
-        old="if self.oldest_request is None or request.born_us < self.oldest_request:",
+        old="if self.oldest_request is None or request.created_us < self.oldest_request:",
         new="if self.oldest_request is None:",
-        test=f"{MACHINE}::test_the_oldest_request_is_known_whatever_order_they_come_in",
+        test=f"{MACHINE}::test_idempotency_records_expire_correctly_when_applied_out_of_order",
     ),
-    Bug(
-        name="requests are forgotten while they may come again",
+    Mutation(
+        name="request IDs expire while retries are still possible",
         file="store/idempotency.py",
         old="max(ts - REQUEST_HORIZON_US, 0)",
         new="max(ts, 0)",
-        test=f"{MACHINE}::test_the_oldest_request_is_known_whatever_order_they_come_in",
+        test=f"{MACHINE}::test_idempotency_records_expire_correctly_when_applied_out_of_order",
     ),
-    Bug(
-        name="a worker number is given away twice",
+    Mutation(
+        name="worker number is assigned twice",
         file="store/metadata.py",
         old="while worker in held:",
         new="while False:",
-        test=f"{STORE}/test_metadata.py::test_worker_numbers_come_round_and_stay_apart",
+        test=f"{STORE}/test_metadata.py::test_worker_numbers_wrap_around_and_stay_unique",
     ),
-    Bug(
-        name="a snapshot does not see what was written at its own time",
+    Mutation(
+        name="MVCC snapshot misses writes at its own timestamp",
         file="store/keyspace/mvcc.py",
         old="        if tail < first:\n",
         new="        if tail <= first:\n",
-        test=f"{STORE}/keyspace/test_mvcc.py::test_a_snapshot_is_what_a_list_of_versions_says",
+        test=f"{STORE}/keyspace/test_mvcc.py::test_snapshot_reads_match_model",
     ),
-    Bug(
-        name="a deletion goes before what it hides",
+    Mutation(
+        name="tombstone is removed before the versions that it hides",
         file="store/mvcc_gc.py",
-        old="if hiding is not None and visited < command.keys_max "
-        "and not command.end.startswith(kept):",
-        new="if hiding is not None:",
-        test=f"{STORE}/test_mvcc_gc.py::test_a_deletion_goes_with_all_that_it_hides",
+        old="if tombstone is not None and saw_all_versions:",
+        new="if tombstone is not None:",
+        test=f"{STORE}/test_mvcc_gc.py::test_tombstone_outlives_versions_it_hides",
     ),
-    Bug(
-        name="versions go that a snapshot at the horizon sees",
+    Mutation(
+        name="versions visible at the horizon are removed",
         file="store/mvcc_gc.py",
-        old="if command.everything or prefix == kept:",
+        old="if command.everything or prefix == current_prefix:",
         new="if True:",
-        test=f"{STORE}/test_mvcc_gc.py::test_nothing_that_can_be_read_goes",
+        test=f"{STORE}/test_mvcc_gc.py::test_removal_preserves_snapshots_from_horizon_on",
     ),
-    Bug(
-        name="an index keeps entries of earlier versions",
-        file="store/transaction.py",
-        old="entries[place] = Entry(mvcc.DELETED, None)",
+    Mutation(
+        name="index keeps the entries of earlier versions",
+        file="store/document_writes.py",
+        old="entries[entry_prefix] = Entry(mvcc.DELETED, None)",
         new="continue",
-        test=f"{STORE}/test_transaction.py::test_a_view_is_what_a_dictionary_says",
+        test=f"{STORE}/test_transaction.py::test_view_matches_dictionary_model",
     ),
-    Bug(
-        name="a unique constraint is not looked at",
+    Mutation(
+        name="unique constraint is not checked",
         file="store/transaction.py",
         old="            check_unique(doc_id, by_index, self._buffer.live)\n",
         new="            pass\n",
-        test=f"{STORE}/test_unique.py::test_a_tuple_is_taken_exactly_while_another_document_has_it",
-        fails="Failed",
+        test=f"{STORE}/test_unique.py::test_write_is_rejected_exactly_when_tuple_is_taken",
+        fails_with="Failed",
     ),
 )

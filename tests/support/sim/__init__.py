@@ -1,1 +1,1 @@
-"""What tests of the simulator share."""
+"""Helpers shared by the simulator's tests."""

@@ -1,6 +1,6 @@
-"""Bugs of the catalogue that a seed of the simulator must notice: those that have `says`.
+"""Helpers that run the simulator against a mutated copy of the database sources.
 
-A copy of the database is changed, never the checkout.
+`MUTATIONS` lists the catalogue entries that the simulator must detect: those with `violations`.
 """
 
 import os
@@ -8,33 +8,32 @@ import subprocess
 import sys
 from pathlib import Path
 
-from mutation import BUGS as ALL
-from mutation.mutant import Bug, copy_database
-from mutation.mutant import plant as plant_in
+from mutation import MUTATIONS as ALL
+from mutation.model import Mutation, apply_mutation, copy_database
 
 CHECKOUT = Path(__file__).parents[3]
 DATABASE = CHECKOUT / "database"
-RUN_S_MAX = 600  # a hang: all seeds take some 40 s of a processor
+RUN_S_MAX = 600  # only detects a hang: all seeds together take about 40 s of CPU time
 SEEDS = 48
-BUGS = tuple(bug for bug in ALL if bug.says)
+MUTATIONS = tuple(mutation for mutation in ALL if mutation.violations)
 
 
-def plant(bug: Bug, into: Path) -> Path:
-    """Copy the database with the bug in it; return the folder for PYTHONPATH."""
+def make_mutant(mutation: Mutation, into: Path) -> Path:
+    """Copy the database sources, apply `mutation`, and return the directory for PYTHONPATH."""
     copy = copy_database(CHECKOUT, into)
-    plant_in(bug, copy)
+    apply_mutation(mutation, copy)
     return copy
 
 
 def simulate(database: Path, *arguments: str, hash_seed: str = "0") -> tuple[int, str]:
-    """Run the simulator of a folder; return its exit code and what it said."""
+    """Run the simulator from the sources in `database`. Return its exit code and output."""
     environment = {
         **os.environ,
         "PYTHONPATH": str(database),
         "PYTHONHASHSEED": hash_seed,
         "PYTHONDONTWRITEBYTECODE": "1",
     }
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-m", "faunadb_sim", *arguments],
         env=environment,
         capture_output=True,
@@ -42,4 +41,4 @@ def simulate(database: Path, *arguments: str, hash_seed: str = "0") -> tuple[int
         timeout=RUN_S_MAX,
         check=False,
     )
-    return done.returncode, done.stdout + done.stderr
+    return process.returncode, process.stdout + process.stderr

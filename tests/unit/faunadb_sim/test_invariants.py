@@ -1,10 +1,10 @@
-"""The judges of the simulator see what they are there for."""
+"""Tests that the simulator's invariant checks detect violations."""
 
 from typing import cast
 
 import pytest
 
-from faunadb.model.codec import OpenForClients, encode_payload
+from faunadb.model.codec import EnableWrites, encode_payload
 from faunadb.ports import LogRestart, Recovered
 from faunadb.raft.entries import (
     Configuration,
@@ -19,13 +19,13 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import Token, Write
 from faunadb.raft.messages import AppendResponse, VoteResponse
-from faunadb_sim.durability_model import Books
-from faunadb_sim.invariants import Watch, check_quorums_overlap, check_times
-from faunadb_sim.scheduler import Violation, World
+from faunadb_sim.durability_model import DurabilityModel
+from faunadb_sim.invariants import InvariantChecker, check_quorums_overlap, check_times
+from faunadb_sim.scheduler import Scheduler, Violation
 
 ONE = MemberId(1)
 TOKEN = Token(Term(1), 1)
-PAYLOAD = encode_payload(OpenForClients())
+PAYLOAD = encode_payload(EnableWrites())
 
 
 def entry(index: int, term: int = 1, payload: bytes = PAYLOAD) -> Entry:
@@ -37,10 +37,10 @@ def write(*entries: Entry, term: int = 1, truncate_from: int | None = None) -> W
     return Write(TOKEN, HardState(Term(term), ONE, Index(0)), start, entries)
 
 
-def books(watch: Watch, *, on_platter: bool = True) -> Books:
-    made = Books(ONE, watch.truncating, watch.appending, lambda: on_platter)
-    watch.books[ONE] = made
-    return made
+def make_model(checker: InvariantChecker, *, is_on_disk: bool = True) -> DurabilityModel:
+    model = DurabilityModel(ONE, checker.truncating, checker.appending, lambda: is_on_disk)
+    checker.durability[ONE] = model
+    return model
 
 
 def recovered(*entries: Entry, term: int = 1, vote: int = 1) -> Recovered:
@@ -50,15 +50,15 @@ def recovered(*entries: Entry, term: int = 1, vote: int = 1) -> Recovered:
     )
 
 
-def keep(kept: Books, *writes: Write | LogRestart) -> None:
+def persist(model: DurabilityModel, *writes: Write | LogRestart) -> None:
     for each in writes:
-        kept.submitted(each)
-        kept.framed([each])
-        kept.synced([each])
+        model.submitted(each)
+        model.framed([each])
+        model.synced([each])
 
 
-def test_a_swap_needs_a_joint_configuration() -> None:
-    """One voter more is safe; one for another, in one step, allows two quorums."""
+def test_voter_swap_requires_joint_configuration() -> None:
+    """Adding one voter is safe. Replacing one in a single step allows disjoint quorums."""
     peers = tuple(Peer(MemberId(number), "", b"") for number in (1, 2, 3, 4))
     old, new = Configuration(peers[:3]), Configuration(peers[1:])
     joint = Configuration(new.voters, old.voters)
@@ -69,110 +69,105 @@ def test_a_swap_needs_a_joint_configuration() -> None:
         check_quorums_overlap(old, new)
 
 
-def test_a_sync_that_did_nothing_is_seen() -> None:
-    """What the log calls durable is looked for on the platter."""
-    kept = books(Watch(), on_platter=False)
+def test_sync_that_did_not_reach_disk_is_detected() -> None:
+    model = make_model(InvariantChecker(), is_on_disk=False)
 
-    with pytest.raises(Violation, match="does not have"):
-        keep(kept, write(entry(1)))
+    with pytest.raises(Violation, match="did not reach its disk"):
+        persist(model, write(entry(1)))
 
 
-def test_a_durable_entry_must_come_back() -> None:
-    """A start that finds less than was synced breaks a promise."""
-    kept = books(Watch())
-    keep(kept, write(entry(1), entry(2)))
+def test_durable_entry_missing_after_recovery_is_detected() -> None:
+    model = make_model(InvariantChecker())
+    persist(model, write(entry(1), entry(2)))
 
     with pytest.raises(Violation, match="lost its durable entry 1/2"):
-        kept.recovered(recovered(entry(1)))
+        model.recovered(recovered(entry(1)))
 
 
-def test_a_frame_that_was_not_synced_may_come_back_or_not() -> None:
-    """Whole or missing: both are right."""
+def test_unsynced_frame_may_survive_or_be_lost() -> None:
     for found in (recovered(entry(1)), recovered(entry(1), entry(2), term=2)):
-        kept = books(Watch())
-        keep(kept, write(entry(1)))
-        kept.framed([write(entry(2), term=2)])
-        kept.recovered(found)
+        model = make_model(InvariantChecker())
+        persist(model, write(entry(1)))
+        model.framed([write(entry(2), term=2)])
+        model.recovered(found)
 
-        assert len(found.entries) == kept.durable.last
+        assert len(found.entries) == model.durable.last
 
 
-def test_a_vote_must_come_back() -> None:
-    """Whoever forgets its vote may vote twice."""
-    kept = books(Watch())
-    keep(kept, write(entry(1)))
+def test_vote_missing_after_recovery_is_detected() -> None:
+    """A member that forgets its vote could vote twice."""
+    model = make_model(InvariantChecker())
+    persist(model, write(entry(1)))
 
     with pytest.raises(Violation, match="vote 0"):
-        kept.recovered(recovered(entry(1), vote=0))
+        model.recovered(recovered(entry(1), vote=0))
 
 
-def test_nobody_promises_more_than_is_durable() -> None:
-    """Terms, votes and acknowledgements are on disk before they are heard of."""
-    watch = Watch()
-    keep(books(watch), write(entry(1)))
-    watch.sent(ONE, MemberId(2), AppendResponse(ONE, Term(1), Index(1)))
+def test_message_that_claims_more_than_is_durable_is_detected() -> None:
+    """Terms, votes and acknowledged entries must be on disk before they are sent."""
+    checker = InvariantChecker()
+    persist(make_model(checker), write(entry(1)))
+    checker.sent(ONE, MemberId(2), AppendResponse(ONE, Term(1), Index(1)))
 
     with pytest.raises(Violation, match="not durable"):
-        watch.sent(ONE, MemberId(2), AppendResponse(ONE, Term(1), Index(2)))
+        checker.sent(ONE, MemberId(2), AppendResponse(ONE, Term(1), Index(2)))
     with pytest.raises(Violation, match="not durable"):
-        watch.sent(ONE, MemberId(2), AppendResponse(ONE, Term(2), Index(1)))
+        checker.sent(ONE, MemberId(2), AppendResponse(ONE, Term(2), Index(1)))
     with pytest.raises(Violation, match="not on its disk"):
-        watch.sent(ONE, MemberId(2), VoteResponse(ONE, Term(1), granted=True))
+        checker.sent(ONE, MemberId(2), VoteResponse(ONE, Term(1), granted=True))
 
 
-def test_two_histories_of_one_entry_are_seen() -> None:
-    """Log matching (Raft 5.3)."""
-    watch = Watch()
-    watch.appending(write(entry(1), entry(2)), 0)
+def test_log_matching_violation_is_detected() -> None:
+    """See section 5.3 of the Raft paper."""
+    checker = InvariantChecker()
+    checker.appending(write(entry(1), entry(2)), 0)
 
     with pytest.raises(Violation, match="1/2"):
-        watch.appending(write(entry(2, payload=b"other")), 1)
+        checker.appending(write(entry(2, payload=b"other")), 1)
 
 
-def test_what_is_committed_is_not_thrown_away() -> None:
-    """Nobody truncates an entry that somebody applied."""
-    watch = Watch()
-    keep(books(watch), write(entry(1)))
-    watch.applied(ONE, 0, [entry(1)])
+def test_truncation_of_committed_entry_is_detected() -> None:
+    checker = InvariantChecker()
+    persist(make_model(checker), write(entry(1)))
+    checker.applied(ONE, 0, [entry(1)])
 
-    with pytest.raises(Violation, match="thrown away"):
-        watch.books[ONE].submitted(write(truncate_from=1))
+    with pytest.raises(Violation, match="is truncated"):
+        checker.durability[ONE].submitted(write(truncate_from=1))
 
 
-def test_two_states_after_one_entry_are_seen() -> None:
-    """Equal hashes at equal index."""
-    watch = Watch()
-    watch.state_at(ONE, 1, b"hash")
+def test_different_state_hashes_at_same_index_are_detected() -> None:
+    checker = InvariantChecker()
+    checker.state_at(ONE, 1, b"hash")
 
-    with pytest.raises(Violation, match="another state"):
-        watch.state_at(MemberId(2), 1, b"other")
+    with pytest.raises(Violation, match="a different state"):
+        checker.state_at(MemberId(2), 1, b"other")
 
 
 @pytest.mark.parametrize(
-    ("answers", "complaint"),
+    ("responses", "failure"),
     [
-        ([(0, 5, 10), (6, 9, 10)], "share the time"),
-        ([(0, 5, 10), (6, 9, 9)], "was given after"),
+        ([(0, 5, 10), (6, 9, 10)], "share the timestamp"),
+        ([(0, 5, 10), (6, 9, 9)], "was assigned after"),
         ([(0, 5, 10), (4, 9, 9)], ""),
     ],
 )
-def test_transaction_times_follow_real_time(
-    answers: list[tuple[int, int, int]], complaint: str
+def test_timestamps_must_be_unique_and_follow_real_time(
+    responses: list[tuple[int, int, int]], failure: str
 ) -> None:
-    """An answer that ended before a question was asked has the smaller time."""
-    if not complaint:
-        check_times(answers)
+    """An operation that ended before another one started must have the lower timestamp."""
+    if not failure:
+        check_times(responses)
         return
-    with pytest.raises(Violation, match=complaint):
-        check_times(answers)
+    with pytest.raises(Violation, match=failure):
+        check_times(responses)
 
 
-def test_events_of_one_time_come_in_the_order_in_which_they_were_put() -> None:
-    """A heap alone would not say so."""
-    world, seen = World(1), cast("list[int]", [])
+def test_simultaneous_events_run_in_scheduling_order() -> None:
+    """A heap alone does not guarantee this."""
+    scheduler, seen = Scheduler(1), cast("list[int]", [])
     for number in range(20):
-        world.after(5, "event", lambda number=number: seen.append(number))  # type: ignore[misc]
-    world.run(10)
+        scheduler.after(5, "event", lambda number=number: seen.append(number))  # type: ignore[misc]
+    scheduler.run(10)
 
     assert list(range(20)) == seen
-    assert 10 == world.now_us
+    assert 10 == scheduler.now_us

@@ -1,4 +1,4 @@
-"""The checker of client histories: what it must reject, and that brute force agrees with it."""
+"""Tests of the linearizability checker, with example histories and a brute-force oracle."""
 
 # ruff: noqa: PLR0917 - an operation is a row of a table
 
@@ -19,7 +19,7 @@ from faunadb_sim.linearizable import (
     Lists,
     Model,
     Register,
-    TooHard,
+    SearchLimitExceeded,
     check,
     check_key,
     check_order,
@@ -62,10 +62,10 @@ def insert(value: Any, result: bool, start: int, end: int, outcome: Outcome = OK
     return op("insert", value, result, start, end, outcome)
 
 
-GOOD: dict[str, list[Operation]] = {
-    "nothing": [],
-    "one after the other": [write(1, 0, 1), read(1, 2, 3), write(2, 4, 5), read(2, 6, 7)],
-    "a read beside a write may see either": [
+LINEARIZABLE: dict[str, list[Operation]] = {
+    "empty history": [],
+    "sequential operations": [write(1, 0, 1), read(1, 2, 3), write(2, 4, 5), read(2, 6, 7)],
+    "a read concurrent with a write sees either value": [
         write(1, 0, 1),
         write(2, 2, 9),
         read(1, 3, 4),
@@ -85,12 +85,12 @@ GOOD: dict[str, list[Operation]] = {
         read(3, 6, 7),
     ],
     "equal times are concurrent": [write(1, 0, 5), read(None, 5, 6)],
-    "an element of unknown outcome": [
+    "an append with an unknown outcome": [
         append(1, 0, 1, UNKNOWN),
         append(2, 2, 3),
         read([1, 2], 4, 5),
     ],
-    "a second write of what is there already may come later": [
+    "a write of the current value can be ordered later": [
         write(1, 0, 0),
         write(1, 0, 1),
         write(0, 1, 1),
@@ -98,7 +98,7 @@ GOOD: dict[str, list[Operation]] = {
     ],
     "one of two inserts": [insert(1, True, 0, 9), insert(2, False, 1, 8), read(1, 10, 11)],
 }
-BAD: dict[str, list[Operation]] = {
+NOT_LINEARIZABLE: dict[str, list[Operation]] = {
     "stale read": [write(1, 0, 1), write(2, 2, 3), read(1, 4, 5)],
     "lost update": [
         write(0, 0, 1),
@@ -107,8 +107,8 @@ BAD: dict[str, list[Operation]] = {
         read(2, 10, 11),
     ],
     "a write that was lost": [write(1, 0, 1), read(None, 2, 3)],
-    "a value from nowhere": [write(1, 0, 1), read(7, 0, 1)],
-    "a write that surely failed is seen": [write(1, 0, 1, FAILED), read(1, 2, 3)],
+    "a value that was never written": [write(1, 0, 1), read(7, 0, 1)],
+    "a write that failed is seen": [write(1, 0, 1, FAILED), read(1, 2, 3)],
     "time runs backwards for two readers": [
         write(1, 0, 1),
         write(2, 2, 99),
@@ -127,9 +127,9 @@ BAD: dict[str, list[Operation]] = {
         write(3, 4, 5),
         read(2, 6, 7),
     ],
-    "an unknown write is seen before it was asked for": [read(2, 0, 1), write(2, 2, 3, UNKNOWN)],
-    "an element that is there twice": [append(1, 0, 1), read([1, 1], 2, 3)],
-    "an unknown element that is there twice": [append(1, 0, 1, UNKNOWN), read([1, 1], 2, 3)],
+    "an unknown write is seen before it started": [read(2, 0, 1), write(2, 2, 3, UNKNOWN)],
+    "a duplicated element": [append(1, 0, 1), read([1, 1], 2, 3)],
+    "an unknown append is applied twice": [append(1, 0, 1, UNKNOWN), read([1, 1], 2, 3)],
     "an element that was lost": [append(1, 0, 1), append(2, 2, 3), read([2], 4, 5)],
     "lists that disagree": [
         append(1, 0, 9),
@@ -143,37 +143,35 @@ BAD: dict[str, list[Operation]] = {
 }
 
 
-@pytest.mark.parametrize("name", GOOD)
-def test_what_one_copy_could_have_answered_is_accepted(name: str) -> None:
-    """Each history has an order that explains it."""
-    assert check(GOOD[name]) is None
+@pytest.mark.parametrize("name", LINEARIZABLE)
+def test_linearizable_history_is_accepted(name: str) -> None:
+    assert check(LINEARIZABLE[name]) is None
 
 
-@pytest.mark.parametrize("name", BAD)
-def test_what_no_copy_could_have_answered_is_rejected(name: str) -> None:
-    """Each history shows one accident of a database."""
-    assert check(BAD[name]) is not None
+@pytest.mark.parametrize("name", NOT_LINEARIZABLE)
+def test_non_linearizable_history_is_rejected(name: str) -> None:
+    """Each history shows one typical database anomaly."""
+    assert check(NOT_LINEARIZABLE[name]) is not None
 
 
-def test_a_violation_names_what_cannot_be_explained() -> None:
-    """The operation, what the data could be, and what happened around it."""
-    found = check(BAD["stale read"])
+def test_violation_reports_operation_state_and_context() -> None:
+    violation = check(NOT_LINEARIZABLE["stale read"])
 
-    assert found is not None
-    assert BAD["stale read"][2] == found.operation
-    assert "the data could be 2" in found.reason
-    assert "> [4..5]  k: read -> 1" in str(found)
+    assert violation is not None
+    assert NOT_LINEARIZABLE["stale read"][2] == violation.operation
+    assert "the state before it could be 2" in violation.reason
+    assert "> [4..5]  k: read -> 1" in str(violation)
 
 
-def test_keys_are_judged_alone() -> None:
-    """An order of each key is an order of all; the bad key is named."""
+def test_keys_are_checked_independently() -> None:
+    """The violation names the key that is not linearizable."""
     good = [op("write", 1, None, 0, 1, key="a"), op("read", None, 1, 2, 3, key="a")]
     bad = [op("write", 1, None, 0, 1, key="b"), op("read", None, None, 2, 3, key="b")]
 
     assert check(good) is None
-    found = check(good + bad)
-    assert found is not None
-    assert "b" == found.key
+    violation = check(good + bad)
+    assert violation is not None
+    assert "b" == violation.key
 
 
 # ------------------------------------------------------------ brute force
@@ -183,7 +181,7 @@ outcomes = st.sampled_from([OK, OK, OK, UNKNOWN, FAILED])
 lists = st.lists(small, max_size=3)
 
 
-def operations_of(*kinds: Kind) -> st.SearchStrategy[list[Operation]]:
+def histories(*kinds: Kind) -> st.SearchStrategy[list[Operation]]:
     arguments: dict[Kind, st.SearchStrategy[Any]] = {
         "read": st.none(),
         "write": small,
@@ -214,19 +212,19 @@ def operations_of(*kinds: Kind) -> st.SearchStrategy[list[Operation]]:
     return st.lists(st.sampled_from(kinds).flatmap(one), max_size=6)
 
 
-def explained(operations: Sequence[Operation], model: Model) -> bool:
-    """Try every order of every set that unknown operations may have been in."""
-    sure = [o for o in operations if o.outcome is OK]
+def brute_force_accepts(operations: Sequence[Operation], model: Model) -> bool:
+    """Try every order of the successful operations plus every subset of the unknown ones."""
+    certain = [o for o in operations if o.outcome is OK]
     maybe = [o for o in operations if o.outcome is UNKNOWN and o.kind != "read"]
     return any(
-        follows(order, model)
+        is_valid_order(order, model)
         for count in range(len(maybe) + 1)
-        for some in itertools.combinations(maybe, count)
-        for order in itertools.permutations([*sure, *some])
+        for subset in itertools.combinations(maybe, count)
+        for order in itertools.permutations([*certain, *subset])
     )
 
 
-def follows(order: Sequence[Operation], model: Model) -> bool:
+def is_valid_order(order: Sequence[Operation], model: Model) -> bool:
     for at, operation in enumerate(order):
         for later in order[at + 1 :]:
             if later.outcome is OK and later.end < operation.start:
@@ -240,7 +238,7 @@ def follows(order: Sequence[Operation], model: Model) -> bool:
 
 
 class PlainList:
-    """A list as it is, without what `Lists` knows of the reads."""
+    """A straightforward list model, without the prefix optimization of `Lists`."""
 
     initial: tuple[Any, ...] = ()
 
@@ -251,18 +249,18 @@ class PlainList:
 
 
 @settings(max_examples=FUZZ, deadline=None)
-@given(operations_of("read", "write", "cas", "insert"))
+@given(histories("read", "write", "cas", "insert"))
 def test_brute_force_agrees_on_registers(operations: list[Operation]) -> None:
-    """The search accepts exactly what some order explains."""
-    assert explained(operations, Register()) == (check_key(operations) is None)
+    """The search accepts a history if and only if a valid order exists."""
+    assert brute_force_accepts(operations, Register()) == (check_key(operations) is None)
 
 
 @settings(max_examples=FUZZ, deadline=None)
-@given(operations_of("read", "append"))
+@given(histories("read", "append"))
 def test_brute_force_agrees_on_lists(operations: list[Operation]) -> None:
-    """The state of `Lists` is as good as the list itself."""
+    """The reduced state of `Lists` gives the same results as the full list."""
     appended = [*operations, append(9, 100, 101, UNKNOWN)]
-    assert explained(appended, PlainList()) == (check_key(appended) is None)
+    assert brute_force_accepts(appended, PlainList()) == (check_key(appended) is None)
 
 
 @pytest.mark.parametrize("swapped", [True, False])
@@ -270,7 +268,7 @@ def test_cas_concurrent_with_a_write_is_linearizable_with_either_result(*, swapp
     """The CAS succeeds if it is ordered before the write, and fails if it is ordered after it."""
     history = [write(1, 0, 1), cas(1, 2, swapped, 2, 5), write(3, 3, 6), read(3, 7, 8)]
 
-    assert explained(history, Register())
+    assert brute_force_accepts(history, Register())
     assert check(history) is None
 
 
@@ -279,39 +277,41 @@ def test_cas_without_a_concurrent_write_has_only_one_valid_result(*, swapped: bo
     """The write starts after the CAS has ended, so it cannot explain a failed CAS."""
     history = [write(1, 0, 1), cas(1, 2, swapped, 2, 3), write(3, 4, 6), read(3, 7, 8)]
 
-    assert swapped == explained(history, Register())
+    assert swapped == brute_force_accepts(history, Register())
     assert swapped == (check(history) is None)
 
 
 # ------------------------------------------------------------ many operations
 
 
-def simulated(seed: int, count: int, clients: int, keys: int, lost: float) -> list[Operation]:
-    """Answer clients from one copy, each at a moment between question and answer."""
-    chance, data = random.Random(seed), dict[str, Any]()
+def generate_history(
+    seed: int, count: int, clients: int, keys: int, lost: float
+) -> list[Operation]:
+    """Generate a linearizable history: each operation takes effect between its start and end."""
+    rng, data = random.Random(seed), dict[str, Any]()
     free_at = [0] * clients
     history = []
     for number in range(count):
         client = min(range(clients), key=free_at.__getitem__)
         start = free_at[client]
-        end = start + chance.randrange(1, 50)
+        end = start + rng.randrange(1, 50)
         free_at[client] = end + 1
-        kind: Kind = chance.choice(["read", "write", "cas"])
-        key = f"k{chance.randrange(keys)}"
+        kind: Kind = rng.choice(["read", "write", "cas"])
+        key = f"k{rng.randrange(keys)}"
         argument: Any = number if kind == "write" else None
         if kind == "cas":
-            argument = [data.get(key), number] if chance.random() < 0.8 else [-1, number]
-        history.append((chance.randint(start, end), number, key, kind, argument, start, end))
+            argument = [data.get(key), number] if rng.random() < 0.8 else [-1, number]
+        history.append((rng.randint(start, end), number, key, kind, argument, start, end))
     done = []
     for moment, _, key, kind, argument, start, end in sorted(history):
-        is_lost = chance.random() < lost
+        is_lost = rng.random() < lost
         result: Any = None
         if kind == "read":
             result = data.get(key)
         elif kind == "write":
-            if not is_lost or chance.random() < 0.5:
+            if not is_lost or rng.random() < 0.5:
                 data[key] = argument
-        elif not is_lost or chance.random() < 0.5:
+        elif not is_lost or rng.random() < 0.5:
             result = data.get(key) == argument[0]
             data[key] = argument[1] if result else data.get(key)
         outcome = UNKNOWN if is_lost else OK
@@ -319,22 +319,21 @@ def simulated(seed: int, count: int, clients: int, keys: int, lost: float) -> li
     return done
 
 
-def test_a_hundred_thousand_operations_are_judged() -> None:
-    """32 clients on 50 keys, one operation in two hundred of unknown outcome."""
-    history = simulated(1, 100_000, clients=32, keys=50, lost=0.005)
+def test_hundred_thousand_operations_are_checked() -> None:
+    """32 clients use 50 keys, and one operation in 200 has an unknown outcome."""
+    history = generate_history(1, 100_000, clients=32, keys=50, lost=0.005)
 
     assert check(history) is None
 
 
-def test_one_hot_key_is_judged() -> None:
-    """8,000 operations of sixteen clients on one register."""
-    assert check(simulated(2, 8000, clients=16, keys=1, lost=0.001)) is None
+def test_hot_key_is_checked() -> None:
+    """16 clients run 8,000 operations on one register."""
+    assert check(generate_history(2, 8000, clients=16, keys=1, lost=0.001)) is None
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_one_wrong_answer_among_many_is_found(seed: int) -> None:
-    """A read that shows a value of long ago."""
-    history = simulated(seed, 3000, clients=8, keys=3, lost=0.005)
+def test_single_stale_read_in_large_history_is_found(seed: int) -> None:
+    history = generate_history(seed, 3000, clients=8, keys=3, lost=0.005)
     reads = [n for n, o in enumerate(history) if o.kind == "read" and o.outcome is OK]
     last = reads[-1]
     old = next(o.argument for o in history if o.kind == "write" and o.key == history[last].key)
@@ -344,30 +343,28 @@ def test_one_wrong_answer_among_many_is_found(seed: int) -> None:
     assert check(history) is not None
 
 
-def test_what_cannot_be_told_is_not_called_good() -> None:
-    """Too many explanations end the search with an error."""
+def test_search_limit_raises_instead_of_accepting() -> None:
     values = range(20)
     history = [cas(n, n + 1, True, 0, 9, UNKNOWN) for n in values]
     history += [write(n, 0, 100 + n) for n in values]
     history += [read(-1, 101, 102)]
 
-    with pytest.raises(TooHard):
-        check(history, places_max=10_000)
+    with pytest.raises(SearchLimitExceeded):
+        check(history, nodes_max=10_000)
 
 
-# ------------------------------------------------------------ the order that the system claims
+# ------------------------------------------------------------ timestamp order
 
 
-def transfer(giver: int, taker: int, amount: int, result: bool, at: int, ts: int) -> Operation:
-    return op("transfer", [giver, taker, amount], result, at, at + 1, ts=ts)
+def transfer(source: int, target: int, amount: int, result: bool, at: int, ts: int) -> Operation:
+    return op("transfer", [source, target, amount], result, at, at + 1, ts=ts)
 
 
 def balances(seen: list[int], at: int, ts: int) -> Operation:
     return op("read", None, seen, at, at + 1, ts=ts)
 
 
-def test_an_order_that_explains_itself_is_accepted() -> None:
-    """Each result is that of its place in the order of transaction times."""
+def test_consistent_timestamp_order_is_accepted() -> None:
     history = [
         transfer(0, 1, 5, result=True, at=0, ts=1),
         balances([5, 15], at=2, ts=2),
@@ -382,37 +379,34 @@ def test_an_order_that_explains_itself_is_accepted() -> None:
     [
         ([balances([5, 10], 0, 1)], "its result"),
         ([balances([10, 10], 0, 2), balances([10, 10], 2, 1)], "ended before"),
-        ([balances([10, 10], 0, 1), balances([10, 10], 2, 1)], "share the time"),
+        ([balances([10, 10], 0, 1), balances([10, 10], 2, 1)], "share timestamp"),
         ([transfer(0, 1, 11, result=True, at=0, ts=1)], "its result"),
     ],
 )
-def test_an_order_that_does_not_is_rejected(history: list[Operation], reason: str) -> None:
-    """Money from nowhere, time against the clock, one time for two, and what was not there."""
-    found = check_order(history, Bank([10, 10]))
+def test_inconsistent_timestamp_order_is_rejected(history: list[Operation], reason: str) -> None:
+    """The cases are a wrong total, inverted timestamps, a shared timestamp and an overdraft."""
+    violation = check_order(history, Bank([10, 10]))
 
-    assert found is not None
-    assert reason in found.reason
+    assert violation is not None
+    assert reason in violation.reason
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_register_can_be_judged_by_its_order_too(seed: int) -> None:
-    """What the moments of effect say, the search finds without them."""
+def test_register_history_passes_both_checkers(seed: int) -> None:
     moved = [op("write", n, None, n * 2, n * 2 + 1, ts=n + 1) for n in range(seed + 2)]
 
     assert check_order(moved, Register()) is None
     assert check(moved) is None
 
 
-def test_a_history_is_kept_as_lines() -> None:
-    """What was written can be judged again."""
-    history = [o for every in GOOD.values() for o in every]
+def test_history_round_trips_through_json_lines() -> None:
+    history = [o for example in LINEARIZABLE.values() for o in example]
 
     assert history == from_lines(to_lines(history))
 
 
-def test_models_know_their_kinds() -> None:
-    """An operation of another model is a mistake of the caller."""
+def test_models_reject_unsupported_operations() -> None:
     for model in (Register(), Lists([]), Bank([1])):
         wrong: Kind = "write" if not isinstance(model, Register) else "transfer"
-        with pytest.raises(ValueError, match="knows no"):
+        with pytest.raises(ValueError, match="does not support"):
             model.apply(model.initial, op(wrong, [0, 0, 0], None, 0, 1))

@@ -1,4 +1,4 @@
-"""Every step of the caretaker leaves a cluster that can go on."""
+"""Tests of the membership changes that the simulator's operator model chooses."""
 
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.events import ChangeOp
@@ -17,8 +17,8 @@ def cluster(voters: tuple[int, ...], learners: tuple[int, ...] = ()) -> Configur
     )
 
 
-def test_a_lost_voter_is_swapped_for_a_new_member() -> None:
-    """It keeps its place until somebody else has everything."""
+def test_lost_voter_is_swapped_for_new_member() -> None:
+    """The lost voter stays in the configuration until a learner can replace it."""
     lost = {MemberId(2)}
 
     assert Change(ChangeOp.ADD_LEARNER, None) == next_change(cluster((1, 2, 3)), lost, 3)
@@ -27,10 +27,10 @@ def test_a_lost_voter_is_swapped_for_a_new_member() -> None:
     assert next_change(cluster((1, 3, 4)), lost, 3) is None
 
 
-def test_a_cluster_grows_to_its_size() -> None:
-    """A learner that is lost goes first; one that is left over stays."""
+def test_cluster_scales_up_to_desired_voters() -> None:
+    """A lost learner is removed first. A surplus learner is kept."""
     assert Change(ChangeOp.ADD_LEARNER, None) == next_change(cluster((1,)), (), 3)
     assert Change(ChangeOp.PROMOTE, peer(2)) == next_change(cluster((1,), (2,)), (), 3)
-    broken = Change(ChangeOp.REMOVE, peer(2))
-    assert broken == next_change(cluster((1,), (2,)), {MemberId(2)}, 3)
+    removal = Change(ChangeOp.REMOVE, peer(2))
+    assert removal == next_change(cluster((1,), (2,)), {MemberId(2)}, 3)
     assert next_change(cluster((1, 2, 3), (4,)), (), 3) is None

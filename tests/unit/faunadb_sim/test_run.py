@@ -1,48 +1,53 @@
-"""One seed is one run, and a run is a storm that is survived."""
+"""Tests of complete simulator runs: determinism, transcripts, and selected fault scenarios."""
 
 import msgspec
 import pytest
 
-from faunadb_sim.options import LINK_MESSAGES_MAX, Options, draw_options
+from faunadb_sim.options import LINK_MESSAGES_MAX, Options, generate_options
 from faunadb_sim.run import Simulation
-from faunadb_sim.transcript import Story
+from faunadb_sim.transcript import Transcript
 
 
-def test_a_seed_is_a_run() -> None:
-    """The same seed gives the same events, another seed others."""
+def test_seed_determines_the_run() -> None:
     first, again, other = Simulation(3).run(), Simulation(3).run(), Simulation(4).run()
 
     assert first == again
     assert first.digest != other.digest
 
 
-def test_a_story_tells_a_run_and_leaves_it_as_it_is() -> None:
-    """Phases, faults and leaders are in it; ticks only when every event is asked for."""
+def test_transcript_describes_run_without_changing_it() -> None:
+    """It shows phases, faults and leaders. Ticks appear only with `every_event`."""
     short: list[str] = []
     long: list[str] = []
     result = Simulation(7).run()
 
-    assert result == Simulation(7, Story(short.append)).run()
-    assert result == Simulation(7, Story(long.append, every_event=True)).run()
-    for words in ("=== storm", "FAULT", "is leader in term", "operations ok", "=== the end"):
-        assert any(words in line for line in short), words
+    assert result == Simulation(7, Transcript(short.append)).run()
+    assert result == Simulation(7, Transcript(long.append, every_event=True)).run()
+    for fragment in (
+        "=== fault injection",
+        "FAULT",
+        "is leader in term",
+        "operations ok",
+        "=== end",
+    ):
+        assert any(fragment in line for line in short), fragment
     assert not any(line.endswith(" tick") for line in short)
     assert len(long) > result.events
 
 
-def calm(disaster: str = "") -> Options:
-    """Return three members, a learner and no fault."""
-    nothing = {
+def fault_free_options(disaster: str = "") -> Options:
+    """Return options for three voters and no injected faults."""
+    disabled = {
         field: 0.0
-        for field, value in msgspec.structs.asdict(draw_options(1)).items()
+        for field, value in msgspec.structs.asdict(generate_options(1)).items()
         if isinstance(value, float)
-        and field not in {"storm_s", "latency_ms", "disk_ms", "think_ms"}
+        and field not in {"fault_phase_s", "latency_ms", "disk_ms", "think_ms"}
     }
     return msgspec.structs.replace(
-        draw_options(1),
-        **nothing,
+        generate_options(1),
+        **disabled,
         voters=3,
-        storm_s=2.0,
+        fault_phase_s=2.0,
         latency_ms=1,
         disk_ms=0.5,
         link_messages_max=LINK_MESSAGES_MAX,
@@ -51,9 +56,8 @@ def calm(disaster: str = "") -> Options:
     )
 
 
-def test_a_calm_cluster_answers_everything() -> None:
-    """Without faults no operation is unknown, and three members are equal at once."""
-    result = Simulation(1, options=calm()).run()
+def test_fault_free_run_has_no_unknown_outcomes() -> None:
+    result = Simulation(1, options=fault_free_options()).run()
 
     assert "" == result.violation
     assert {} == result.faults
@@ -61,23 +65,25 @@ def test_a_calm_cluster_answers_everything() -> None:
     assert result.operations_ok > 50
 
 
-def test_clogged_links_overflow_and_a_bare_quorum_writes() -> None:
-    """What is held back fills a link; afterwards two of three members are enough."""
-    options = msgspec.structs.replace(calm(), clogs=5.0, link_messages_max=8, quorum_first=True)
+def test_clogged_links_overflow_and_bare_quorum_accepts_write() -> None:
+    """Held-back messages fill a link. Afterwards, two of three members suffice for a write."""
+    options = msgspec.structs.replace(
+        fault_free_options(), clogs=5.0, link_messages_max=8, quorum_first=True
+    )
     result = Simulation(1, options=options).run()
 
     assert "" == result.violation
     assert {"clog", "full link", "stays down"} == set(result.faults)
-    assert 1 == result.reached["write by a bare quorum"]
+    assert 1 == result.coverage["write by a bare quorum"]
 
 
 @pytest.mark.parametrize("disaster", ["recover", "restore", "lose"])
-def test_a_cluster_that_lost_its_majority_goes_on(disaster: str) -> None:
-    """One survivor, or a backup, becomes three members again; what was answered stays true.
+def test_cluster_is_rebuilt_after_losing_its_majority(disaster: str) -> None:
+    """A survivor or a backup is scaled up to three members, and the history is linearizable.
 
-    Only who asked while the others went may never hear what came of it.
+    Only the operations in flight during the loss may have an unknown outcome.
     """
-    options = calm(disaster)
+    options = fault_free_options(disaster)
     result = Simulation(1, options=options).run()
 
     assert "" == result.violation
