@@ -91,7 +91,7 @@ class AsyncClient:
         self._http = httpx.AsyncClient(
             verify=self._ssl_context,
             trust_env=False,
-            connection_limits=connection_limits(self._settings),
+            limits=connection_limits(self._settings),
         )
         self._rediscover, self._discovered, self._request_finished = (
             asyncio.Event() for _ in range(3)
