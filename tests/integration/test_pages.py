@@ -156,7 +156,7 @@ def test_schema(tmp_path: Path) -> None:
 
     assert "* Adding collection `Customer` to main.fsl:1:1" in said
     assert '"data":"hello Ada"' in said
-    assert "// Those who buy.\\ncollection Customer {\\n  name: String" in said
+    assert "// Registered customers.\\ncollection Customer {\\n  name: String" in said
     assert "-   history_days 2" in said
 
 
