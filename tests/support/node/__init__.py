@@ -1,5 +1,5 @@
-"""What tests of the node stand on: members in memory, and a network that delivers when told."""
+"""Test harness for `faunadb.node`: in-memory members on a network that the test controls."""
 
-from support.node.cluster import Cluster, HeldWorkers, Host
+from support.node.cluster import Cluster, Host, ManualWorkers
 
-__all__ = ["Cluster", "HeldWorkers", "Host"]
+__all__ = ["Cluster", "Host", "ManualWorkers"]

@@ -1,7 +1,8 @@
-"""Members in one process over maps in memory: nothing happens but what a test lets happen.
+"""An in-process cluster of members with in-memory storage, driven entirely by the test.
 
-`pump` delivers, syncs and ends turns until nothing is left to do; `tick` lets 10 ms pass first.
-A link that is cut loses what is on its way and says so to both ends, as TCP does.
+`Cluster.pump` delivers messages, syncs logs and flushes batches until the cluster is idle.
+`Cluster.tick` first advances time by 10 ms. Isolating a member drops its in-flight messages and
+notifies both ends of each link, as a broken TCP connection does.
 """
 
 import json
@@ -45,27 +46,27 @@ from faunadb.store.keyspace.ports import KeyValue
 from faunadb.store.schema import SchemaCache
 from support.store import MemoryKeyValue
 
-BEGAN_US = 1_800_000_000_000_000
-LEAD_TICKS_MAX = 400
-TURNS_MAX = 10_000  # a pump that does not come to rest loops
-Came = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
+START_US = 1_800_000_000_000_000
+ELECTION_TICKS_MAX = 400
+PUMP_ITERATIONS_MAX = 10_000  # more iterations than this in one `pump` indicate a livelock
+OnResult = Callable[[tuple[QueryResponse, Effects] | FaunaError], None]
 
 
 class Clock:
-    """One machine's clocks; `off_us` is what the wall clock is wrong by."""
+    """The clocks of one host. `skew_us` is the error of the wall clock."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self.off_us = 0
+        self.skew_us = 0
 
     def monotonic_s(self) -> float:
         return self._now_s()
 
     def wall_us(self) -> int:
-        return BEGAN_US + int(self._now_s() * 1_000_000) + self.off_us
+        return START_US + int(self._now_s() * 1_000_000) + self.skew_us
 
 
-class Chance:
+class SeededRandom:
     def __init__(self, seed: int) -> None:
         self._random = random.Random(seed)
 
@@ -76,12 +77,12 @@ class Chance:
         return self._random.randbytes(count)
 
 
-class HeldLog:
-    """Keeps what was submitted until it is `sync`ed."""
+class FakeLog:
+    """A write-ahead log whose writes stay pending until `Host.sync`."""
 
     def __init__(self) -> None:
         self.unsynced: deque[Token] = deque()
-        self.hangs = False
+        self.stalled = False
         self.sync_age_s = 0.0
 
     def submit(self, write: Write | LogRestart) -> None:
@@ -89,21 +90,21 @@ class HeldLog:
         self.unsynced.append(write.token)
 
     def compact(self, through: Index) -> None:
-        """Nothing is on a disk."""
+        """Do nothing, because no entries are stored."""
 
     def oldest_sync_age_s(self) -> float:
         return self.sync_age_s
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, because no files are open."""
 
 
-class HeldWorkers:
-    """Long queries wait until the test evaluates them, against the state of that moment."""
+class ManualWorkers:
+    """A worker pool whose jobs wait until the test evaluates them against the current state."""
 
-    def __init__(self, kv: KeyValue, language: QueryEngine) -> None:
-        self._kv, self._language = kv, language
-        self.jobs: deque[tuple[Query, int, int, Came]] = deque()
+    def __init__(self, kv: KeyValue, engine: QueryEngine) -> None:
+        self._kv, self._engine = kv, engine
+        self.jobs: deque[tuple[Query, int, int, OnResult]] = deque()
         self._ids = IdSource(1000)
 
     def write(
@@ -114,10 +115,10 @@ class HeldWorkers:
         deadline_s: float,
         done: Callable[[Evaluated | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
+        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
             done(outcome if isinstance(outcome, FaunaError) else Evaluated(*outcome))
 
-        self.jobs.append((query, ts, term, came))
+        self.jobs.append((query, ts, term, on_result))
 
     def read(
         self,
@@ -126,46 +127,46 @@ class HeldWorkers:
         deadline_s: float,
         done: Callable[[QueryResponse | FaunaError], None],
     ) -> None:
-        def came(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
+        def on_result(outcome: tuple[QueryResponse, Effects] | FaunaError) -> None:
             done(outcome if isinstance(outcome, FaunaError) else fill_txn_time(outcome[0], ts))
 
-        self.jobs.append((query, ts, 0, came))
+        self.jobs.append((query, ts, 0, on_result))
 
     def evaluate(self) -> Callable[[], None]:
-        """Evaluate the oldest job now; the result reaches the member when it is called."""
-        query, ts, term, came = self.jobs.popleft()
+        """Evaluate the oldest job and return a function that delivers its result to the member."""
+        query, ts, term, on_result = self.jobs.popleft()
         with self._kv.read() as reader:
             schemas, budget = SchemaCache(), Budget(STEPS_IN_WORKER)
-            at = EvaluationParams(ts, budget, lambda: False, self._ids.generate)
+            params = EvaluationParams(ts, budget, lambda: False, self._ids.generate)
             if term:
-                found = self._language.evaluate_write_on_state(query, schemas, reader, at, term)
+                result = self._engine.evaluate_write_on_state(query, schemas, reader, params, term)
             else:
                 schema_of = partial(schemas.at, reader, ts=ts)
-                view = self._language.view(reader, schema_of, ts, at.generate_id)
+                view = self._engine.view(reader, schema_of, ts, params.generate_id)
                 if query.feed is None:
-                    answer = self._language.execute(query, view, budget)[0]
+                    response = self._engine.execute(query, view, budget)[0]
                 else:
-                    answer = self._language.feed(query, schema_of, reader, at)
-                found = answer, view.effects((0, 0), term)
-        return lambda: came(found)
+                    response = self._engine.feed(query, schema_of, reader, params)
+                result = response, view.effects((0, 0), term)
+        return lambda: on_result(result)
 
 
-class Snapshots:
-    """There are none; the disk has as much space as the test says."""
+class FakeSnapshots:
+    """A snapshot manager that takes no snapshots. The test sets which writes the disk admits."""
 
     def __init__(self) -> None:
-        self.takes_writes = self.takes_deletes = True
+        self.accepts_writes = self.accepts_deletes = True
         self.ticks = 0
         self.stage = SnapshotStage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
-        return self.takes_deletes if only_deletes else self.takes_writes
+        return self.accepts_deletes if only_deletes else self.accepts_writes
 
-    def send(self, wanted: SendSnapshot, done: Callable[[bool], None]) -> None:
-        raise AssertionError("no log is ever cut")
+    def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
+        raise AssertionError("unexpected call: the log is never compacted")
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
-        raise AssertionError("no log is ever cut")
+        raise AssertionError("unexpected call: the log is never compacted")
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         if may_start:
@@ -174,28 +175,28 @@ class Snapshots:
         return Index(0)
 
 
-class StoredLog:
-    """Nobody needs it: the whole log is in memory."""
+class FakeStoredLog:
+    """A log reader that is never used, because the whole log stays in memory."""
 
-    def read(self, wanted: ReadLog, done: Callable[[LogRead], None]) -> None:
-        raise AssertionError("no log is ever cut")
+    def read(self, request: ReadLog, done: Callable[[LogRead], None]) -> None:
+        raise AssertionError("unexpected call: the log is never compacted")
 
 
 class Host:
-    """One member and what it stands on."""
+    """A member together with its fake clock, log, workers and network connections."""
 
     def __init__(self, cluster: "Cluster", peer: Peer, first: Entry, kv: KeyValue) -> None:
         self.id, self.cluster, self.kv = peer.id, cluster, kv
         self.clock = Clock(lambda: cluster.now_s)
-        self.log = HeldLog()
+        self.log = FakeLog()
         self.inbox: deque[tuple[MemberId, Message | tuple[int, bytes]]] = deque()
         self.sent: list[Message | tuple[int, bytes]] = []
-        chance = Chance(peer.id)
-        process = chance.bytes(16)
-        self.language = QueryEngine(b"k" * 32, b"i" * 24, chance.bytes, cluster.broke)
-        self.workers = HeldWorkers(kv, self.language)
-        self.snapshots = Snapshots()
-        self.state = AppliedState(kv, self.language, self.workers, self.clock, process)
+        rng = SeededRandom(peer.id)
+        process = rng.bytes(16)
+        self.engine = QueryEngine(b"k" * 32, b"i" * 24, rng.bytes, cluster.on_internal_error)
+        self.workers = ManualWorkers(kv, self.engine)
+        self.snapshots = FakeSnapshots()
+        self.state = AppliedState(kv, self.engine, self.workers, self.clock, process)
         nonce = peer.nonce
         restored = restore(
             HardState(Term(1), MemberId(0), Index(1)), None, (first,), applied=Index(0), joined=True
@@ -205,18 +206,18 @@ class Host:
             core=Core(CoreConfig(), peer.id, nonce, restored),
             state=self.state,
             log=self.log,
-            stored_log=StoredLog(),
+            stored_log=FakeStoredLog(),
             peers=self,
             snapshots=self.snapshots,
             clock=self.clock,
-            random=chance,
+            random=rng,
             process=process,
         )
 
-    # the port `Peers`
+    # The `Peers` port
 
     def set_peers(self, configuration: Configuration) -> None:
-        """Everybody is connected to everybody."""
+        """Do nothing, because all hosts are always connected."""
 
     def send(self, to: MemberId, message: Message) -> None:
         self._send(to, message)
@@ -230,39 +231,39 @@ class Host:
         self.cluster.hosts[to - 1].inbox.append((self.id, message))
         return True
 
-    # what a test does
+    # Methods for tests
 
     def upgrade(self) -> None:
-        """Go on as the next version of the program would."""
+        """Simulate an upgrade to a version that supports the next feature level."""
         self.state.flush()
         self.state.supported_feature_level += 1
         self.state.reopen(self.kv)
 
     def submit(self, query: Query) -> list[Outcome]:
-        answers: list[Outcome] = []
-        self.member.submit(query, answers.append)
-        return answers
+        outcomes: list[Outcome] = []
+        self.member.submit(query, outcomes.append)
+        return outcomes
 
-    def ask(self, text: str, **options: Any) -> Outcome:
-        """Ask, pump and return the answer (assertion: there is one)."""
-        answers = self.submit(query(text, **options))
+    def execute(self, text: str, **options: Any) -> Outcome:
+        """Submit a query, pump the cluster and return the outcome, which must have arrived."""
+        outcomes = self.submit(query(text, **options))
         self.cluster.pump()
-        (answer,) = answers
-        return answer
+        (outcome,) = outcomes
+        return outcome
 
     def data(self, text: str, **options: Any) -> Any:
         """Return the value of a query that succeeds."""
-        answer = self.ask(text, **options)
-        assert isinstance(answer, QueryResponse), answer
-        assert 200 == answer.http_status, answer
-        return json.loads(answer.data)
+        outcome = self.execute(text, **options)
+        assert isinstance(outcome, QueryResponse), outcome
+        assert 200 == outcome.http_status, outcome
+        return json.loads(outcome.data)
 
     @property
     def is_busy(self) -> bool:
-        return bool(self.inbox) or bool(self.log.unsynced and not self.log.hangs)
+        return bool(self.inbox) or bool(self.log.unsynced and not self.log.stalled)
 
     def deliver(self) -> None:
-        """Take in what has come."""
+        """Pass all messages in the inbox to the member."""
         while self.inbox:
             sender, message = self.inbox.popleft()
             if isinstance(message, tuple):
@@ -271,26 +272,28 @@ class Host:
                 self.member.received(self.cluster.nonce(sender), message)
 
     def sync(self) -> None:
-        """Let the log be durable, unless it hangs."""
-        if self.log.unsynced and not self.log.hangs:
+        """Make all pending log writes durable, unless the log is stalled."""
+        if self.log.unsynced and not self.log.stalled:
             newest = self.log.unsynced[-1]
             self.log.unsynced.clear()
             self.member.persisted(newest)
 
 
-def raised(fault: Exception) -> None:
-    raise fault
+def reraise(error: Exception) -> None:
+    raise error
 
 
 @dataclass
 class Cluster:
-    """`size` voters, in memory; `elect` before anything else."""
+    """A cluster of `size` voters. Call `elect` before submitting queries."""
 
     size: int = 1
     now_s: float = 0.0
     cut_links: set[frozenset[MemberId]] = field(default_factory=set)
     make_kv: Callable[[int], KeyValue] = lambda _: MemoryKeyValue()
-    broke: Callable[[Exception], object] = raised  # what a language says that a query breaks
+    on_internal_error: Callable[[Exception], object] = (
+        reraise  # receives internal errors of the query engine
+    )
 
     def __post_init__(self) -> None:
         peers = [Peer(MemberId(n + 1), f"m{n + 1}", self.nonce(n + 1)) for n in range(self.size)]
@@ -304,15 +307,15 @@ class Cluster:
         return bytes([member]) * 16
 
     def pump(self) -> None:
-        """Let everything happen that does not need time."""
-        for _ in range(TURNS_MAX):
+        """Deliver, sync and flush until the cluster is idle, without advancing time."""
+        for _ in range(PUMP_ITERATIONS_MAX):
             for host in self.hosts:
                 host.deliver()
                 host.sync()
                 host.member.flush_batch()
             if not any(host.is_busy for host in self.hosts):
                 return
-        raise AssertionError("the members never come to rest")
+        raise AssertionError("the cluster did not become idle")
 
     def tick(self, ticks: int = 1) -> None:
         for _ in range(ticks):
@@ -322,8 +325,8 @@ class Cluster:
             self.pump()
 
     def elect(self, *, after: Host | None = None, open_for_clients: bool = True) -> Host:
-        """Wait for a leader, another than `after`, let clients write, and return it."""
-        for _ in range(LEAD_TICKS_MAX):
+        """Tick until a member other than `after` leads, enable writes by default, and return it."""
+        for _ in range(ELECTION_TICKS_MAX):
             self.tick()
             leading = [host for host in self.leaders() if host is not after]
             if leading:
@@ -332,18 +335,18 @@ class Cluster:
                     leader.member.enable_writes()
                 self.tick(10)
                 return leader
-        raise AssertionError("nobody leads")
+        raise AssertionError("no leader was elected")
 
     def leaders(self) -> list[Host]:
-        """Return who leads, the newest last; who is cut off may not know better."""
-        found = [host for host in self.hosts if host.member.leadership is not None]
-        return sorted(found, key=lambda host: host.member.core.term)
+        """Return the hosts in the leader role by ascending term. An isolated one may be stale."""
+        leading = [host for host in self.hosts if host.member.leadership is not None]
+        return sorted(leading, key=lambda host: host.member.core.term)
 
     def others(self, host: Host) -> list[Host]:
         return [other for other in self.hosts if other is not host]
 
     def isolate(self, host: Host) -> None:
-        """Cut all links of a member; what is on its way is lost."""
+        """Cut all links of a member and drop the messages in flight on them."""
         for other in self.others(host):
             self.cut_links.add(frozenset((host.id, other.id)))
             host.inbox = deque(i for i in host.inbox if i[0] != other.id)

@@ -9,19 +9,20 @@ US_PER_HOUR = 3_600_000_000
 SECONDS = 100  # in ticks
 
 
-def value(answer: object) -> object:
-    assert isinstance(answer, QueryResponse), answer
-    return json.loads(answer.data)
+def value(outcome: object) -> object:
+    assert isinstance(outcome, QueryResponse), outcome
+    return json.loads(outcome.data)
 
 
-def statuses(answers: list[object]) -> list[object]:
-    return [a.http_status if isinstance(a, QueryResponse) else type(a) for a in answers]
+def statuses(outcomes: list[object]) -> list[object]:
+    """Return the HTTP status of each response, or the type of each error."""
+    return [a.http_status if isinstance(a, QueryResponse) else type(a) for a in outcomes]
 
 
 def request(host: Host, nonce: int = 1) -> RequestId:
     return RequestId(host.clock.wall_us(), nonce.to_bytes(16, "big"))
 
 
-def held(host: Host) -> None:
-    """From here on nothing becomes durable at this member."""
-    host.log.hangs = True
+def stall_log(host: Host) -> None:
+    """Stall the host's log, so that no further write becomes durable."""
+    host.log.stalled = True

@@ -1,13 +1,14 @@
-"""What the tests of the store stand on: a map in memory, and a small world around it."""
+"""Test harness for `faunadb.store`: an in-memory key-value store and a leader without Raft."""
 
 from support.store.harness import (
     LEADER_TERM,
     LogEntry,
-    World,
+    StoreHarness,
     collection,
-    deleting,
+    compute_state_hash,
+    delete_document,
     no_computed_fields,
-    putting,
+    put_document,
 )
 from support.store.memory import Crash, MemoryKeyValue
 
@@ -16,9 +17,10 @@ __all__ = [
     "Crash",
     "LogEntry",
     "MemoryKeyValue",
-    "World",
+    "StoreHarness",
     "collection",
-    "deleting",
+    "compute_state_hash",
+    "delete_document",
     "no_computed_fields",
-    "putting",
+    "put_document",
 ]

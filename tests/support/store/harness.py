@@ -1,4 +1,4 @@
-"""A leader without consensus: views at the tip, sealed effects, entries applied when asked."""
+"""A single leader without Raft, for evaluating, appending and applying transactions in tests."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -14,10 +14,12 @@ from faunadb.model.schema import (
     SystemCollection,
 )
 from faunadb.model.values import Fields, Time, Value
-from faunadb.state_machine import DATA, Machine, Outcome
+from faunadb.state_machine import DATA, Outcome, StateHash, StateMachine
 from faunadb.store.effects import Effects, seal
 from faunadb.store.index_entries import Compute
+from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.ids import IdSource
+from faunadb.store.keyspace.ports import Reader
 from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
@@ -43,8 +45,11 @@ def no_computed_fields(
 def collection(
     *indexes: tuple[str, Sequence[str], Sequence[str]], unique: Sequence[str] = ()
 ) -> CollectionDefinition:
-    """A collection 1024 with indexes (name, terms, values); "-x" descends, "*x" is mva."""
-    found = [
+    """Return the definition of collection 1024 with the given (name, terms, values) indexes.
+
+    The prefix "-" marks a descending value, and "*" a multi-valued attribute (MVA).
+    """
+    definitions = [
         IndexDefinition(
             32768 + number,
             name,
@@ -57,7 +62,7 @@ def collection(
         for number, (name, terms, values) in enumerate(indexes)
     ]
     if unique:
-        found.append(
+        definitions.append(
             IndexDefinition(
                 33000,
                 "",
@@ -69,21 +74,21 @@ def collection(
                 unique=True,
             )
         )
-    return CollectionDefinition(1024, "Thing", indexes=tuple(found))
+    return CollectionDefinition(1024, "Thing", indexes=tuple(definitions))
 
 
 Program = Callable[[QueryView], object]
 
 
-def putting(
+def put_document(
     coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None = None
 ) -> Program:
-    """A program that writes one document."""
+    """Return a program that writes one document."""
     return lambda view: view.put(coll, doc_id, data, ttl)
 
 
-def deleting(coll: CollectionDefinition, doc_id: int) -> Program:
-    """A program that deletes one document."""
+def delete_document(coll: CollectionDefinition, doc_id: int) -> Program:
+    """Return a program that deletes one document."""
     return lambda view: view.delete(coll, doc_id)
 
 
@@ -92,8 +97,11 @@ def _path(text: str) -> Path:
 
 
 @dataclass
-class World:
-    """Time goes by one microsecond a transaction unless `now_us` is set."""
+class StoreHarness:
+    """A state machine, its log and the overlay of unapplied entries.
+
+    Each new view and each commit advances `now_us` by one microsecond. Tests may also set it.
+    """
 
     kv: MemoryKeyValue = field(default_factory=MemoryKeyValue)
     now_us: int = 2_000_000_000_000_000
@@ -102,13 +110,13 @@ class World:
     log: list[LogEntry] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self.machine = Machine(self.kv)
+        self.machine = StateMachine(self.kv)
         self.overlay = Overlay(self.machine.record)
         self.schemas = SchemaCache()
         self.ids = IdSource(7)
 
     def view(self, *, scope: int | None = None) -> QueryView:
-        """A view of the tip, a microsecond later than everything."""
+        """Return a view of the tip at a timestamp later than all previous ones."""
         self.now_us = max(self.now_us, self.overlay.last_ts) + 1
         with self.kv.read() as reader:
             tip = self.overlay.over(reader)
@@ -117,13 +125,13 @@ class World:
                 tip,
                 schema,
                 snapshot_ts=self.now_us,
-                draw_id=self.ids.draw,
+                generate_id=self.ids.generate,
                 computer=lambda _: self.compute,
                 schema_of=lambda number: self.schemas.at(tip, number, self.now_us),
             )
 
     def run(self, program: Program, *, apply: bool = True) -> Effects:
-        """Evaluate at the tip and append; apply at once unless told not to."""
+        """Evaluate a program at the tip, append its writes and, by default, apply them."""
         view = self.view()
         program(view)
         effects = view.effects(self.overlay.last, LEADER_TERM)
@@ -133,7 +141,7 @@ class World:
     def commit(
         self, effects: Effects, *, request: RequestId | None = None, apply: bool = True
     ) -> int:
-        """Seal with the next timestamp, append, apply; return the timestamp."""
+        """Append the effects at the next timestamp and return it. By default, also apply them."""
         self.now_us = max(self.now_us, self.overlay.last_ts) + 1
         writes = seal(effects, self.now_us)
         self.append(Transaction(self.now_us, self.now_us + 1_000_000, writes, request))
@@ -148,7 +156,7 @@ class World:
         self.overlay.append((LEADER_TERM, index), payload)
 
     def apply(self, count: int | None = None) -> tuple[Outcome, ...]:
-        """Apply what is appended, `count` entries at most, and prune the overlay."""
+        """Apply up to `count` appended entries (all if None) and prune the overlay."""
         done = self.machine.record.applied[1]
         last = None if count is None else done + count
         outcomes = self.machine.apply(self.log[done:last])
@@ -156,6 +164,16 @@ class World:
         return outcomes
 
     def define(self, doc_id: int, data: Fields) -> CollectionDefinition:
-        """Write a collection's definition and return it as the schema has it."""
-        self.run(lambda view: view.put_definition(SystemCollection.COLLECTION, doc_id, data))
+        """Write a collection definition and return its parsed form from the schema."""
+        self.run(
+            lambda view: view.catalog.put_definition(SystemCollection.COLLECTION, doc_id, data)
+        )
         return self.view().schema.collections[doc_id]
+
+
+def compute_state_hash(reader: Reader) -> bytes:
+    """Recompute the state hash from all key-value pairs, to compare it with the stored one."""
+    state_hash = StateHash()
+    state_hash.add(reader.scan(b"", keys.META))
+    state_hash.add(reader.scan(keys.REQUESTS, None))
+    return state_hash.digest()

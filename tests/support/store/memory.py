@@ -1,4 +1,4 @@
-"""The port `KeyValue` in memory: commits are atomic, and one may be made to fail."""
+"""An in-memory implementation of the `KeyValue` port, with atomic commits and injected crashes."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -7,11 +7,11 @@ from sortedcontainers import SortedDict
 
 
 class Crash(Exception):
-    """The process died in the middle of a write transaction."""
+    """A simulated process crash during a write transaction."""
 
 
 class MemoryTransaction:
-    """One state; a writer works on a copy of its own."""
+    """A transaction over one version of the data. A write transaction uses a private copy."""
 
     def __init__(self, pairs: "SortedDict[bytes, bytes]") -> None:
         self.pairs = pairs
@@ -41,7 +41,7 @@ class MemoryTransaction:
 
 
 class MemoryKeyValue:
-    """`commits_left` counts down to a `Crash` that comes before the commit."""
+    """An in-memory store. After `commits_left` commits, the next one raises `Crash` instead."""
 
     def __init__(self) -> None:
         self.pairs: SortedDict[bytes, bytes] = SortedDict()
@@ -62,4 +62,4 @@ class MemoryKeyValue:
         self.pairs = transaction.pairs
 
     def force_sync(self) -> None:
-        """Memory has nothing to sync."""
+        """Do nothing, because there is no disk."""

@@ -1,12 +1,12 @@
-"""A long run of a world with a bit of everything in it, the same each time."""
+"""A deterministic workload that exercises most features of the store."""
 
 import random
 
 from faunadb.errors import QueryError
-from faunadb.model.codec import LeaseWorker, OpenForClients
+from faunadb.model.codec import EnableWrites, LeaseWorker
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time
 from faunadb.store.mvcc_gc import RemovalPlanner
-from support.store.harness import World, putting
+from support.store.harness import StoreHarness, put_document
 
 _DEFINITION: Fields = {
     "name": "Thing",
@@ -18,29 +18,29 @@ _DEFINITION: Fields = {
 }
 
 
-def long_story(transactions: int = 400) -> World:
-    """Write, remove, lease, open; return the world with everything applied."""
-    chance, world = random.Random(7), World()
-    world.append(OpenForClients())
-    world.append(LeaseWorker(1, b"process"))
-    coll = world.define(1024, _DEFINITION)
-    planner = RemovalPlanner(world.schemas.at)
+def run_mixed_workload(transactions: int = 400) -> StoreHarness:
+    """Run writes, version removals and control entries, and return the fully applied harness."""
+    rng, harness = random.Random(7), StoreHarness()
+    harness.append(EnableWrites())
+    harness.append(LeaseWorker(1, b"process"))
+    coll = harness.define(1024, _DEFINITION)
+    planner = RemovalPlanner(harness.schemas.at)
     for _ in range(transactions):
         data: Fields = {
-            "tags": [chance.choice("abc") for _ in range(3)],
-            "word": chance.choice(["é", "e", "E", "x" * 600, ""]),
-            "number": chance.randrange(40),
+            "tags": [rng.choice("abc") for _ in range(3)],
+            "word": rng.choice(["é", "e", "E", "x" * 600, ""]),
+            "number": rng.randrange(40),
             "made": TRANSACTION_TIME,
             "more": {"b": 1, "a": [None, {"z": 0.5, "y": False}]},
         }
-        ttl = Time.from_micros(world.now_us + 10**9) if chance.random() < 0.1 else None
+        ttl = Time.from_micros(harness.now_us + 10**9) if rng.random() < 0.1 else None
         try:
-            world.run(putting(coll, chance.randrange(30), data, ttl))
+            harness.run(put_document(coll, rng.randrange(30), data, ttl))
         except QueryError:
-            world.now_us += 60_000_000
-        with world.kv.read() as reader:
-            removal = planner.next(reader, world.now_us)
+            harness.now_us += 60_000_000
+        with harness.kv.read() as reader:
+            removal = planner.next(reader, harness.now_us)
         if removal is not None:
-            world.append(removal)
-    world.apply()
-    return world
+            harness.append(removal)
+    harness.apply()
+    return harness

@@ -1,4 +1,4 @@
-"""Strategies for storable values, and the order of an index said once more, in slow words."""
+"""Hypothesis strategies for storable values, and a reference implementation of index order."""
 
 import functools
 import struct
@@ -44,7 +44,7 @@ values: st.SearchStrategy[Value] = st.recursive(
 
 
 def compare(one: Value, other: Value) -> int:
-    """Return -1, 0 or 1 as `one` stands before, with or after `other` in an index."""
+    """Return -1, 0 or 1 if `one` sorts before, equal to or after `other` in an index."""
     ranks = _rank(one), _rank(other)
     if ranks[0] != ranks[1]:
         return _sign(before=ranks[0] < ranks[1])
@@ -62,10 +62,10 @@ in_index_order = functools.cmp_to_key(compare)
 
 
 def _compare_many(one: list[Value], other: list[Value]) -> int:
-    for mine, yours in zip(one, other, strict=False):
-        found = compare(mine, yours)
-        if found:
-            return found
+    for left, right in zip(one, other, strict=False):
+        order = compare(left, right)
+        if order:
+            return order
     return 0 if len(one) == len(other) else _sign(before=len(one) < len(other))
 
 

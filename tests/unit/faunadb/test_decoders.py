@@ -1,10 +1,10 @@
-"""Every decoder of foreign bytes, fed with whatever comes: a value or its refusal, nothing else.
+"""Fuzz tests for every decoder of untrusted bytes: each input is decoded or cleanly rejected.
 
-    make fuzz INPUTS=100000       each decoder with so many inputs (FAUNA_FUZZ)
-    make fuzz-guided              each decoder for SECONDS_EACH=60, guided by coverage
+    make fuzz INPUTS=100000       run each decoder on this many inputs (FAUNA_FUZZ)
+    make fuzz-guided              run coverage-guided fuzzing for SECONDS_EACH=60 per decoder
 
-An input is a good one with some bytes changed, cut, repeated or put in, or noise; and all that
-guided runs have found worth keeping (`tests/fuzz/decoders/corpus`).
+The inputs are random bytes, valid samples with random mutations, and the corpus that guided runs
+have saved in `tests/fuzz/decoders/corpus`.
 """
 
 import contextlib
@@ -15,79 +15,80 @@ import time
 import pytest
 
 from fuzz.decoders.catalogue import DECODERS, Decoder
-from fuzz.decoders.corpus import KEPT_BYTES_MAX, PLACE, file_of, kept
+from fuzz.decoders.corpus import CORPUS_BYTES_MAX, CORPUS_DIR, corpus_path, load_corpus
 
-INPUTS = int(os.environ.get("FAUNA_FUZZ", "300"))  # of each decoder
+INPUTS = int(os.environ.get("FAUNA_FUZZ", "300"))  # per decoder
 DEEP = 100_000
 
 
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
-def test_whatever_comes_is_decoded_or_refused(decoder: Decoder) -> None:
-    """Nothing else is raised, and the good inputs are taken."""
-    for block in decoder.good:
+def test_mutated_input_is_decoded_or_rejected(decoder: Decoder) -> None:
+    """Valid samples decode, and no input raises an undeclared exception."""
+    for block in decoder.valid_inputs:
         decoder.decode(block)
-    chance = random.Random(decoder.name)
+    rng = random.Random(decoder.name)
     refused, began_s = 0, time.monotonic()
     for number in range(INPUTS):
-        block = changed(chance, chance.choice(decoder.good))
+        block = mutate(rng, rng.choice(decoder.valid_inputs))
         try:
             decoder.decode(block)
-        except decoder.refuses:
+        except decoder.expected_errors:
             refused += 1
-        except Exception as problem:
-            raise AssertionError(f"input {number}: {block!r}") from problem
+        except Exception as error:
+            raise AssertionError(f"input {number}: {block!r}") from error
     print(f"{decoder.name}: {INPUTS} inputs, {refused} refused, {time.monotonic() - began_s:.1f} s")
 
 
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
-def test_what_is_nested_too_deep_is_decoded_or_refused(decoder: Decoder) -> None:
-    """Also in a field that nobody asked for."""
-    whole = decoder.good[0]
-    longer = bytes([whole[0] + 1]) + whole[1:]  # of a map or array of MessagePack, one item more
+def test_deeply_nested_input_is_decoded_or_rejected(decoder: Decoder) -> None:
+    """The nesting may also be inside an unknown field."""
+    sample = decoder.valid_inputs[0]
+    longer = (
+        bytes([sample[0] + 1]) + sample[1:]
+    )  # adds one item to a MessagePack map or array header
     for block in (
         *(b"[" * DEEP, b"(" * DEEP, b"a { " * DEEP, b'"#{' * DEEP, b"\x91" * DEEP),
         *(longer + b"\x91" * DEEP, longer + b"\xa1x" + b"\x91" * DEEP),
         *(b'{"%s":' % name + b"[" * DEEP for name in (b"query", b"data", b"error", b"x")),
-        whole.rstrip()[:-1] + b', "x": ' + b"[" * DEEP,
+        sample.rstrip()[:-1] + b', "x": ' + b"[" * DEEP,
     ):
-        with contextlib.suppress(*decoder.refuses):
+        with contextlib.suppress(*decoder.expected_errors):
             decoder.decode(block)
 
 
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
-def test_what_was_kept_is_decoded_or_refused(decoder: Decoder) -> None:
-    """Inputs that took a decoder where no other did, found by guided runs."""
-    for block in kept(decoder.name):
-        with contextlib.suppress(*decoder.refuses):
+def test_corpus_input_is_decoded_or_rejected(decoder: Decoder) -> None:
+    """The corpus holds inputs that reached new code in coverage-guided runs."""
+    for block in load_corpus(decoder.name):
+        with contextlib.suppress(*decoder.expected_errors):
             decoder.decode(block)
 
 
-def test_what_is_kept_is_small_and_of_a_decoder() -> None:
-    """No file is left over from a decoder that is gone."""
-    files = sorted(PLACE.iterdir())
+def test_corpus_is_small_and_has_no_orphaned_files() -> None:
+    files = sorted(CORPUS_DIR.iterdir())
 
-    assert [] == [path for path in files if path not in {file_of(d.name) for d in DECODERS}]
-    assert sum(path.stat().st_size for path in files) <= KEPT_BYTES_MAX
+    assert [] == [path for path in files if path not in {corpus_path(d.name) for d in DECODERS}]
+    assert sum(path.stat().st_size for path in files) <= CORPUS_BYTES_MAX
 
 
-def changed(chance: random.Random, good: bytes) -> bytes:
-    """Return noise, or a good input to which something happened."""
-    if chance.random() < 0.1:
-        return chance.randbytes(chance.randrange(200))
+def mutate(rng: random.Random, good: bytes) -> bytes:
+    """Return random bytes, or a valid input with random mutations."""
+    if rng.random() < 0.1:
+        return rng.randbytes(rng.randrange(200))
     block = bytearray(good)
-    for _ in range(chance.randrange(5)):
-        at = chance.randrange(len(block) + 1)
-        match chance.randrange(5):
+    for _ in range(rng.randrange(5)):
+        offset = rng.randrange(len(block) + 1)
+        match rng.randrange(5):
             case 0:
-                del block[at : at + chance.randrange(1, 9)]
+                del block[offset : offset + rng.randrange(1, 9)]
             case 1:
-                block[at:at] = chance.randbytes(chance.randrange(1, 5))
+                block[offset:offset] = rng.randbytes(rng.randrange(1, 5))
             case 2:
-                block[at:at] = block[at : at + chance.randrange(1, 40)]
+                block[offset:offset] = block[offset : offset + rng.randrange(1, 40)]
             case 3:
-                block[at : at + 1] = chance.choice(
+                block[offset : offset + 1] = rng.choice(
                     (b"\xff", b"\0", b"(", b'"', b"{", b"@", b"\x7f")
                 )
-            case _ if at < len(block):
-                block[at] ^= 1 << chance.randrange(8)
-    return bytes(block[: chance.randrange(len(block) + 1)] if chance.random() < 0.1 else block)
+            case _ if offset < len(block):
+                block[offset] ^= 1 << rng.randrange(8)
+    return bytes(block[: rng.randrange(len(block) + 1)] if rng.random() < 0.1 else block)

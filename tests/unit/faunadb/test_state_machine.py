@@ -1,4 +1,7 @@
-"""The same entries make the same state, whatever the batches, the hash seed or a crash."""
+"""Tests that applying the log is deterministic, regardless of batching, hash seed or crashes.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 import hashlib
 import os
@@ -13,12 +16,12 @@ from hypothesis import strategies as st
 
 from faunadb.errors import Corrupt, Malformed
 from faunadb.model.codec import (
-    Answer,
-    CloseForClients,
+    DisableWrites,
+    EnableWrites,
     HashPoint,
     LeaseWorker,
-    OpenForClients,
     Payload,
+    QueryResponse,
     RaiseCeiling,
     RaiseFeatureLevel,
     RemoveVersions,
@@ -33,22 +36,21 @@ from faunadb.state_machine import (
     NOOP,
     Applied,
     CeilingRaised,
-    Closed,
-    Configured,
+    ConfigurationApplied,
+    FeatureLevelRaised,
     Hashed,
-    Leased,
-    LevelRaised,
-    Machine,
-    Nothing,
-    Opened,
+    NoopApplied,
+    StateMachine,
     VersionsRemoved,
+    WorkerLeased,
+    WritesDisabled,
+    WritesEnabled,
     describe,
-    state_hash_of,
 )
 from faunadb.store.idempotency import REQUEST_HORIZON_US
 from faunadb.store.keyspace.keys import REQUESTS, document_prefix, suffix
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
-from support.store import Crash, LogEntry, MemoryKeyValue
+from support.store import Crash, LogEntry, MemoryKeyValue, compute_state_hash
 
 ROOT = Path(__file__).parents[3]
 START = 10**15
@@ -63,28 +65,28 @@ def transaction(ts: int, writes: dict[int, Value], request: RequestId | None = N
         (document_prefix(0, 1024, doc_id) + suffix(ts), _raw(content))
         for doc_id, content in writes.items()
     )
-    return Transaction(ts, ts + 10, pairs, request, Answer(200, b"1", "", ts, 0))
+    return Transaction(ts, ts + 10, pairs, request, QueryResponse(200, b"1", "", ts, 0))
 
 
 def _raw(content: Value) -> bytes:
     return DELETED if content is None else encode_version({"n": content}, None)
 
 
-def request_of(number: int, born_us: int) -> RequestId:
-    return RequestId(born_us, number.to_bytes(16, "big"))
+def request_id(number: int, created_us: int) -> RequestId:
+    return RequestId(created_us, number.to_bytes(16, "big"))
 
 
 def build_log(steps: Sequence[tuple[int, int, int]]) -> list[LogEntry]:
-    """A log of every kind of entry; each step is (kind, number, milliseconds that go by)."""
+    """Build a log of mixed entry kinds. Each step is (kind, number, elapsed milliseconds)."""
     log, ts = [LogEntry(1, 1, NOOP, memoryview(b""))], START
     for kind, number, milliseconds in steps:
         index, ts = len(log) + 1, ts + 1 + milliseconds * 1000
         payload: Payload = HashPoint()
         match kind:
             case 0 | 1 | 2:
-                born = request_of(index, ts - number * 10_000_000)
+                request = request_id(index, ts - number * 10_000_000)
                 content = None if number == 0 else number
-                payload = transaction(ts, {number: content, number + 1: 1}, born)
+                payload = transaction(ts, {number: content, number + 1: 1}, request)
             case 3:
                 payload = RemoveVersions(b"d", b"j", ts - 50_000, 3 + number)
             case 4:
@@ -106,17 +108,16 @@ steps = st.lists(
 
 @settings(max_examples=100, deadline=None)
 @given(steps, st.lists(st.integers(1, 7), min_size=1), st.lists(st.integers(0, 3), max_size=5))
-def test_batches_and_crashes_make_no_difference(
-    chosen: list[tuple[int, int, int]], batches: list[int], crashes: list[int]
+def test_state_is_independent_of_batching_and_crashes(
+    log_steps: list[tuple[int, int, int]], batches: list[int], crashes: list[int]
 ) -> None:
-    """Applied one by one, or in batches with crashes between them, the state is the same."""
-    log = build_log(chosen)
+    log = build_log(log_steps)
     one_by_one = MemoryKeyValue()
-    reference = Machine(one_by_one)
+    reference = StateMachine(one_by_one)
     outcomes = [outcome for item in log for outcome in reference.apply([item])]
 
     kv = MemoryKeyValue()
-    machine, seen, turn = Machine(kv), list(outcomes[:0]), 0
+    machine, seen, batch_number = StateMachine(kv), list(outcomes[:0]), 0
     left = list(crashes)
     while machine.record.applied[1] < len(log):
         done = machine.record.applied[1]
@@ -124,22 +125,25 @@ def test_batches_and_crashes_make_no_difference(
         try:
             for _ in range(4):
                 done = machine.record.applied[1]
-                some = machine.apply(log[done : done + batches[turn % len(batches)]])
-                seen += some
-                turn += 1
+                batch_outcomes = machine.apply(
+                    log[done : done + batches[batch_number % len(batches)]]
+                )
+                seen += batch_outcomes
+                batch_number += 1
         except Crash:
-            machine = Machine(kv)
+            machine = StateMachine(kv)
             assert done == machine.record.applied[1]
     assert outcomes == seen
     assert one_by_one.pairs == kv.pairs
     with kv.read() as reader:
-        assert state_hash_of(reader) == describe(reader).state_hash == machine.record.state_hash
+        assert (
+            compute_state_hash(reader) == describe(reader).state_hash == machine.record.state_hash
+        )
 
 
-def test_every_kind_of_entry_has_its_outcome() -> None:
-    """What the node must act on is said, in the order of the log."""
+def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
     kv = MemoryKeyValue()
-    machine = Machine(kv)
+    machine = StateMachine(kv)
     write = transaction(START, {1: 1})
     outcomes = machine.apply(
         [
@@ -148,28 +152,28 @@ def test_every_kind_of_entry_has_its_outcome() -> None:
             entry(3, write, term=2),
             entry(4, RaiseCeiling(START + 5), term=2),
             entry(5, LeaseWorker(3, b"p"), term=2),
-            entry(6, OpenForClients(), term=2),
+            entry(6, EnableWrites(), term=2),
             entry(7, HashPoint(), term=2),
             entry(8, RemoveVersions(b"d", b"j", 0, 10), term=3),
-            entry(9, CloseForClients(), term=3),
+            entry(9, DisableWrites(), term=3),
             entry(10, RaiseFeatureLevel(1), term=3),
         ]
     )
     assert (
-        Nothing(1),
-        Configured(2, 2, b"members"),
+        NoopApplied(1),
+        ConfigurationApplied(2, 2, b"members"),
         Applied(3, write),
         CeilingRaised(4, START + 10),
-        Leased(5, 3, b"p", 0),
-        Opened(6),
+        WorkerLeased(5, 3, b"p", 0),
+        WritesEnabled(6),
         Hashed(7, machine.record.state_hash),
         VersionsRemoved(8, 0),
-        Closed(9),
-        LevelRaised(10, 1),
+        WritesDisabled(9),
+        FeatureLevelRaised(10, 1),
     ) == outcomes
     with kv.read() as reader:
         record = describe(reader)
-    assert record == machine.record == Machine(kv).record
+    assert record == machine.record == StateMachine(kv).record
     assert ((3, 10), b"members", (2, 2)) == (
         record.applied,
         record.configuration,
@@ -190,10 +194,10 @@ def test_every_kind_of_entry_has_its_outcome() -> None:
         entry(1, Transaction(5, 5, ((b"m" + suffix(5), b"x"),))),
     ],
 )
-def test_what_is_not_understood_is_never_skipped(broken: LogEntry) -> None:
-    """Unknown kinds, formats and keys raise, and nothing of their batch is applied."""
+def test_malformed_entry_aborts_its_batch(broken: LogEntry) -> None:
+    """An unknown kind, format or key raises an error and is never skipped."""
     kv = MemoryKeyValue()
-    machine = Machine(kv)
+    machine = StateMachine(kv)
     good = entry(1, transaction(1, {1: 1}))
     second = LogEntry(1, 2, broken.kind, broken.payload)
     with pytest.raises(Malformed):
@@ -202,55 +206,59 @@ def test_what_is_not_understood_is_never_skipped(broken: LogEntry) -> None:
     assert (0, 0) == machine.record.applied
 
 
-def test_data_of_a_later_version_are_left_alone() -> None:
-    """A program that understands less stops before it, and does not start on what is there."""
+def test_unsupported_feature_level_is_rejected() -> None:
+    """An older version stops before such an entry, and does not open a state that has applied
+    it.
+    """
     kv = MemoryKeyValue()
-    Machine(kv).apply([entry(1, transaction(1, {1: 1}))])
+    StateMachine(kv).apply([entry(1, transaction(1, {1: 1}))])
     with pytest.raises(Corrupt, match=r"too-new: .* start the later version"):
-        Machine(kv).apply([entry(2, RaiseFeatureLevel(2))])
-    assert (1, 1) == Machine(kv).record.applied
+        StateMachine(kv).apply([entry(2, RaiseFeatureLevel(2))])
+    assert (1, 1) == StateMachine(kv).record.applied
 
-    Machine(kv, understands=2).apply([entry(2, RaiseFeatureLevel(2))])
+    StateMachine(kv, supported_level=2).apply([entry(2, RaiseFeatureLevel(2))])
 
     with pytest.raises(Corrupt, match="too-new"):
-        Machine(kv)
+        StateMachine(kv)
 
 
-def test_order_is_checked() -> None:
-    """A gap, an older term and a time that does not grow are crashes."""
-    machine = Machine(MemoryKeyValue())
+def test_out_of_order_entry_fails_assertion() -> None:
+    """Covers an index gap, a lower term and a timestamp that does not increase."""
+    machine = StateMachine(MemoryKeyValue())
     machine.apply([entry(1, transaction(5, {1: 1}), term=2)])
-    for broken, said in (
+    for broken, message in (
         (entry(3, HashPoint(), term=2), "order"),
-        (entry(2, HashPoint(), term=1), "terms"),
+        (entry(2, HashPoint(), term=1), "term must not"),
         (entry(2, transaction(5, {1: 1}), term=2), "timestamps"),
     ):
-        with pytest.raises(AssertionError, match=said):
+        with pytest.raises(AssertionError, match=message):
             machine.apply([broken])
 
 
-def test_a_request_that_was_applied_is_a_crash() -> None:
-    """Apply never skips conditionally: in the same batch or a later one (SAFETY 5)."""
-    request = request_of(1, START)
+def test_duplicate_request_fails_assertion() -> None:
+    """A duplicate is never silently skipped, in the same batch or a later one (safety rule 5)."""
+    request = request_id(1, START)
     first = entry(1, transaction(START + 1, {1: 1}, request))
     second = entry(2, transaction(START + 2, {1: 2}, request))
     with pytest.raises(AssertionError, match="twice"):
-        Machine(MemoryKeyValue()).apply([first, second])
-    machine = Machine(MemoryKeyValue())
+        StateMachine(MemoryKeyValue()).apply([first, second])
+    machine = StateMachine(MemoryKeyValue())
     machine.apply([first])
     with pytest.raises(AssertionError, match="twice"):
         machine.apply([second])
 
 
-def test_the_table_of_requests_forgets_by_birth() -> None:
-    """Within two minutes everything is found; long after, the table is empty again."""
+def test_idempotency_records_expire_by_request_creation_time() -> None:
+    """Records are found for two minutes and are then removed in batches."""
     kv = MemoryKeyValue()
-    machine = Machine(kv)
+    machine = StateMachine(kv)
     for number in range(1, 2001):
-        born = START + number * 1000
-        machine.apply([entry(number, transaction(born, {1: number}, request_of(number, born)))])
+        created_us = START + number * 1000
+        machine.apply(
+            [entry(number, transaction(created_us, {1: number}, request_id(number, created_us)))]
+        )
     with kv.read() as reader:
-        found = machine.find_request(reader, request_of(1, START + 1000))
+        found = machine.find_request(reader, request_id(1, START + 1000))
         assert found is not None
         assert START + 1000 == found.ts
     late = START + REQUEST_HORIZON_US + 10_000_000
@@ -260,62 +268,60 @@ def test_the_table_of_requests_forgets_by_birth() -> None:
         sizes.append(sum(key.startswith(REQUESTS) for key in kv.pairs))
     assert [976, 0, 0, 0] == sizes
     with kv.read() as reader:
-        assert machine.find_request(reader, request_of(1, START + 1000)) is None
-        assert state_hash_of(reader) == machine.record.state_hash
+        assert machine.find_request(reader, request_id(1, START + 1000)) is None
+        assert compute_state_hash(reader) == machine.record.state_hash
 
 
-def test_a_deleted_key_leaves_the_hash() -> None:
-    """Raw deletions count, also of keys written in the same batch or never written."""
+def test_deleted_key_is_removed_from_state_hash() -> None:
+    """This includes keys written in the same batch. Deleting an absent key has no effect."""
     kv = MemoryKeyValue()
-    machine = Machine(kv)
+    machine = StateMachine(kv)
     write = transaction(START, {1: 1})
-    gone = Transaction(START + 1, 0, ((write.writes[0][0], None), (b"d nothing", None)))
-    machine.apply([entry(1, write), entry(2, gone)])
+    deletion = Transaction(START + 1, 0, ((write.writes[0][0], None), (b"d nothing", None)))
+    machine.apply([entry(1, write), entry(2, deletion)])
     assert bytes(16) == machine.record.state_hash
 
 
-def test_a_removal_sees_what_its_own_batch_wrote() -> None:
-    """Batches end anywhere: one that holds writes and a removal is like two."""
+def test_version_removal_sees_writes_of_same_batch() -> None:
     log = [
         entry(1, transaction(START, {1: 1})),
         entry(2, transaction(START + 1, {1: 2})),
         entry(3, RemoveVersions(b"d", b"j", START + 2, 10)),
     ]
     kv = MemoryKeyValue()
-    assert VersionsRemoved(3, 1) == Machine(kv).apply(log)[2]
+    assert VersionsRemoved(3, 1) == StateMachine(kv).apply(log)[2]
     assert 1 == sum(key.startswith(b"d") for key in kv.pairs)
 
 
-def test_the_oldest_request_is_known_whatever_order_they_come_in() -> None:
-    """It is forgotten in its time, and none that is younger."""
+def test_idempotency_records_expire_correctly_when_applied_out_of_order() -> None:
+    """The oldest request expires on time, and newer requests are kept."""
     kv = MemoryKeyValue()
-    machine = Machine(kv)
+    machine = StateMachine(kv)
     young, late = START + 60_000_000, START + REQUEST_HORIZON_US + 2_000_000
-    machine.apply([entry(1, transaction(young, {1: 1}, request_of(1, young)))])
-    machine.apply([entry(2, transaction(young + 1, {1: 2}, request_of(2, START)))])
-    machine.apply([entry(3, transaction(late, {1: 3}, request_of(3, late)))])
+    machine.apply([entry(1, transaction(young, {1: 1}, request_id(1, young)))])
+    machine.apply([entry(2, transaction(young + 1, {1: 2}, request_id(2, START)))])
+    machine.apply([entry(3, transaction(late, {1: 3}, request_id(3, late)))])
     with kv.read() as reader:
         known = [
-            machine.find_request(reader, request_of(number, born)) is not None
-            for number, born in ((1, young), (2, START), (3, late))
+            machine.find_request(reader, request_id(number, created_us)) is not None
+            for number, created_us in ((1, young), (2, START), (3, late))
         ]
     assert [True, False, True] == known
 
 
-DIGEST = """
+DIGEST_SCRIPT = """
 import hashlib, sys
 sys.path[:0] = ["tests", "database"]
-from support.store.scenario import long_story
-world = long_story()
-print(hashlib.sha256(b"".join(k + v for k, v in world.kv.pairs.items())).hexdigest())
+from support.store.scenario import run_mixed_workload
+harness = run_mixed_workload()
+print(hashlib.sha256(b"".join(k + v for k, v in harness.kv.pairs.items())).hexdigest())
 """
 
 
-def test_the_hash_seed_of_python_makes_no_difference() -> None:
-    """One story, evaluated and applied under two seeds, ends in the same bytes."""
+def test_state_is_independent_of_python_hash_seed() -> None:
     digests = {
         subprocess.run(
-            [sys.executable, "-c", DIGEST],
+            [sys.executable, "-c", DIGEST_SCRIPT],
             cwd=ROOT,
             env={**os.environ, "PYTHONHASHSEED": seed},
             capture_output=True,

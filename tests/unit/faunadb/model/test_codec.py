@@ -1,4 +1,4 @@
-"""What is written is read back, equal bytes for equal values, and nothing else is accepted."""
+"""Tests for the encoding of values and log payloads: stable bytes, round trips and rejection."""
 
 import pytest
 from hypothesis import given, settings
@@ -7,12 +7,12 @@ from hypothesis import strategies as st
 from faunadb.errors import Malformed
 from faunadb.model.codec import (
     FORMAT_VERSION,
-    Answer,
-    CloseForClients,
+    DisableWrites,
+    EnableWrites,
     HashPoint,
     LeaseWorker,
-    OpenForClients,
     Payload,
+    QueryResponse,
     RaiseCeiling,
     RaiseFeatureLevel,
     RemoveVersions,
@@ -37,7 +37,7 @@ from faunadb.model.values import (
 )
 from support.store.values import values
 
-FUZZED = 2000  # random inputs a decoder; the long run is `pytest --hypothesis-seed` with more
+FUZZ_EXAMPLES = 2000  # random inputs per decoder; vary them with `pytest --hypothesis-seed`
 SAMPLES: list[tuple[Value, str]] = [
     (None, "c0"),
     (True, "c3"),
@@ -56,8 +56,8 @@ SAMPLES: list[tuple[Value, str]] = [
 ]
 requests = st.builds(RequestId, st.integers(0, 2**62), st.binary(min_size=16, max_size=16))
 pairs = st.tuples(st.binary(max_size=20), st.one_of(st.none(), st.binary(max_size=20)))
-answers = st.builds(
-    Answer, st.integers(200, 599), st.binary(), st.text(), st.integers(0, 2**62), st.just(0)
+responses = st.builds(
+    QueryResponse, st.integers(200, 599), st.binary(), st.text(), st.integers(0, 2**62), st.just(0)
 )
 payloads: st.SearchStrategy[Payload] = st.one_of(
     st.builds(
@@ -66,7 +66,7 @@ payloads: st.SearchStrategy[Payload] = st.one_of(
         st.integers(0, 2**62),
         st.lists(pairs, max_size=4).map(tuple),
         st.one_of(st.none(), requests),
-        st.one_of(st.none(), answers),
+        st.one_of(st.none(), responses),
         st.binary(max_size=32),
     ),
     st.builds(RaiseCeiling, st.integers(0, 2**62)),
@@ -74,8 +74,8 @@ payloads: st.SearchStrategy[Payload] = st.one_of(
         RemoveVersions, st.binary(), st.binary(), st.integers(0), st.integers(1), st.booleans()
     ),
     st.builds(HashPoint),
-    st.builds(OpenForClients),
-    st.builds(CloseForClients),
+    st.builds(EnableWrites),
+    st.builds(DisableWrites),
     st.builds(RaiseFeatureLevel, st.integers(1, 2**31)),
     st.builds(LeaseWorker, st.integers(0, 2**62), st.binary()),
 ).filter(lambda payload: all(abs(v) < 2**63 for v in _integers(payload)))
@@ -90,16 +90,15 @@ def _integers(payload: Payload) -> list[int]:
 
 
 @pytest.mark.parametrize(("value", "encoded"), SAMPLES)
-def test_the_bytes_of_values_stay(value: Value, encoded: str) -> None:
-    """The format does not change by accident."""
+def test_value_encoding_is_stable(value: Value, encoded: str) -> None:
     assert encoded == encode_value(value).hex()
     assert type(value) is Long or type(value) is type(decode_value(bytes.fromhex(encoded)))
 
 
 @settings(max_examples=300, deadline=None)
 @given(values)
-def test_a_value_is_read_back(value: Value) -> None:
-    """Encoding twice gives the same bytes, so nothing is lost (NaN is unlike itself)."""
+def test_value_round_trips(value: Value) -> None:
+    """The test compares encodings instead of values because NaN is not equal to itself."""
     encoded = encode_value(value)
     assert encoded == encode_value(decode_value(encoded))
     assert encoded == encode_value(decode_value(memoryview(encoded)))
@@ -107,17 +106,15 @@ def test_a_value_is_read_back(value: Value) -> None:
 
 @settings(max_examples=200, deadline=None)
 @given(payloads)
-def test_a_payload_is_read_back(payload: Payload) -> None:
-    """Every kind of payload survives the log."""
+def test_payload_round_trips(payload: Payload) -> None:
     encoded = encode_payload(payload)
     assert FORMAT_VERSION == encoded[0]
     assert payload == decode_payload(encoded)
 
 
-@settings(max_examples=FUZZED, deadline=None)
+@settings(max_examples=FUZZ_EXAMPLES, deadline=None)
 @given(st.binary(max_size=40))
-def test_any_bytes_are_a_value_or_malformed(data: bytes) -> None:
-    """Decoders are total: a result or `Malformed`, never another exception."""
+def test_arbitrary_bytes_decode_or_raise_malformed(data: bytes) -> None:
     for decode in (decode_value, decode_fields, decode_payload):
         try:
             decode(data)
@@ -127,13 +124,12 @@ def test_any_bytes_are_a_value_or_malformed(data: bytes) -> None:
 
 @settings(max_examples=300, deadline=None)
 @given(payloads, st.integers(0, 10_000), st.integers(1, 255))
-def test_a_changed_byte_is_another_payload_or_malformed(
-    payload: Payload, place: int, change: int
+def test_damaged_payload_decodes_or_raises_malformed(
+    payload: Payload, offset: int, change: int
 ) -> None:
-    """Damage is never another exception."""
     encoded = bytearray(encode_payload(payload))
-    encoded[place % len(encoded)] ^= change
-    for damaged in (bytes(encoded), bytes(encoded[: place % len(encoded)])):
+    encoded[offset % len(encoded)] ^= change
+    for damaged in (bytes(encoded), bytes(encoded[: offset % len(encoded)])):
         try:
             decode_payload(damaged)
         except Malformed:
@@ -155,22 +151,21 @@ def test_a_changed_byte_is_another_payload_or_malformed(
         bytes.fromhex("0101"),
     ],
 )
-def test_what_is_no_object_is_malformed(data: bytes) -> None:
-    """Empty, reserved, nested too deep, keys that are no text, extensions of a wrong length."""
+def test_decode_fields_rejects_invalid_objects(data: bytes) -> None:
+    """Covers empty input, reserved bytes, deep nesting, non-string keys and bad extensions."""
     with pytest.raises(Malformed):
         decode_fields(data)
 
 
-def test_a_later_format_is_malformed() -> None:
-    """A member that does not know a format says so; it never skips."""
+def test_unknown_format_version_is_malformed() -> None:
     encoded = encode_payload(HashPoint())
     for data in (b"", bytes((FORMAT_VERSION + 1,)) + encoded[1:], encoded + b"\x00"):
         with pytest.raises(Malformed):
             decode_payload(data)
 
 
-def test_what_cannot_be_stored_is_a_crash() -> None:
-    """The language converts before; the codec does not guess."""
+def test_encoding_unstorable_value_fails_assertion() -> None:
+    """The query engine must convert values before they reach the codec."""
     with pytest.raises(AssertionError, match="not storable"):
         encode_value([object()])  # type: ignore[list-item]
     fields: Fields = {"a": [TransactionTime()]}

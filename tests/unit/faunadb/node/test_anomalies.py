@@ -1,4 +1,4 @@
-"""Histories that no order explains; each was once possible."""
+"""Regression tests for consistency anomalies and for queries that could block a member."""
 
 import json
 
@@ -10,7 +10,7 @@ from faunadb.store.horizon import HISTORY_MIN_US
 from faunadb.store.mvcc_gc import QUERY_US_MAX
 from support.node.cluster import Cluster, Host, query
 
-LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"  # a worker evaluates it
+LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"  # long enough to need a worker
 
 
 def data(outcome: Outcome) -> object:
@@ -19,8 +19,8 @@ def data(outcome: Outcome) -> object:
     return json.loads(outcome.data)
 
 
-def work(host: Host) -> None:
-    """Let the workers of a member do all that waits."""
+def run_workers(host: Host) -> None:
+    """Evaluate all pending worker jobs of a member."""
     while host.workers.jobs:
         host.workers.evaluate()()
         host.cluster.pump()
@@ -31,8 +31,8 @@ def one() -> Host:
     return Cluster(1).elect()
 
 
-def test_what_was_refused_is_not_applied_later() -> None:
-    """The answer of a first sending is none when the second may find something else."""
+def test_write_reported_as_not_done_is_not_applied_by_retry() -> None:
+    """The first attempt's response must not be returned if a retry can get a different result."""
     cluster = Cluster(3)
     leader = cluster.elect()
     follower = cluster.others(leader)[0]
@@ -40,7 +40,7 @@ def test_what_was_refused_is_not_applied_later() -> None:
     leader.data("A.create({ id: 1, left: 0 })")
     cluster.tick(5)
     buy = "if (A.byId(1)!.left > 0) { A.byId(1)!.update({ left: 0 })\n'sold' } else 'sold out'"
-    told = follower.submit(query(f"{LONG}\n{buy}"))
+    outcomes = follower.submit(query(f"{LONG}\n{buy}"))
     cluster.pump()
     first = leader.workers.evaluate()
     cluster.cut_links.add(frozenset((follower.id, leader.id)))
@@ -52,34 +52,34 @@ def test_what_was_refused_is_not_applied_later() -> None:
     first()
     cluster.pump()
     leader.data("A.byId(1)!.update({ left: 1 })")
-    work(leader)
+    run_workers(leader)
     cluster.tick(5)
 
     left = leader.data("A.byId(1)!.left")
-    assert ["sold" if left == 0 else "sold out"] == [data(outcome) for outcome in told]
+    assert ["sold" if left == 0 else "sold out"] == [data(outcome) for outcome in outcomes]
 
 
-def test_only_one_is_the_first_in_a_queue(one: Host) -> None:
-    """Where an own entry stands that holds its transaction's time is known at the commit only."""
+def test_only_one_write_is_first_in_index_ordered_by_transaction_time(one: Host) -> None:
+    """The position of an entry that contains the transaction time is known only at commit."""
     one.data(
         "Collection.create({ name: 'Q', indexes: { inOrder: { values: [{ field: 'at' }] } } })"
     )
     take = "Q.create({{ who: '{}', at: TransactionTime() }})\nQ.inOrder().first()!.who"
     slow = one.submit(query(f"{LONG}\n{take.format('slow')}"))
     one.cluster.pump()
-    came = one.workers.evaluate()
+    deliver_result = one.workers.evaluate()
     one.cluster.tick(1)
 
-    assert "fast" == data(one.ask(take.format("fast")))
-    came()
+    assert "fast" == data(one.execute(take.format("fast")))
+    deliver_result()
     one.cluster.pump()
-    work(one)
+    run_workers(one)
 
     assert ["fast"] == [data(outcome) for outcome in slow]
 
 
-def test_an_index_of_a_day_that_is_computed_from_the_transactions_time(one: Host) -> None:
-    """It holds what every later reader computes, and moves with it."""
+def test_index_on_field_computed_from_transaction_time(one: Host) -> None:
+    """The entry matches the value that later readers compute, and follows updates."""
     one.data("""Collection.create({
       name: "B",
       computed_fields: { day: { body: "(doc) => doc.at.dayOfYear" } },
@@ -89,7 +89,7 @@ def test_an_index_of_a_day_that_is_computed_from_the_transactions_time(one: Host
     one.data("B.create({ id: 1, who: 'x', at: TransactionTime() }).id")
     day = one.data("B.byId(1)!.day")
 
-    again = one.ask("B.create({ id: 2, who: 'x', at: TransactionTime() })")
+    again = one.execute("B.create({ id: 2, who: 'x', at: TransactionTime() })")
     assert isinstance(again, QueryResponse)
     assert b"constraint_failure" in again.data
     for change in ("{ more: 1 }", "{ more: null }"):
@@ -100,26 +100,28 @@ def test_an_index_of_a_day_that_is_computed_from_the_transactions_time(one: Host
     assert ["1"] == one.data("B.byDay(2).toArray().map(.id.toString())")
 
 
-def test_a_long_write_does_not_guess_the_transactions_time(one: Host) -> None:
-    """Its index entries would be of the time at which it began."""
+def test_long_write_cannot_index_field_computed_from_transaction_time(one: Host) -> None:
+    """Its index entries would use the time at which evaluation began."""
     one.data("""Collection.create({
       name: "B",
       computed_fields: { minute: { body: "(doc) => doc.at.minute" } },
       indexes: { byMinute: { terms: [{ field: "minute" }] } }
     })""")
     refused = one.submit(query(f"{LONG}\nB.create({{ at: TransactionTime() }}).id"))
-    taken = one.submit(query(f"{LONG}\nB.create({{ at: Time('2020-01-02T00:07:00Z') }}).id"))
+    accepted = one.submit(query(f"{LONG}\nB.create({{ at: Time('2020-01-02T00:07:00Z') }}).id"))
     one.cluster.pump()
-    work(one)
+    run_workers(one)
 
-    (answer,) = refused
-    assert isinstance(answer, QueryResponse)
-    assert "transaction's time" in answer.summary
-    assert data(taken[0])
+    (response,) = refused
+    assert isinstance(response, QueryResponse)
+    assert "transaction's time" in response.summary
+    assert data(accepted[0])
 
 
-def test_the_past_stays_for_who_began_when_it_could_be_read(one: Host) -> None:
-    """A query may wait and run for ten minutes; nothing that it may read goes meanwhile."""
+def test_history_is_retained_for_running_query(one: Host) -> None:
+    """A query can wait and run for ten minutes. No version that it may read is removed
+    meanwhile.
+    """
     cluster = one.cluster
     one.data("Collection.create({ name: 'A', history_days: 0 })")
     one.data("A.create({ id: 1, n: 1 }).id")
@@ -140,52 +142,51 @@ def test_the_past_stays_for_who_began_when_it_could_be_read(one: Host) -> None:
     assert [[1]] == [data(outcome) for outcome in past]
 
 
-def test_a_document_that_is_in_no_index_can_be_changed(one: Host) -> None:
-    """An index that could not be built refuses no write any more."""
+def test_failed_index_does_not_block_writes(one: Host) -> None:
 
-    def ask(text: str) -> object:
+    def execute(text: str) -> object:
         outcomes = one.submit(query(text))
         one.cluster.pump()
-        work(one)
+        run_workers(one)
         return data(outcomes[0])
 
-    ask("Collection.create({ name: 'A' }).name")
-    ask("A.create({ id: 1, tags: Set.sequence(0, 10001).toArray() }).id")
-    ask("Set.sequence(0, 140).forEach(i => A.create({ n: i }))")
+    execute("Collection.create({ name: 'A' }).name")
+    execute("A.create({ id: 1, tags: Set.sequence(0, 10001).toArray() }).id")
+    execute("Set.sequence(0, 140).forEach(i => A.create({ n: i }))")
     index = "{ byTag: { terms: [{ field: 'tags', mva: true }] } }"
-    ask(f"Collection.byName('A')!.update({{ indexes: {index} }}).name")
+    execute(f"Collection.byName('A')!.update({{ indexes: {index} }}).name")
     for _ in range(10):
         one.cluster.tick(100)
-    assert "failed" == ask("Collection.byName('A')!.indexes.byTag.status")
+    assert "failed" == execute("Collection.byName('A')!.indexes.byTag.status")
 
-    ask("A.byId(1)!.update({ n: 1 }).id")
-    ask("A.byId(1)!.delete()")
+    execute("A.byId(1)!.update({ n: 1 }).id")
+    execute("A.byId(1)!.delete()")
 
 
-def test_no_document_hangs_the_loop_by_an_index(one: Host) -> None:
-    """A regular expression cannot be interrupted: it is refused, a hidden one in the write."""
+def test_regex_in_indexed_field_cannot_block_event_loop(one: Host) -> None:
+    """A regex cannot be interrupted, so the definition is rejected, or else the write is."""
     body = "(doc) => doc.text.matches('^([a-z0-9]+)+@x$').length"
-    made = """Collection.create({{
+    template = """Collection.create({{
       name: "C",
       computed_fields: {{ odd: {{ body: "{}" }} }},
       indexes: {{ byOdd: {{ terms: [{{ field: ".odd" }}], values: [{{ field: "text" }}] }} }}
     }}).name"""
-    refused = one.ask(made.format(body))
+    refused = one.execute(template.format(body))
     assert isinstance(refused, QueryResponse)
     assert "cannot be indexed" in refused.summary
 
-    one.data(made.format(body.replace(".matches", "./* */matches")))
-    refused = one.ask(f"C.create({{ text: '{'a' * 60}!' }}).id")
+    one.data(template.format(body.replace(".matches", "./* */matches")))
+    refused = one.execute(f"C.create({{ text: '{'a' * 60}!' }}).id")
     assert isinstance(refused, QueryResponse)
     assert "computed field odd takes more than" in refused.summary
 
 
 @pytest.mark.parametrize("call", ["casefold()", "casefold('NFC')"])
-def test_marks_without_end_are_a_workers(one: Host, call: str) -> None:
-    """Putting them in order takes quadratic time."""
+def test_long_run_of_combining_marks_is_normalized_in_worker(one: Host, call: str) -> None:
+    """Reordering the marks takes quadratic time."""
     marks = "\u0300\u0316" * 1000
     outcomes = one.submit(query(f"'{marks}'.{call}.length"))
     one.cluster.pump()
     assert one.workers.jobs
-    work(one)
+    run_workers(one)
     assert data(outcomes[0])

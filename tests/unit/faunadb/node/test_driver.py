@@ -1,4 +1,4 @@
-"""The driver of a member on a real event loop."""
+"""Tests for `MemberDriver` on a real event loop."""
 
 import asyncio
 
@@ -8,22 +8,22 @@ from faunadb.node.query.request import Outcome, Query
 from support.node.cluster import Cluster
 
 
-def test_who_leaves_answers_everybody() -> None:
-    """Queries that wait, and those that still come: a client would wait for its whole deadline."""
+def test_stopped_driver_rejects_pending_and_new_queries() -> None:
+    """Otherwise a client would wait until its deadline."""
 
     async def run() -> list[Outcome]:
         host = Cluster(3).hosts[2]
         node = MemberDriver(host.member, host.clock, fatal=lambda _: None)
-        answers: list[Outcome] = []
-        node.submit(Query(b'{"query": "1"}'), answers.append)
-        assert not answers, "nobody leads yet"
+        responses: list[Outcome] = []
+        node.submit(Query(b'{"query": "1"}'), responses.append)
+        assert not responses, "there is no leader yet"
         node.stop()
-        node.submit(Query(b'{"query": "1"}'), answers.append)
-        return answers
+        node.submit(Query(b'{"query": "1"}'), responses.append)
+        return responses
 
-    answers = asyncio.run(run())
+    responses = asyncio.run(run())
 
-    assert 2 == len(answers)
-    for answer in answers:
-        assert isinstance(answer, TooManyPending)
-        assert "left the cluster" in str(answer)
+    assert 2 == len(responses)
+    for response in responses:
+        assert isinstance(response, TooManyPending)
+        assert "left the cluster" in str(response)

@@ -1,4 +1,7 @@
-"""What a leadership does with a query, over a tip that says what the test wants."""
+"""Tests for how `Leader` handles queries, using a fake tip with scripted results.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 from collections.abc import Callable
 
@@ -39,22 +42,25 @@ from faunadb.store.idempotency import REQUEST_HORIZON_US
 
 NOW_US = 1_800_000_000_000_000
 TERM = Term(3)
-BASE = 10  # entries of the log when the leadership begins
-OK, NO = QueryResponse(200, b"1", "", 0, 0), QueryResponse(400, b"{}", "", 0, 0)
-NOTHING = Effects((3, BASE), 3, 0, ReadSet())
-WRITE = msgspec.structs.replace(NOTHING, writes=((b"k", b"\x01v"),))
+BASE = 10  # log length at the start of the leadership
+OK, FAILED = QueryResponse(200, b"1", "", 0, 0), QueryResponse(400, b"{}", "", 0, 0)
+NO_WRITES = Effects((3, BASE), 3, 0, ReadSet())
+WRITE = msgspec.structs.replace(NO_WRITES, writes=((b"k", b"\x01v"),))
 QUERY = Query(b"{}", timeout_ms=10_000)
 
 
-class Tip:
-    """Evaluates to `result`; None is over budget, and then `worker` gets the callback."""
+class FakeTip:
+    """A tip that evaluates every query to `result`.
+
+    If `result` is None, the query is over budget and its callback is appended to `workers`.
+    """
 
     def __init__(self) -> None:
         self.result: Evaluated | FaunaError | None = Evaluated(OK, WRITE)
         self.workers: list[Callable[[Evaluated | FaunaError], None]] = []
         self.valid, self.has_expired, self.is_open, self.closed = True, False, True, False
         self.known: dict[RequestId, KnownRequest] = {}
-        self.chores: list[Evaluated | RemoveVersions] = []
+        self.background_steps: list[Evaluated | RemoveVersions] = []
         self.entries: list[tuple[Index, Payload]] = []
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
@@ -86,21 +92,21 @@ class Tip:
         self.entries.append((index, payload))
 
     def end_view(self) -> None:
-        """There is none."""
+        """Do nothing, because no view is open."""
 
     def close(self) -> None:
         self.closed = True
 
     def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
-        background_step = self.chores.pop() if self.chores else None
-        return background_step if may_grow or isinstance(background_step, RemoveVersions) else None
+        step = self.background_steps.pop() if self.background_steps else None
+        return step if may_grow or isinstance(step, RemoveVersions) else None
 
     def find(self, query: Query) -> KnownRequest | None:
         assert query.request is not None
         return self.known.get(query.request)
 
-    def fill_txn_time(self, answer: QueryResponse, ts: int) -> QueryResponse:
-        return msgspec.structs.replace(answer, txn_ts=ts)
+    def fill_txn_time(self, response: QueryResponse, ts: int) -> QueryResponse:
+        return msgspec.structs.replace(response, txn_ts=ts)
 
 
 class Clock:
@@ -111,16 +117,16 @@ class Clock:
         return self.s
 
     def wall_us(self) -> int:
-        raise AssertionError("a leader asks the median")
+        raise AssertionError("the leader must use the cluster clock")
 
 
-class Led:
-    """A leadership with a clock, a log and a disk that the test moves."""
+class LeaderHarness:
+    """A `Leader` whose clock, log and disk space the test controls."""
 
     def __init__(self, *, granted: bool = True) -> None:
         self.clock, self.wall_us, self.log_last = Clock(), NOW_US, BASE
         self.backlog_bytes, self.has_space, self.has_reserve = 0, True, True
-        self.tip = Tip()
+        self.tip = FakeTip()
         self.leader = Leader(
             term=TERM,
             log_last=lambda: Index(self.log_last),
@@ -144,318 +150,328 @@ class Led:
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.has_reserve if only_deletes else self.has_space
 
-    def ask(self, query: Query = QUERY, *, seconds: float = 10.0) -> list[Outcome | NotLeader]:
-        found: list[Outcome | NotLeader] = []
-        self.leader.write(query, self.clock.s + seconds, found.append)
-        return found
+    def submit(self, query: Query = QUERY, *, seconds: float = 10.0) -> list[Outcome | NotLeader]:
+        outcomes: list[Outcome | NotLeader] = []
+        self.leader.write(query, self.clock.s + seconds, outcomes.append)
+        return outcomes
 
     def commit(self) -> list[Payload]:
-        """Let what was proposed commit; return it."""
+        """Commit all proposed payloads and return them."""
         raws = self.leader.take_payloads()
         for _ in raws:
             self.log_last += 1
             self.leader.committed(Index(self.log_last), TERM)
         return [decode(raw) for raw in raws]
 
-    def prove(self) -> None:
-        """Confirm a round for all that waits."""
+    def confirm_leadership(self) -> None:
+        """Confirm leadership for all waiting responses."""
         self.leader.read_index.begin(1, self.leader.last)
         self.leader.read_index.confirmed(1, self.leader.last)
 
 
-def kinds(found: list[Outcome | NotLeader]) -> list[object]:
-    return [one.http_status if isinstance(one, QueryResponse) else type(one) for one in found]
+def statuses(outcomes: list[Outcome | NotLeader]) -> list[object]:
+    return [
+        outcome.http_status if isinstance(outcome, QueryResponse) else type(outcome)
+        for outcome in outcomes
+    ]
 
 
-def named(nonce: int = 1, *, age_us: int = 0, attempt: int = 1) -> Query:
+def query_with_id(nonce: int = 1, *, age_us: int = 0, attempt: int = 1) -> Query:
     request = RequestId(NOW_US - age_us, nonce.to_bytes(16, "big"))
     return msgspec.structs.replace(QUERY, request=request, attempt=attempt)
 
 
-def test_a_write_is_answered_when_it_is_applied() -> None:
-    """With the time of its transaction, under a ceiling of its own."""
-    led = Led()
-    found = led.ask()
-    assert [] == found
-    (entry,) = led.commit()
+def test_write_is_acknowledged_when_applied() -> None:
+    """The response carries the transaction's timestamp, which is below the entry's ceiling."""
+    harness = LeaderHarness()
+    outcomes = harness.submit()
+    assert [] == outcomes
+    (entry,) = harness.commit()
 
     assert isinstance(entry, Transaction)
     assert entry.ceiling > entry.ts
-    (answer,) = found
-    assert isinstance(answer, QueryResponse)
-    assert (200, entry.ts) == (answer.http_status, answer.txn_ts)
+    (response,) = outcomes
+    assert isinstance(response, QueryResponse)
+    assert (200, entry.ts) == (response.http_status, response.txn_ts)
 
 
-def test_another_term_took_its_place() -> None:
-    """The entry at its index is another's: nothing of it was applied."""
-    led = Led()
-    found = led.ask()
-    led.leader.take_payloads()
-    led.leader.committed(Index(BASE + 1), Term(TERM + 1))
+def test_write_replaced_by_later_term_is_not_leader() -> None:
+    harness = LeaderHarness()
+    outcomes = harness.submit()
+    harness.leader.take_payloads()
+    harness.leader.committed(Index(BASE + 1), Term(TERM + 1))
 
-    assert [NotLeader] == kinds(found)
-
-
-@pytest.mark.parametrize("answer", [OK, NO])
-def test_an_answer_without_an_entry_waits_for_a_round(answer: QueryResponse) -> None:
-    """A value that writes nothing, and an error whatever it wrote (SAFETY 4)."""
-    led = Led()
-    led.tip.result = Evaluated(answer, NOTHING if answer is OK else WRITE)
-    found = led.ask()
-    (raised,) = led.commit()
-    assert isinstance(raised, RaiseCeiling), "nobody hears of a time above the ceiling"
-    assert [] == found
-    led.prove()
-
-    assert [answer.http_status] == kinds(found)
+    assert [NotLeader] == statuses(outcomes)
 
 
-def test_an_answer_that_must_be_remembered_gets_an_entry() -> None:
-    """The earlier sending may still arrive, and would be evaluated again (SAFETY 5)."""
-    led = Led()
-    led.tip.result = Evaluated(NO, WRITE)
-    found = led.ask(named(attempt=2))
-    (entry,) = led.commit()
+@pytest.mark.parametrize("response", [OK, FAILED])
+def test_response_without_log_entry_waits_for_leadership_confirmation(
+    response: QueryResponse,
+) -> None:
+    """This covers a result without writes, and an error with any writes (safety rule 4)."""
+    harness = LeaderHarness()
+    harness.tip.result = Evaluated(response, NO_WRITES if response is OK else WRITE)
+    outcomes = harness.submit()
+    (ceiling_entry,) = harness.commit()
+    assert isinstance(ceiling_entry, RaiseCeiling), (
+        "the ceiling must cover the response's timestamp"
+    )
+    assert [] == outcomes
+    harness.confirm_leadership()
+
+    assert [response.http_status] == statuses(outcomes)
+
+
+def test_error_response_to_retry_is_logged() -> None:
+    """The earlier attempt may still arrive and would be evaluated again (safety rule 5)."""
+    harness = LeaderHarness()
+    harness.tip.result = Evaluated(FAILED, WRITE)
+    outcomes = harness.submit(query_with_id(attempt=2))
+    (entry,) = harness.commit()
 
     assert isinstance(entry, Transaction)
     assert () == entry.writes
     assert entry.response is not None
-    assert [400] == kinds(found)
+    assert [400] == statuses(outcomes)
 
 
-def test_nothing_begins_without_a_worker_number() -> None:
-    """Queries wait for it, in order; who resigns tells them (SAFETY 27)."""
-    led = Led(granted=False)
-    first, second = led.ask(), led.ask(seconds=0.5)
-    led.leader.run_background_step()
-    assert [] == led.leader.take_payloads()
-    led.clock.s += 1
-    led.leader.lease_granted()
-    led.commit()
-    assert ([200], [DeadlineExceeded]) == (kinds(first), kinds(second))
+def test_queries_wait_for_worker_lease() -> None:
+    """They wait in order, and fail if the leader resigns (safety rule 27)."""
+    harness = LeaderHarness(granted=False)
+    first, second = harness.submit(), harness.submit(seconds=0.5)
+    harness.leader.run_background_step()
+    assert [] == harness.leader.take_payloads()
+    harness.clock.s += 1
+    harness.leader.lease_granted()
+    harness.commit()
+    assert ([200], [DeadlineExceeded]) == (statuses(first), statuses(second))
 
-    lost = Led(granted=False)
-    found = lost.ask()
+    lost = LeaderHarness(granted=False)
+    outcomes = lost.submit()
     lost.leader.resign()
-    assert [NotLeader] == kinds(found)
+    assert [NotLeader] == statuses(outcomes)
     assert lost.tip.closed
-    assert [NotLeader] == kinds(lost.ask())
+    assert [NotLeader] == statuses(lost.submit())
 
 
-def test_what_is_refused_is_not_proposed() -> None:
-    """Late, closed, no space, no room in the log, a header of the future (SAFETY 6, 21)."""
-    led = Led()
-    assert [DeadlineExceeded] == kinds(led.ask(seconds=0))
-    led.tip.result = InvalidRequest("a header from the future")
-    assert [InvalidRequest] == kinds(led.ask())
-    led.tip.result = Evaluated(OK, WRITE)
-    led.tip.is_open = False
-    assert [TooManyPending] == kinds(led.ask())
-    led.tip.is_open, led.has_space = True, False
-    assert [TooManyPending] == kinds(led.ask())
-    led.has_space, led.backlog_bytes = True, BACKLOG_BYTES_MAX + 1
-    assert [TooManyPending] == kinds(led.ask())
-    led.backlog_bytes = BACKLOG_BYTES_MAX
-    assert [] == led.ask()
+def test_rejected_write_is_not_proposed() -> None:
+    """Covers each reason for which a leader rejects a write (safety rules 6 and 21)."""
+    harness = LeaderHarness()
+    assert [DeadlineExceeded] == statuses(harness.submit(seconds=0))
+    harness.tip.result = InvalidRequest("a header from the future")
+    assert [InvalidRequest] == statuses(harness.submit())
+    harness.tip.result = Evaluated(OK, WRITE)
+    harness.tip.is_open = False
+    assert [TooManyPending] == statuses(harness.submit())
+    harness.tip.is_open, harness.has_space = True, False
+    assert [TooManyPending] == statuses(harness.submit())
+    harness.has_space, harness.backlog_bytes = True, BACKLOG_BYTES_MAX + 1
+    assert [TooManyPending] == statuses(harness.submit())
+    harness.backlog_bytes = BACKLOG_BYTES_MAX
+    assert [] == harness.submit()
 
-    assert 1 == len(led.commit())
-
-
-def test_after_the_deadline_the_outcome_is_unknown() -> None:
-    """It was proposed; the one who asks again under its id gets the answer."""
-    led = Led()
-    found = led.ask(named(), seconds=1)
-    led.leader.tick()
-    assert [] == found
-    led.clock.s += 1
-    led.leader.tick()
-    assert [OutcomeUnknown] == kinds(found)
-    led.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(None)
-    again = led.ask(named())
-    led.leader.tick()
-    led.commit()
-
-    assert [200] == kinds(again)
-    assert [OutcomeUnknown] == kinds(found)
+    assert 1 == len(harness.commit())
 
 
-def test_a_known_request_gets_its_answer() -> None:
-    """Once its view is proven; of a long answer only that it was given is known."""
-    led = Led()
-    request = named().request
+def test_proposed_write_has_unknown_outcome_after_deadline() -> None:
+    """A retry with the same request ID gets the response."""
+    harness = LeaderHarness()
+    outcomes = harness.submit(query_with_id(), seconds=1)
+    harness.leader.tick()
+    assert [] == outcomes
+    harness.clock.s += 1
+    harness.leader.tick()
+    assert [OutcomeUnknown] == statuses(outcomes)
+    harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(None)
+    again = harness.submit(query_with_id())
+    harness.leader.tick()
+    harness.commit()
+
+    assert [200] == statuses(again)
+    assert [OutcomeUnknown] == statuses(outcomes)
+
+
+def test_known_request_returns_stored_response() -> None:
+    """Leadership is confirmed first. If the response was too large to store, the outcome is
+    unknown.
+    """
+    harness = LeaderHarness()
+    request = query_with_id().request
     assert request is not None
-    led.tip.known[request] = KnownRequest(OK)
-    found = led.ask(named())
-    assert [] == found
-    led.prove()
-    led.tip.known[request] = KnownRequest(None)
+    harness.tip.known[request] = KnownRequest(OK)
+    outcomes = harness.submit(query_with_id())
+    assert [] == outcomes
+    harness.confirm_leadership()
+    harness.tip.known[request] = KnownRequest(None)
 
-    assert [200, OutcomeUnknown] == kinds([*found, *led.ask(named())])
-    assert [] == led.commit()
+    assert [200, OutcomeUnknown] == statuses([*outcomes, *harness.submit(query_with_id())])
+    assert [] == harness.commit()
 
 
-def test_an_id_out_of_its_time() -> None:
-    """Too old: refused, or unknown when it was sent before; from the future: refused."""
-    led = Led()
+def test_request_id_outside_window_is_rejected() -> None:
+    """For a retry with an expired ID, the outcome is unknown instead."""
+    harness = LeaderHarness()
     old = REQUEST_HORIZON_US + 1_000_000
 
-    assert [InvalidRequest] == kinds(led.ask(named(age_us=old)))
-    assert [OutcomeUnknown] == kinds(led.ask(named(age_us=old, attempt=2)))
-    assert [InvalidRequest] == kinds(led.ask(named(age_us=-old)))
-    assert [InvalidRequest] == kinds(led.ask(named(age_us=-old, attempt=2)))
-    led.wall_us = 0  # the clocks were not heard yet
-    assert [NotLeader] == kinds(led.ask(named(age_us=-old)))
+    assert [InvalidRequest] == statuses(harness.submit(query_with_id(age_us=old)))
+    assert [OutcomeUnknown] == statuses(harness.submit(query_with_id(age_us=old, attempt=2)))
+    assert [InvalidRequest] == statuses(harness.submit(query_with_id(age_us=-old)))
+    assert [InvalidRequest] == statuses(harness.submit(query_with_id(age_us=-old, attempt=2)))
+    harness.wall_us = 0  # no clock reports yet
+    assert [NotLeader] == statuses(harness.submit(query_with_id(age_us=-old)))
 
 
-def test_a_client_s_time_is_judged_by_clocks_that_were_heard() -> None:
-    """Before, it may be the time of a later leader: it is asked again, and not refused."""
-    led = Led()
+def test_last_txn_ts_is_validated_only_after_clock_reports() -> None:
+    """Until then the timestamp may come from a later leader, so the query is retried."""
+    harness = LeaderHarness()
     later = msgspec.structs.replace(QUERY, last_txn_ts=NOW_US + 1)
     points: list[tuple[int, int]] = []
 
-    def ask() -> list[object]:
-        led.leader.read_point(1, later.last_txn_ts, lambda ts, index: points.append((ts, index)))
-        return kinds(led.ask(later))
+    def submit() -> list[object]:
+        harness.leader.read_point(
+            1, later.last_txn_ts, lambda ts, index: points.append((ts, index))
+        )
+        return statuses(harness.submit(later))
 
-    led.wall_us = 0
-    assert [NotLeader] == ask()
+    harness.wall_us = 0
+    assert [NotLeader] == submit()
     assert [(0, 0)] == points
 
-    led.wall_us = NOW_US
-    assert [] == ask()
-    assert [RaiseCeiling, Transaction] == [type(payload) for payload in led.commit()]
-    assert [(0, 0)] == points  # the second is not proven yet
+    harness.wall_us = NOW_US
+    assert [] == submit()
+    assert [RaiseCeiling, Transaction] == [type(payload) for payload in harness.commit()]
+    assert [(0, 0)] == points  # the second read point is not confirmed yet
 
     with pytest.raises(InvalidRequest):
-        led.leader.read_point(1, 2 * NOW_US, lambda *_: None)
+        harness.leader.read_point(1, 2 * NOW_US, lambda *_: None)
 
 
-def test_long_programs_are_validated_and_tried_again() -> None:
-    """Five times in all; then somebody else was always faster (SAFETY 1)."""
-    led = Led()
-    led.tip.result, led.tip.valid = None, False
-    found = led.ask()
+def test_conflicting_long_write_is_retried_until_contended() -> None:
+    """A query gets five attempts in total (safety rule 1)."""
+    harness = LeaderHarness()
+    harness.tip.result, harness.tip.valid = None, False
+    outcomes = harness.submit()
     for attempt in range(QUERY.attempts_max):
-        assert attempt + 1 == len(led.tip.workers)
-        led.tip.has_expired, led.tip.valid = attempt == 2, attempt == 2
-        led.tip.workers[-1](Evaluated(OK, WRITE))
+        assert attempt + 1 == len(harness.tip.workers)
+        harness.tip.has_expired, harness.tip.valid = attempt == 2, attempt == 2
+        harness.tip.workers[-1](Evaluated(OK, WRITE))
 
-    assert [Contended] == kinds(found)
-    assert [] == led.commit()
-
-
-def test_an_answer_tells_how_often_it_was_tried_again() -> None:
-    """Only programs that others got in the way of; all else is evaluated where it is written."""
-    led = Led()
-    led.tip.result, led.tip.valid = None, False
-    found = led.ask()
-    said = msgspec.structs.replace(OK, stats=b'{"contention_retries":0}')
-    led.tip.workers[0](Evaluated(said, WRITE))
-    led.tip.workers[1](Evaluated(said, WRITE))
-    led.tip.valid = True
-    led.tip.workers[2](Evaluated(said, WRITE))
-    led.commit()
-
-    (answer,) = found
-    assert isinstance(answer, QueryResponse)
-    assert b'{"contention_retries":2}' == answer.stats
+    assert [Contended] == statuses(outcomes)
+    assert [] == harness.commit()
 
 
-def test_a_long_program_that_is_valid_is_proposed() -> None:
-    """In the turn in which its effects came."""
-    led = Led()
-    led.tip.result = None
-    found = led.ask(named())
-    led.tip.workers[0](Evaluated(OK, WRITE))
-    led.commit()
+def test_response_reports_contention_retries() -> None:
+    harness = LeaderHarness()
+    harness.tip.result, harness.tip.valid = None, False
+    outcomes = harness.submit()
+    evaluated_response = msgspec.structs.replace(OK, stats=b'{"contention_retries":0}')
+    harness.tip.workers[0](Evaluated(evaluated_response, WRITE))
+    harness.tip.workers[1](Evaluated(evaluated_response, WRITE))
+    harness.tip.valid = True
+    harness.tip.workers[2](Evaluated(evaluated_response, WRITE))
+    harness.commit()
 
-    assert [200] == kinds(found)
-
-
-def test_a_long_program_that_comes_too_late() -> None:
-    """Nothing of it is proposed, however old its id is by then; nor by who does not lead."""
-    led = Led()
-    led.tip.result = None
-    late, failed, lost = led.ask(named(), seconds=120), led.ask(), led.ask()
-    led.tip.workers[1](DeadlineExceeded("The worker was killed."))
-    led.clock.s += 121
-    led.wall_us += 121_000_000
-    led.tip.workers[0](Evaluated(OK, WRITE))
-    led.leader.resign()
-    led.tip.workers[2](Evaluated(OK, WRITE))
-
-    assert [DeadlineExceeded, DeadlineExceeded, NotLeader] == kinds([*late, *failed, *lost])
-    assert [] == led.commit()
+    (response,) = outcomes
+    assert isinstance(response, QueryResponse)
+    assert b'{"contention_retries":2}' == response.stats
 
 
-def test_a_write_that_took_longer_than_ids_are_known() -> None:
-    """The client is told that, not that its clock is wrong."""
-    led = Led()
-    led.tip.result = None
-    found = led.ask(named(), seconds=600)
-    led.clock.s += 130
-    led.wall_us += 130_000_000
-    led.tip.workers[0](Evaluated(OK, WRITE))
+def test_valid_long_write_is_proposed() -> None:
+    harness = LeaderHarness()
+    harness.tip.result = None
+    outcomes = harness.submit(query_with_id())
+    harness.tip.workers[0](Evaluated(OK, WRITE))
+    harness.commit()
 
-    assert [DeadlineExceeded] == kinds(found)
-    assert [] == led.commit()
+    assert [200] == statuses(outcomes)
 
 
-def test_an_answer_that_no_message_can_carry_is_no_write() -> None:
-    """The member that was asked may be another."""
-    led = Led()
+def test_long_write_is_not_proposed_after_deadline_or_resignation() -> None:
+    harness = LeaderHarness()
+    harness.tip.result = None
+    late, failed, lost = (
+        harness.submit(query_with_id(), seconds=120),
+        harness.submit(),
+        harness.submit(),
+    )
+    harness.tip.workers[1](DeadlineExceeded("The worker was killed."))
+    harness.clock.s += 121
+    harness.wall_us += 121_000_000
+    harness.tip.workers[0](Evaluated(OK, WRITE))
+    harness.leader.resign()
+    harness.tip.workers[2](Evaluated(OK, WRITE))
+
+    assert [DeadlineExceeded, DeadlineExceeded, NotLeader] == statuses([*late, *failed, *lost])
+    assert [] == harness.commit()
+
+
+def test_write_that_outlasts_request_id_window_exceeds_deadline() -> None:
+    """The error must not blame the client's clock."""
+    harness = LeaderHarness()
+    harness.tip.result = None
+    outcomes = harness.submit(query_with_id(), seconds=600)
+    harness.clock.s += 130
+    harness.wall_us += 130_000_000
+    harness.tip.workers[0](Evaluated(OK, WRITE))
+
+    assert [DeadlineExceeded] == statuses(outcomes)
+    assert [] == harness.commit()
+
+
+def test_write_with_oversized_response_is_rejected() -> None:
+    """The response may have to be forwarded to another member in a single message."""
+    harness = LeaderHarness()
     long = msgspec.structs.replace(OK, data=bytes(RESPONSE_BYTES_MAX + 1))
-    led.tip.result = Evaluated(long, WRITE)
+    harness.tip.result = Evaluated(long, WRITE)
 
-    assert [InvalidRequest] == kinds(led.ask())
-    assert [] == led.commit()
-
-
-def test_another_sending_was_faster() -> None:
-    """Both wait for the one entry."""
-    led = Led()
-    led.tip.result = None
-    slow = led.ask(named())
-    led.tip.result = Evaluated(OK, WRITE)
-    fast = led.ask(named(attempt=2))
-    led.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(OK)
-    led.tip.workers[0](Evaluated(OK, WRITE))
-
-    assert 1 == len(led.commit())
-    assert ([200], [200]) == (kinds(slow), kinds(fast))
+    assert [InvalidRequest] == statuses(harness.submit())
+    assert [] == harness.commit()
 
 
-def test_chores_are_proposed_and_wait_for_space() -> None:
-    """Removals of old versions free space; building an index takes it."""
-    led = Led()
+def test_concurrent_attempts_share_one_log_entry() -> None:
+    harness = LeaderHarness()
+    harness.tip.result = None
+    slow = harness.submit(query_with_id())
+    harness.tip.result = Evaluated(OK, WRITE)
+    fast = harness.submit(query_with_id(attempt=2))
+    harness.tip.known[RequestId(NOW_US, (1).to_bytes(16, "big"))] = KnownRequest(OK)
+    harness.tip.workers[0](Evaluated(OK, WRITE))
+
+    assert 1 == len(harness.commit())
+    assert ([200], [200]) == (statuses(slow), statuses(fast))
+
+
+def test_only_background_steps_that_free_space_run_on_full_disk() -> None:
+    """Removing old versions frees space, whereas building an index consumes it."""
+    harness = LeaderHarness()
     removal = RemoveVersions(b"a", b"b", NOW_US, 10)
-    led.has_space = False
-    led.tip.chores = [Evaluated(OK, WRITE), removal]
-    led.leader.run_background_step()
-    led.leader.run_background_step()
-    assert [removal] == led.commit()
-    led.has_space = True
-    led.tip.chores = [Evaluated(OK, WRITE)]
-    led.leader.run_background_step()
-    (built,) = led.commit()
+    harness.has_space = False
+    harness.tip.background_steps = [Evaluated(OK, WRITE), removal]
+    harness.leader.run_background_step()
+    harness.leader.run_background_step()
+    assert [removal] == harness.commit()
+    harness.has_space = True
+    harness.tip.background_steps = [Evaluated(OK, WRITE)]
+    harness.leader.run_background_step()
+    (built,) = harness.commit()
 
     assert isinstance(built, Transaction)
 
 
-def test_reads_raise_a_ceiling_and_resigning_tells_them() -> None:
-    """A read time is told only when a ceiling above it is committed (SAFETY 9)."""
-    led = Led()
+def test_read_point_raises_ceiling_and_fails_on_resignation() -> None:
+    """A read timestamp is released only after a higher ceiling has committed (safety rule 9)."""
+    harness = LeaderHarness()
     points: list[tuple[int, int]] = []
-    led.wall_us += 10_000_000
-    led.leader.read_point(3, 0, lambda ts, index: points.append((ts, index)))
-    led.prove()
-    (raised,) = led.commit()
-    assert isinstance(raised, RaiseCeiling)
-    assert raised.ceiling > points[0][0] + 2
+    harness.wall_us += 10_000_000
+    harness.leader.read_point(3, 0, lambda ts, index: points.append((ts, index)))
+    harness.confirm_leadership()
+    (ceiling_entry,) = harness.commit()
+    assert isinstance(ceiling_entry, RaiseCeiling)
+    assert ceiling_entry.ceiling > points[0][0] + 2
     assert BASE + 1 == points[0][1]
-    led.leader.read_point(1, 0, lambda ts, index: points.append((ts, index)))
-    led.leader.resign()
+    harness.leader.read_point(1, 0, lambda ts, index: points.append((ts, index)))
+    harness.leader.resign()
 
     assert (0, 0) == points[1]
     with pytest.raises(InvalidRequest):
-        led.leader.read_point(1, 10**17, lambda *_: None)
+        harness.leader.read_point(1, 10**17, lambda *_: None)

@@ -1,4 +1,4 @@
-"""A client hears of the commit of its own write, whatever else the log takes in the same moment."""
+"""Tests that a write is acknowledged by the commit of its own log entry and fits in one entry."""
 
 from collections import deque
 
@@ -15,30 +15,30 @@ from support.node import Cluster
 from support.node.cluster import query
 
 
-def test_a_write_that_follows_from_an_answer_is_known_by_its_own_place() -> None:
-    """An operator changes the configuration while more commits than the machine takes at once.
+def test_write_submitted_from_callback_is_tracked_by_its_own_index() -> None:
+    """Interleave a membership change with more commits than one apply batch holds.
 
-    Answers lead to further writes (a request with a JWT is such a one), the core appends its entry
-    between them, and only what lies before that reaches the others.
+    Response callbacks submit further writes, as a request with a JWT does. The core appends the
+    configuration entry between them, and only the entries up to it reach the followers.
     """
     cluster = Cluster(3)
     leader = cluster.elect()
     others = cluster.others(leader)
     for host in cluster.hosts:
-        cluster.cut_links.add(frozenset((host.id, MemberId(4))))  # the new one is not up yet
+        cluster.cut_links.add(frozenset((host.id, MemberId(4))))  # member 4 is not running yet
     leader.data('Collection.create({name: "A"})')
     cluster.tick(100)
-    member, answers = leader.member, list[Outcome]()
+    member, responses = leader.member, list[Outcome]()
     count = 3 * READY_ENTRIES_MAX + 400
 
-    def then(number: int) -> None:
-        told = answers.append if number == count - 100 else lambda _: None
+    def on_response(number: int) -> None:
+        callback = responses.append if number == count - 100 else lambda _: None
         if number in (count - 100, count - 1000):
-            member.submit(query(f"A.create({{id: {9000 + number}}})"), told)
+            member.submit(query(f"A.create({{id: {9000 + number}}})"), callback)
 
     for number in range(count):
         text = f"A.create({{id: {1000 + number}}})"
-        member.submit(query(text), lambda _, n=number: then(n))  # type: ignore[misc]
+        member.submit(query(text), lambda _, n=number: on_response(n))  # type: ignore[misc]
     member.flush_batch()
     leader.sync()
     for other in others:
@@ -50,15 +50,15 @@ def test_a_write_that_follows_from_an_answer_is_known_by_its_own_place() -> None
     assert isinstance(message, AppendResponse)
     member.received(cluster.nonce(sender), message)
     member.submit(query("A.create({id: 2})"), lambda _: None)
-    at, _ = member.core.committed_configuration
+    configuration_id, _ = member.core.committed_configuration
     fourth = Peer(MemberId(4), "m4", b"4" * 16)
     member.change_membership(
-        lambda t: ChangeRequested(t, ChangeOp.ADD_LEARNER, fourth, at), lambda _: None
+        lambda t: ChangeRequested(t, ChangeOp.ADD_LEARNER, fourth, configuration_id), lambda _: None
     )
     changed, _ = member.core.configuration
     member.flush_batch()
     for other in others:
-        arrived = [each for each in other.inbox if _last_of(each[1]) <= changed.index]
+        arrived = [each for each in other.inbox if _last_index(each[1]) <= changed.index]
         other.inbox = deque(arrived)
         other.deliver()
         other.sync()
@@ -69,20 +69,20 @@ def test_a_write_that_follows_from_an_answer_is_known_by_its_own_place() -> None
     leader.inbox.clear()
     cluster.isolate(leader)
 
-    told = [answer for answer in answers if isinstance(answer, QueryResponse)]
-    kept = cluster.elect(after=leader).data(f"A.byId({9000 + count - 100}).exists()")
-    assert not told or kept is True
+    acknowledged = [response for response in responses if isinstance(response, QueryResponse)]
+    exists = cluster.elect(after=leader).data(f"A.byId({9000 + count - 100}).exists()")
+    assert not acknowledged or exists is True
 
 
-def _last_of(message: object) -> int:
-    found = split_entries(message.block) if isinstance(message, AppendEntries) else ()
-    return found[-1].index if found else 0
+def _last_index(message: object) -> int:
+    entries = split_entries(message.block) if isinstance(message, AppendEntries) else ()
+    return entries[-1].index if entries else 0
 
 
 @pytest.mark.parametrize("value_bytes", [0, 1, 200, 300, 70_000])
 @pytest.mark.parametrize("prefix_bytes", [12, 250, 300])
-def test_what_a_transaction_may_write_fits_an_entry(prefix_bytes: int, value_bytes: int) -> None:
-    """A leader that cannot encode what it let in would die of it, and so would the next one."""
+def test_largest_transaction_fits_in_log_entry(prefix_bytes: int, value_bytes: int) -> None:
+    """A leader that cannot encode an admitted transaction would crash, and so would the next."""
     pairs = 50
     writes = tuple((bytes(prefix_bytes + 8), bytes(value_bytes)) for _ in range(pairs))
     bare = len(encode_payload(Transaction(ts=1 << 50, ceiling=1 << 50, writes=())))

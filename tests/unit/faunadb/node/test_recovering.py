@@ -1,4 +1,4 @@
-"""What a member says while it still reads its directory."""
+"""Tests for the admin API while a member is still recovering its data directory."""
 
 import asyncio
 from typing import Any
@@ -9,20 +9,20 @@ from faunadb.node.admin.models import AdminError, InitRequest
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.raft.entries import MemberId
 
-FOUNDING = StartupIdentity(b"c" * 16, 1, MemberId(1), "a", "0.1")
+IDENTITY = StartupIdentity(b"c" * 16, 1, MemberId(1), "a", "0.1")
 
 
-def test_who_reads_its_directory_does_not_seem_empty() -> None:
-    """An operator replaces a member whose volume is empty, and forms a cluster in one."""
-    around: Any = None
-    member = MemberAdmin(FOUNDING, around)
+def test_recovering_member_does_not_appear_empty() -> None:
+    """The operator would replace a member that appears empty, or bootstrap a cluster on it."""
+    unused_dependency: Any = None
+    member = MemberAdmin(IDENTITY, unused_dependency)
     member.recovering = True
 
-    asked = InitRequest(cluster_id=FOUNDING.cluster_id.hex(), incarnation=1)
-    for call in (member.cluster(), member.init(asked), member.catch_up()):
-        with pytest.raises(AdminError, match="rebuilt") as refused:
+    request = InitRequest(cluster_id=IDENTITY.cluster_id.hex(), incarnation=1)
+    for call in (member.cluster(), member.init(request), member.catch_up()):
+        with pytest.raises(AdminError, match="rebuilt") as error:
             asyncio.run(call)
-        assert "unavailable" == refused.value.code
+        assert "unavailable" == error.value.code
     assert "recovering" == member.ready()
     member.recovering = False
     assert "waiting" == member.ready()

@@ -1,4 +1,4 @@
-"""Keys and tokens on members of a cluster: they open and close everywhere at once."""
+"""Tests that keys and tokens take effect, and are revoked, on all members at once."""
 
 import base64
 import json
@@ -14,7 +14,7 @@ from faunadb.node.query.request import Caller
 from support.node import Cluster, Host
 from support.node.cluster import query
 
-WRONG = key_secret(1, b"w" * 20)
+WRONG_SECRET = key_secret(1, b"w" * 20)
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 
 
@@ -25,15 +25,15 @@ def as_key(secret: str, text: str, **options: Any) -> Any:
     return msgspec.structs.replace(query(text), caller=caller, **options)
 
 
-def ask(host: Host, asked: Any) -> Any:
-    """Return the value, or the status and code of an error."""
-    answers = host.submit(asked)
+def execute(host: Host, request: Any) -> Any:
+    """Return the query's value, the (status, code) of an error response, or the error's type."""
+    responses = host.submit(request)
     host.cluster.pump()
-    (answer,) = answers
-    if not isinstance(answer, QueryResponse):
-        return type(answer)
-    found = json.loads(answer.data)
-    return found if answer.http_status == 200 else (answer.http_status, found["code"])
+    (response,) = responses
+    if not isinstance(response, QueryResponse):
+        return type(response)
+    body = json.loads(response.data)
+    return body if response.http_status == 200 else (response.http_status, body["code"])
 
 
 @pytest.fixture
@@ -44,86 +44,86 @@ def three() -> Cluster:
     return cluster
 
 
-def test_a_key_opens_on_every_member_at_once(three: Cluster) -> None:
-    """The next request, reading or writing, wherever it goes; also after its deletion."""
+def test_key_creation_and_deletion_take_effect_on_every_member(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "server"}).secret')
     for host in three.hosts:
-        assert 1 == ask(host, as_key(secret, "1"))
-        assert 2 == ask(host, as_key(secret, "A.create({n: 2}).n"))
-        assert (400, "permission_denied") == ask(host, as_key(secret, 'Role.create({name: "r"})'))
+        assert 1 == execute(host, as_key(secret, "1"))
+        assert 2 == execute(host, as_key(secret, "A.create({n: 2}).n"))
+        assert (400, "permission_denied") == execute(
+            host, as_key(secret, 'Role.create({name: "r"})')
+        )
     leader.data("Key.all().first()!.delete()")
     for host in three.hosts:
-        assert (401, "unauthorized") == ask(host, as_key(secret, "1"))
-        assert (401, "unauthorized") == ask(host, as_key(secret, "A.create({n: 2}).n"))
+        assert (401, "unauthorized") == execute(host, as_key(secret, "1"))
+        assert (401, "unauthorized") == execute(host, as_key(secret, "A.create({n: 2}).n"))
 
 
-def test_a_member_that_is_behind_asks_before_it_refuses(three: Cluster) -> None:
-    """Its own state does not know the key yet; the read point does."""
+def test_lagging_member_accepts_new_key(three: Cluster) -> None:
+    """It waits for the read point instead of rejecting a key that it has not applied yet."""
     leader = three.elect()
-    behind = next(host for host in three.hosts if host is not leader)
-    behind.log.hangs = True
+    lagging = next(host for host in three.hosts if host is not leader)
+    lagging.log.stalled = True
     secret = leader.data('Key.create({role: "server"}).secret')
-    answers = behind.submit(as_key(secret, "A.create({n: 1}).n"))
+    responses = lagging.submit(as_key(secret, "A.create({n: 1}).n"))
     three.pump()
-    assert [] == answers
-    behind.log.hangs = False
+    assert [] == responses
+    lagging.log.stalled = False
     three.pump()
-    assert [200] == [answer.http_status for answer in answers if isinstance(answer, QueryResponse)]
+    assert [200] == [
+        response.http_status for response in responses if isinstance(response, QueryResponse)
+    ]
 
 
-def test_a_wrong_secret_is_not_compiled(three: Cluster) -> None:
-    """Nor sent to the leader as a write: it takes part in a round of reads."""
+def test_query_with_wrong_secret_is_treated_as_read(three: Cluster) -> None:
+    """It is neither compiled nor forwarded to the leader as a write."""
     leader = three.elect()
     secret = leader.data('Key.create({role: "server"}).secret')
     for host in three.hosts:
-        assert host.member.is_read_only(as_key(WRONG, "A.create({})"))
+        assert host.member.is_read_only(as_key(WRONG_SECRET, "A.create({})"))
         assert not host.member.is_read_only(as_key(secret, "A.create({})"))
 
 
-def test_a_wrong_secret_is_refused_whatever_it_asks(three: Cluster) -> None:
-    """Also when the body is no request, or so large that a worker would decode it."""
+def test_wrong_secret_is_unauthorized_for_any_body(three: Cluster) -> None:
+    """This includes invalid bodies and bodies that are large enough to need a worker."""
     for host in three.hosts:
         for text in ("1", "A.create({})", "let x = ", "1 + " * 30_000 + "1"):
-            assert (401, "unauthorized") == ask(host, as_key(WRONG, text))
-        assert (401, "unauthorized") == ask(host, as_key(WRONG, "1", body=b"{"))
+            assert (401, "unauthorized") == execute(host, as_key(WRONG_SECRET, text))
+        assert (401, "unauthorized") == execute(host, as_key(WRONG_SECRET, "1", body=b"{"))
 
 
-def test_a_right_secret_with_a_wrong_body(three: Cluster) -> None:
-    """The refusal of others."""
+def test_valid_secret_with_invalid_body_is_invalid_request(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "server"}).secret')
-    assert InvalidRequest is ask(leader, as_key(secret, "1", body=b"{"))
+    assert InvalidRequest is execute(leader, as_key(secret, "1", body=b"{"))
 
 
-def test_a_long_query_has_its_rights_in_the_worker(three: Cluster) -> None:
-    """Reading and writing ones are authenticated again where they are evaluated."""
+def test_worker_enforces_callers_privileges(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "client"}).secret')
-    answers = leader.submit(as_key(secret, f"{LONG}\nA.create({{}})"))
+    responses = leader.submit(as_key(secret, f"{LONG}\nA.create({{}})"))
     leader.cluster.pump()
-    assert [] == answers
+    assert [] == responses
     leader.workers.evaluate()()
     leader.cluster.pump()
-    (answer,) = answers
-    assert isinstance(answer, QueryResponse)
-    assert b"permission_denied" in answer.data
+    (response,) = responses
+    assert isinstance(response, QueryResponse)
+    assert b"permission_denied" in response.data
 
 
-def test_the_state_knows_no_secret(three: Cluster) -> None:
-    """Neither the documents nor the table of requests, which keeps answers for retries."""
+def test_secrets_are_not_stored(three: Cluster) -> None:
+    """They appear neither in documents nor in the responses that are kept for retries."""
     leader = three.elect()
     secret = leader.data('Key.create({role: "server"}).secret')
-    found = leader.data("let a = A.create({id: 1})\nToken.create({document: a}).secret")
+    token_secret = leader.data("let a = A.create({id: 1})\nToken.create({document: a}).secret")
     for host in three.hosts:
         with host.kv.read() as reader:
             stored = b"".join(key + value for key, value in reader.scan(b"", None))
         assert secret.encode() not in stored
-        assert found.encode() not in stored
+        assert token_secret.encode() not in stored
 
 
-def test_a_token_acts_for_its_document(three: Cluster) -> None:
-    """With the roles that the document is a member of when the request is evaluated."""
+def test_token_has_current_roles_of_its_document(three: Cluster) -> None:
     leader = three.elect()
     leader.data('Collection.create({name: "P"})')
     leader.data(
@@ -133,42 +133,43 @@ def test_a_token_acts_for_its_document(three: Cluster) -> None:
     leader.data("let p = P.create({id: 1, in: true})\nA.create({id: 5, owner: p})\nA.create({})")
     secret = leader.data("Token.create({document: P(1)}).secret")
     host = next(host for host in three.hosts if host is not leader)
-    assert ["5"] == ask(host, as_key(secret, "A.all().map(a => a.id.toString()).toArray()"))
-    assert ["1", True] == ask(
+    assert ["5"] == execute(host, as_key(secret, "A.all().map(a => a.id.toString()).toArray()"))
+    assert ["1", True] == execute(
         host, as_key(secret, "[Query.identity().id.toString(), Query.token()!.exists()]")
     )
     leader.data("P(1)!.update({in: false})")
-    assert 0 == ask(host, as_key(secret, "A.all().count()"))
-    ask(host, as_key(secret, "Query.token()!.delete()"))
-    assert (401, "unauthorized") == ask(host, as_key(secret, "1"))
+    assert 0 == execute(host, as_key(secret, "A.all().count()"))
+    execute(host, as_key(secret, "Query.token()!.delete()"))
+    assert (401, "unauthorized") == execute(host, as_key(secret, "1"))
 
 
-def test_an_expired_key_opens_nothing(three: Cluster) -> None:
-    """The time is the cluster's."""
+def test_key_expires_by_cluster_time(three: Cluster) -> None:
     leader = three.elect()
     secret = leader.data('Key.create({role: "server", ttl: Time.now().add(1, "minute")}).secret')
-    assert 1 == ask(leader, as_key(secret, "1"))
+    assert 1 == execute(leader, as_key(secret, "1"))
     three.tick(6100)
-    assert (401, "unauthorized") == ask(leader, as_key(secret, "1"))
+    assert (401, "unauthorized") == execute(leader, as_key(secret, "1"))
 
 
-def test_what_waits_for_the_disk_is_not_answered_early() -> None:
-    """A refusal that rests on a deletion which may yet be lost is held like any answer."""
+def test_rejection_based_on_unsynced_deletion_waits_for_sync() -> None:
+    """The deletion could still be lost, so the rejection waits like any other response."""
     one = Cluster(1).elect()
     secret = one.data('Key.create({role: "server"}).secret')
-    one.log.hangs = True
+    one.log.stalled = True
     deleted = one.submit(query("Key.all().first()!.delete()"))
     one.cluster.pump()
     write = one.submit(as_key(secret, 'Collection.create({name: "B"})'))
     one.cluster.pump()
     assert [[], []] == [deleted, write]
-    one.log.hangs = False
+    one.log.stalled = False
     one.cluster.pump()
-    assert [401] == [answer.http_status for answer in write if isinstance(answer, QueryResponse)]
+    assert [401] == [
+        response.http_status for response in write if isinstance(response, QueryResponse)
+    ]
 
 
-def test_a_leader_that_is_cut_off_believes_no_key(three: Cluster) -> None:
-    """The key was deleted at its successor: till it hears of that it answers nothing."""
+def test_isolated_leader_does_not_accept_deleted_key(three: Cluster) -> None:
+    """The new leader has deleted the key. The old one responds only after it rejoins."""
     old = three.elect()
     secret = old.data('Key.create({role: "server"}).secret')
     three.isolate(old)
@@ -183,8 +184,8 @@ def test_a_leader_that_is_cut_off_believes_no_key(three: Cluster) -> None:
     assert 0 == new.data("A.all().count()")
 
 
-def test_a_server_key_makes_no_function_that_makes_keys() -> None:
-    """A role of one's own may give rights, too: by way of a function a server key had them all."""
+def test_server_key_cannot_escalate_through_function_role() -> None:
+    """A function with a user-defined role could otherwise create an admin key."""
     host = Cluster(1).elect()
     create = "{ resource: 'Key', actions: { create: true } }"
     host.data(f"Role.create({{ name: 'keeper', privileges: [{create}] }}).name")
@@ -193,11 +194,11 @@ def test_a_server_key_makes_no_function_that_makes_keys() -> None:
       name: "up", role: "keeper", body: "() => Key.create({ role: 'admin' }).secret"
     })"""
 
-    assert (400, "constraint_failure") == ask(host, as_key(secret, text))
+    assert (400, "constraint_failure") == execute(host, as_key(secret, text))
 
 
-def test_who_may_not_read_a_document_deletes_none() -> None:
-    """Not by way of a version of the past, either, which he may read."""
+def test_deleting_document_requires_reading_current_version() -> None:
+    """Read access to a past version is not enough."""
     cluster = Cluster(1)
     host = cluster.elect()
     host.data("Collection.create({ name: 'A', history_days: 5 })")
@@ -213,12 +214,12 @@ def test_who_may_not_read_a_document_deletes_none() -> None:
     secret = host.data('Key.create({role: "low"}).secret')
 
     text = f"let a = at (Time('{then}')) {{ A.byId(1)! }}\na.delete()"
-    assert (400, "document_not_found") == ask(host, as_key(secret, text))
+    assert (400, "document_not_found") == execute(host, as_key(secret, text))
     assert 500 == host.data("A.byId(1)!.n")
 
 
-def test_a_cursor_shows_nothing_of_its_set() -> None:
-    """A function may have captured what its caller must not know."""
+def test_cursor_does_not_reveal_captured_values() -> None:
+    """A function may have captured values that its caller must not see."""
     host = Cluster(1).elect()
     host.data("Collection.create({ name: 'A' })")
     host.data("Set.sequence(0, 40).forEach(n => A.create({ n: n }))")

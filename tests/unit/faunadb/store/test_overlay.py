@@ -1,4 +1,4 @@
-"""The tip is the applied state and every later entry, whatever is applied meanwhile."""
+"""Tests for the overlay that forms the tip: the applied state plus all later log entries."""
 
 import msgspec
 import pytest
@@ -6,9 +6,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.model.codec import (
-    CloseForClients,
+    DisableWrites,
+    EnableWrites,
     HashPoint,
-    OpenForClients,
     Payload,
     RaiseCeiling,
     RemoveVersions,
@@ -16,8 +16,8 @@ from faunadb.model.codec import (
     Transaction,
 )
 from faunadb.store.effects import Effects, ReadSet, conflicts
-from faunadb.store.overlay import Overlay, Window
-from support.store import World, collection, deleting, putting
+from faunadb.store.overlay import ConflictWindow, Overlay
+from support.store import StoreHarness, collection, delete_document, put_document
 
 COLL = collection(("by_n", [], ["n"]))
 REQUEST = RequestId(2_000_000_000_000_000, b"n" * 16)
@@ -29,78 +29,75 @@ small_keys = st.sampled_from([bytes((97 + number,)) + b"12345678" for number in 
     st.lists(st.tuples(st.integers(1, 4), st.one_of(st.none(), st.integers(0, 3))), max_size=8),
     st.lists(st.integers(1, 3), max_size=4),
 )
-def test_the_tip_does_not_depend_on_what_is_applied(
+def test_tip_is_independent_of_apply_progress(
     operations: list[tuple[int, int | None]], batches: list[int]
 ) -> None:
-    """A reader over state and tail shows what a state shows that has applied everything."""
-    world = World()
+    harness = StoreHarness()
     for doc_id, number in operations:
         if number is None:
-            world.run(deleting(COLL, doc_id), apply=False)
+            harness.run(delete_document(COLL, doc_id), apply=False)
         else:
-            world.run(putting(COLL, doc_id, {"n": number}), apply=False)
-    pictures = []
+            harness.run(put_document(COLL, doc_id, {"n": number}), apply=False)
+    snapshots = []
     for batch in [*batches, None]:
-        with world.kv.read() as reader:
-            tip = world.overlay.over(reader)
+        with harness.kv.read() as reader:
+            tip = harness.overlay.over(reader)
             for reverse in (False, True):
                 pairs = list(tip.scan(b"d", b"j", reverse=reverse))
-                pictures.append(sorted(pairs))
+                snapshots.append(sorted(pairs))
                 assert sorted(pairs, reverse=reverse) == pairs
             assert all(value == tip.get(key) for key, value in pairs)
             assert tip.get(b"dx") is None
             assert pairs[:1] == list(tip.scan(pairs[0][0], None))[:1] if pairs else True
-        world.apply(batch)
-    with world.kv.read() as reader:
-        assert [sorted(reader.scan(b"d", b"j"))] * len(pictures) == pictures
-    assert 0 == len(world.overlay)
+        harness.apply(batch)
+    with harness.kv.read() as reader:
+        assert [sorted(reader.scan(b"d", b"j"))] * len(snapshots) == snapshots
+    assert 0 == len(harness.overlay)
 
 
-def test_a_deleted_pair_hides_the_applied_one() -> None:
-    """A None in the tail covers what is below it, until the entry is applied."""
-    world = World()
-    world.run(lambda view: view.put(COLL, 1, {"n": 1}, None))
-    keys = [key for key in world.kv.pairs if key.startswith(b"d")]
-    now = world.overlay.last_ts + 1
-    world.append(Transaction(now, now, tuple((key, None) for key in keys)))
+def test_deletion_in_overlay_hides_applied_key() -> None:
+    harness = StoreHarness()
+    harness.run(lambda view: view.put(COLL, 1, {"n": 1}, None))
+    keys = [key for key in harness.kv.pairs if key.startswith(b"d")]
+    now = harness.overlay.last_ts + 1
+    harness.append(Transaction(now, now, tuple((key, None) for key in keys)))
     for reverse in (False, True):
-        with world.kv.read() as reader:
-            assert [] == list(world.overlay.over(reader).scan(b"d", b"e", reverse=reverse))
-            assert world.overlay.over(reader).get(keys[0]) is None
-            assert world.overlay.over(reader).first(b"d", b"e") is None
-    world.apply()
-    assert not [key for key in world.kv.pairs if key.startswith(b"d")]
+        with harness.kv.read() as reader:
+            assert [] == list(harness.overlay.over(reader).scan(b"d", b"e", reverse=reverse))
+            assert harness.overlay.over(reader).get(keys[0]) is None
+            assert harness.overlay.over(reader).first(b"d", b"e") is None
+    harness.apply()
+    assert not [key for key in harness.kv.pairs if key.startswith(b"d")]
 
 
-def test_a_pair_put_and_deleted_in_the_tail_stays_hidden() -> None:
-    """Applying the put does not uncover it while the deletion is still in the tail."""
-    world = World()
-    world.run(lambda view: view.put(COLL, 1, {"n": 1}, None), apply=False)
-    key = next(key for key, _ in world.overlay._pairs.items() if key.startswith(b"d"))
-    world.append(Transaction(world.now_us + 5, 0, ((key, None),)))
-    world.apply(1)
-    with world.kv.read() as reader:
+def test_key_stays_hidden_when_put_is_applied_before_its_deletion() -> None:
+    harness = StoreHarness()
+    harness.run(lambda view: view.put(COLL, 1, {"n": 1}, None), apply=False)
+    key = next(key for key, _ in harness.overlay._pairs.items() if key.startswith(b"d"))
+    harness.append(Transaction(harness.now_us + 5, 0, ((key, None),)))
+    harness.apply(1)
+    with harness.kv.read() as reader:
         assert reader.get(key) is not None
-        assert world.overlay.over(reader).get(key) is None
+        assert harness.overlay.over(reader).get(key) is None
 
 
-def test_what_closes_the_cluster_counts_at_the_tip() -> None:
-    """A recovered incarnation takes no writes of clients before it is opened again."""
-    world = World()
-    overlay = Overlay(world.machine.record)
-    overlay.load([((3, 1), OpenForClients()), ((3, 2), CloseForClients())])
+def test_disable_writes_takes_effect_at_tip() -> None:
+    """A recovered incarnation accepts no client writes until they are enabled again."""
+    harness = StoreHarness()
+    overlay = Overlay(harness.machine.record)
+    overlay.load([((3, 1), EnableWrites()), ((3, 2), DisableWrites())])
 
     assert not overlay.open_for_clients
 
 
-def test_a_new_leader_takes_in_what_it_inherits() -> None:
-    """Writes, request ids, timestamps, ceilings and the opening of an inherited tail count."""
-    old = World()
+def test_new_leader_loads_inherited_entries() -> None:
+    """Their writes, request IDs, timestamps, ceilings and `EnableWrites` all take effect."""
+    old = StoreHarness()
     old.apply()
     new = Overlay(old.machine.record)
     write = Transaction(50, 900, ((b"d12345678", b"x"),), REQUEST)
     payloads: list[Payload | None] = [None, write, RaiseCeiling(950), HashPoint()]
-    payloads += [OpenForClients(), RemoveVersions(b"a", b"b", 1, 1)]
+    payloads += [EnableWrites(), RemoveVersions(b"a", b"b", 1, 1)]
     new.load(((3, number + 1), payload) for number, payload in enumerate(payloads))
     with old.kv.read() as reader:
         assert ((3, 6), 50, 950, True) == (
@@ -120,14 +117,14 @@ def test_a_new_leader_takes_in_what_it_inherits() -> None:
         assert new.over(reader).get(b"d12345678") is None
 
 
-def test_what_breaks_the_order_of_the_log_is_a_crash() -> None:
-    """A gap, a time that does not grow, a request that is appended twice."""
-    for broken in ((1, 3), (0, 2)):
-        overlay = Overlay(World().machine.record)
+def test_out_of_order_append_fails_assertion() -> None:
+    """Covers an index gap, a lower term, a repeated timestamp and a duplicate request."""
+    for invalid_id in ((1, 3), (0, 2)):
+        overlay = Overlay(StoreHarness().machine.record)
         overlay.append((1, 1), None)
-        with pytest.raises(AssertionError, match=r"gaps|fall"):
-            overlay.append(broken, None)
-    overlay = Overlay(World().machine.record)
+        with pytest.raises(AssertionError, match=r"consecutive|must not decrease"):
+            overlay.append(invalid_id, None)
+    overlay = Overlay(StoreHarness().machine.record)
     overlay.append((1, 1), Transaction(5, 5, (), REQUEST))
     with pytest.raises(AssertionError, match="timestamps"):
         overlay.append((1, 2), Transaction(5, 5, ()))
@@ -142,23 +139,26 @@ def test_what_breaks_the_order_of_the_log_is_a_crash() -> None:
     st.frozensets(small_keys, max_size=2),
     st.lists(st.tuples(small_keys, small_keys), max_size=4),
 )
-def test_the_window_finds_what_was_written_since(
+def test_conflict_window_matches_brute_force_comparison(
     entries: list[list[bytes]],
     base: int,
     points: frozenset[bytes],
     ranges: list[tuple[bytes, bytes]],
 ) -> None:
-    """It says what comparing the read set with every later write says."""
-    window, reads = Window(0), ReadSet(points, tuple(ranges))
+    window, reads = ConflictWindow(0), ReadSet(points, tuple(ranges))
     for number, written in enumerate(entries):
-        window.note(number + 1, written)
+        window.record(number + 1, written)
     later = [prefix for written in entries[base:] for prefix in written]
-    met = [p for p in later if p in points or any(start <= p < end for start, end in ranges)]
-    assert bool(met) == conflicts(reads, later) == window.conflicts(reads, base)
+    overlapping = [
+        p for p in later if p in points or any(start <= p < end for start, end in ranges)
+    ]
+    assert bool(overlapping) == conflicts(reads, later) == window.conflicts(reads, base)
 
 
-def test_validation_does_not_hold_each_write_to_each_range() -> None:
-    """A bulk load under a unique constraint reads a range a document; no heartbeat waits for it."""
+def test_conflict_check_is_not_quadratic() -> None:
+    """A bulk load with a unique constraint reads one range per document and must not delay
+    heartbeats.
+    """
     compared = 0
 
     class Counted(bytes):
@@ -167,9 +167,9 @@ def test_validation_does_not_hold_each_write_to_each_range() -> None:
             compared += 1
             return super().__lt__(other)
 
-    window, count = Window(0), 1024
+    window, count = ConflictWindow(0), 1024
     for number in range(count):
-        window.note(number + 1, [Counted(b"%04dc" % number)])
+        window.record(number + 1, [Counted(b"%04dc" % number)])
     ranges = tuple((b"%04da" % number, b"%04db" % number) for number in range(count))
 
     assert not window.conflicts(ReadSet(frozenset(), ranges), 0)
@@ -177,28 +177,26 @@ def test_validation_does_not_hold_each_write_to_each_range() -> None:
 
 
 @pytest.mark.parametrize("pruned", [1, 9])
-def test_the_tail_stays_in_order_however_much_of_it_goes(pruned: int) -> None:
-    """Scans and first pairs are those of a sorted map of what is left."""
-    world = World()
-    overlay = Overlay(world.machine.record)
+def test_overlay_stays_sorted_after_pruning(pruned: int) -> None:
+    harness = StoreHarness()
+    overlay = Overlay(harness.machine.record)
     pairs = [(b"d%012d" % (7 * number % 10), b"x") for number in range(10)]
     for index, pair in enumerate(pairs, 1):
         overlay.append((1, index), Transaction(index, index, (pair,)))
-    left = sorted(pairs[pruned:])
-    with world.kv.read() as reader:
+    remaining = sorted(pairs[pruned:])
+    with harness.kv.read() as reader:
         tip = overlay.over(reader)
         overlay.prune(pruned)
-        assert left == list(tip.scan(b"d", b"e"))
-        assert left[::-1] == list(tip.scan(b"d", b"e", reverse=True))
-        assert left[0] == tip.first(b"d", b"e")
-        assert tip.first(b"d", left[0][0]) is None
+        assert remaining == list(tip.scan(b"d", b"e"))
+        assert remaining[::-1] == list(tip.scan(b"d", b"e", reverse=True))
+        assert remaining[0] == tip.first(b"d", b"e")
+        assert tip.first(b"d", remaining[0][0]) is None
 
 
-def test_the_window_forgets_by_bytes() -> None:
-    """Beyond its limit the oldest entries go, and it says so."""
-    window = Window(0, bytes_max=1000)
+def test_conflict_window_evicts_oldest_entries_at_byte_limit() -> None:
+    window = ConflictWindow(0, bytes_max=1000)
     for index in range(1, 20):
-        window.note(index, [b"same", bytes((index,)) * 20])
+        window.record(index, [b"same", bytes((index,)) * 20])
     assert 0 < window.start < 19
     assert not window.covers(window.start - 1)
     assert window.conflicts(ReadSet(frozenset({b"same"})), 18)
@@ -208,11 +206,11 @@ def test_the_window_forgets_by_bytes() -> None:
         window.conflicts(ReadSet(), 0)
 
 
-def test_effects_are_a_value_that_travels() -> None:
-    """A worker process sends them as bytes; nothing is lost, placeholders included."""
-    view = World().view()
+def test_effects_round_trip_through_msgpack() -> None:
+    """A worker process sends them as bytes, including transaction time placeholders."""
+    view = StoreHarness().view()
     view.put(collection(("by_ts", ["ts"], [])), 1, {"n": 1}, None)
     effects = view.effects((1, 5), 1)
-    assert effects.late
+    assert effects.deferred
     encoded = msgspec.msgpack.encode(effects)
     assert effects == msgspec.msgpack.decode(encoded, type=Effects)

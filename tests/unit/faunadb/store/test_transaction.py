@@ -1,4 +1,7 @@
-"""What a query sees is the snapshot with its own writes on top, in the order of the index."""
+"""Tests for `QueryView`: a snapshot with the query's own writes on top, read in index order.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 import sys
 from collections.abc import Callable
@@ -17,7 +20,7 @@ from faunadb.store.horizon import DAY_US, HISTORY_MIN_US
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.keys import after, document_prefix
 from faunadb.store.transaction import QueryView
-from support.store import LEADER_TERM, World, collection, putting
+from support.store import LEADER_TERM, StoreHarness, collection, put_document
 from support.store.values import compare
 
 THING = collection(
@@ -26,7 +29,7 @@ THING = collection(
     ("sorted", [], ["name", "-size"]),
     ("by_two", ["kind", "size"], ["*tags"]),
 )
-LONG = "x" * 300  # what differs behind it is not in a key
+LONG = "x" * 300  # longer than the prefix that an index key stores
 fields = st.fixed_dictionaries(
     {},
     optional={
@@ -56,7 +59,7 @@ def put(doc_id: int, data: Fields | None) -> Callable[[QueryView], None]:
 def model_entries(
     documents: dict[int, Fields], index: IndexDefinition
 ) -> dict[tuple[Value, ...], list[Entry]]:
-    """Every combination of every document, sorted by comparing values."""
+    """Return the expected index entries by terms, sorted with the reference comparison."""
     found: dict[str, tuple[tuple[Value, ...], list[Entry]]] = {}
     for doc_id, data in documents.items():
         columns = [
@@ -64,23 +67,23 @@ def model_entries(
             for path in (*index.terms, *(value.path for value in index.values))
         ]
         for combination in product(*columns):
-            terms, shown = combination[: len(index.terms)], combination[len(index.terms) :]
+            terms, covered_values = combination[: len(index.terms)], combination[len(index.terms) :]
             if terms and all(term is None for term in terms):
                 continue
             entries = found.setdefault(repr(terms), (terms, []))[1]
-            if (shown, doc_id) not in entries:
-                entries.append((shown, doc_id))
+            if (covered_values, doc_id) not in entries:
+                entries.append((covered_values, doc_id))
     descending = [value.descending for value in index.values]
 
     def order(one: Entry, other: Entry) -> int:
-        for mine, yours, down in zip(one[0], other[0], descending, strict=True):
-            if found_order := compare(mine, yours):
-                return -found_order if down else found_order
+        for left, right, is_descending in zip(one[0], other[0], descending, strict=True):
+            if found_order := compare(left, right):
+                return -found_order if is_descending else found_order
         return one[1] - other[1]
 
     return {
-        terms_of: sorted(entries, key=cmp_to_key(order))
-        for terms_of, entries in ((hashable(terms), entries) for terms, entries in found.values())
+        terms_key: sorted(entries, key=cmp_to_key(order))
+        for terms_key, entries in ((hashable(terms), entries) for terms, entries in found.values())
     }
 
 
@@ -95,12 +98,14 @@ def model_column(data: Fields, name: str, mva: bool) -> list[Value]:
     return [value]
 
 
-def scan(view: QueryView, index: IndexDefinition, terms: list[Value], **how: bool) -> list[Entry]:
-    return [(entry.values, entry.id) for entry in view.scan_index(index, 1024, terms, **how)]  # type: ignore[arg-type]
+def scan(
+    view: QueryView, index: IndexDefinition, terms: list[Value], **options: bool
+) -> list[Entry]:
+    return [(entry.values, entry.id) for entry in view.scan_index(index, 1024, terms, **options)]  # type: ignore[arg-type]
 
 
 def check(view: QueryView, documents: dict[int, Fields]) -> None:
-    """Compare everything that a view shows with the model."""
+    """Assert that all reads through the view match the model."""
     assert documents == {found.id: found.data for found in view.scan(1024)}
     assert sorted(documents, reverse=True) == [found.id for found in view.scan(1024, reverse=True)]
     for doc_id in range(1, 5):
@@ -111,36 +116,38 @@ def check(view: QueryView, documents: dict[int, Fields]) -> None:
         choices: dict[str, list[Value]] = {"kind": ["a", "b", None], "tags": ["s", "t", None]}
         choices["size"] = [0, 1, 1.0, 2.5, None]
         for terms in product(*(choices[str(path.parts[0])] for path in index.terms)):
-            wanted = entries.get(hashable(terms), [])
-            assert wanted == scan(view, index, list(terms))
-            assert wanted[::-1] == scan(view, index, list(terms), reverse=True)
-            check_pages(view, index, list(terms), wanted)
+            expected = entries.get(hashable(terms), [])
+            assert expected == scan(view, index, list(terms))
+            assert expected[::-1] == scan(view, index, list(terms), reverse=True)
+            check_pages(view, index, list(terms), expected)
 
 
 def check_pages(
-    view: QueryView, index: IndexDefinition, terms: list[Value], wanted: list[Entry]
+    view: QueryView, index: IndexDefinition, terms: list[Value], expected: list[Entry]
 ) -> None:
-    """Each position is a cursor: what follows it is the rest, in both directions."""
-    for place, (values, doc_id) in enumerate(wanted):
-        here = Bound(values, doc_id, exclusive=True)
-        rest = view.scan_index(index, 1024, terms, lower=here)
-        assert wanted[place + 1 :] == [(entry.values, entry.id) for entry in rest]
-        before = view.scan_index(index, 1024, terms, upper=here, reverse=True)
-        assert wanted[:place][::-1] == [(entry.values, entry.id) for entry in before]
+    """Assert that a scan can resume from every entry, in both directions."""
+    for position, (values, doc_id) in enumerate(expected):
+        bound = Bound(values, doc_id, exclusive=True)
+        rest = view.scan_index(index, 1024, terms, lower=bound)
+        assert expected[position + 1 :] == [(entry.values, entry.id) for entry in rest]
+        before = view.scan_index(index, 1024, terms, upper=bound, reverse=True)
+        assert expected[:position][::-1] == [(entry.values, entry.id) for entry in before]
         same = Bound(values, doc_id)
         only = view.scan_index(index, 1024, terms, lower=same, upper=same)
-        assert [wanted[place]] == [(entry.values, entry.id) for entry in only]
+        assert [expected[position]] == [(entry.values, entry.id) for entry in only]
 
 
 @settings(max_examples=60, deadline=None)
 @given(histories, st.integers(0, 5), operations)
-def test_a_view_is_what_a_dictionary_says(
+def test_view_matches_dictionary_model(
     history: list[list[tuple[int, Fields | None]]],
     applied: int,
     own: list[tuple[int, Fields | None]],
 ) -> None:
-    """State, tail and own writes together are one map: points, scans, indexes, pages, the past."""
-    world, documents = World(), dict[int, Fields]()
+    """Checks point reads, scans, indexes, cursors and history over applied, appended and own
+    writes.
+    """
+    harness, documents = StoreHarness(), dict[int, Fields]()
     past: list[tuple[int, dict[int, Fields]]] = []
     for number, transaction in enumerate(history):
 
@@ -150,13 +157,13 @@ def test_a_view_is_what_a_dictionary_says(
             for doc_id, data in transaction:
                 put(doc_id, data)(view)
 
-        world.run(program, apply=number < applied)
+        harness.run(program, apply=number < applied)
         for doc_id, data in transaction:
             documents.pop(doc_id, None)
             if data is not None:
                 documents[doc_id] = data
-        past.append((world.now_us, dict(documents)))
-    view = world.view()
+        past.append((harness.now_us, dict(documents)))
+    view = harness.view()
     check(view, documents)
     for at, then in past:
         assert then == {found.id: found.data for found in view.scan(1024, at=at)}
@@ -172,19 +179,19 @@ def test_a_view_is_what_a_dictionary_says(
 
 
 @pytest.mark.parametrize("a", ["a", LONG])
-def test_a_range_is_inclusive_and_a_prefix_of_the_values_is_enough(a: str) -> None:
-    """Missing positions are open; descending values run from large to small."""
-    world, b = World(), a + "b"
+def test_index_range_is_inclusive_and_accepts_value_prefix(a: str) -> None:
+    """Omitted values are unbounded, and descending values run from large to small."""
+    harness, b = StoreHarness(), a + "b"
     coll = collection(("sorted", [], ["-size", "name"]))
 
     def fill(view: QueryView) -> None:
         for number, (size, name) in enumerate(product((1, 2, 3), (b, a))):
             view.put(coll, number, {"size": size, "name": name}, None)
 
-    world.run(fill)
+    harness.run(fill)
 
     def between(lower: Bound | None, upper: Bound | None) -> list[tuple[Value, ...]]:
-        found = world.view().scan_index(coll.indexes[0], 1024, [], lower=lower, upper=upper)
+        found = harness.view().scan_index(coll.indexes[0], 1024, [], lower=lower, upper=upper)
         return [entry.values for entry in found]
 
     assert [(2, a), (2, b), (1, a), (1, b)] == between(Bound((2,)), None)
@@ -196,26 +203,25 @@ def test_a_range_is_inclusive_and_a_prefix_of_the_values_is_enough(a: str) -> No
     assert [] == between(Bound((1,)), Bound((2,)))
 
 
-def test_an_array_as_upper_end_of_one_value_is_a_prefix() -> None:
+def test_array_upper_bound_is_prefix() -> None:
     """`{to: [1]}` includes [1, 2] where the value is an array."""
-    world, coll = World(), collection(("sorted", [], ["name"]))
+    harness, coll = StoreHarness(), collection(("sorted", [], ["name"]))
     arrays: list[Value] = [[1], [1, 2], [2]]
 
     def fill(view: QueryView) -> None:
         for number, array in enumerate(arrays):
             view.put(coll, number, {"name": array}, None)
 
-    world.run(fill)
-    found = world.view().scan_index(coll.indexes[0], 1024, [], upper=Bound(([1],)))
+    harness.run(fill)
+    found = harness.view().scan_index(coll.indexes[0], 1024, [], upper=Bound(([1],)))
     assert [([1],), ([1, 2],)] == [entry.values for entry in found]
 
 
-def test_a_collection_is_bounded_by_ids() -> None:
-    """Ranges of `all()` are ids, inclusive, or right behind one."""
-    world = World()
+def test_collection_scan_is_bounded_by_ids() -> None:
+    harness = StoreHarness()
     for doc_id in (1, 2, 3):
-        world.run(put(doc_id, {}))
-    view = world.view()
+        harness.run(put(doc_id, {}))
+    view = harness.view()
     inclusive = view.scan(1024, lower=Bound(id=2), upper=Bound(id=3))
     exclusive = view.scan(
         1024, lower=Bound(id=1, exclusive=True), upper=Bound(id=3, exclusive=True)
@@ -225,12 +231,11 @@ def test_a_collection_is_bounded_by_ids() -> None:
     assert [] == list(view.scan(1024, lower=Bound(id=3), upper=Bound(id=1)))
 
 
-def test_a_loop_over_a_set_may_write_what_it_runs_over() -> None:
-    """A scan does not meet what its own loop writes ahead of it."""
-    world = World()
+def test_scan_does_not_see_writes_made_during_iteration() -> None:
+    harness = StoreHarness()
     for doc_id in (1, 2, 3):
-        world.run(put(doc_id, {"name": "a"}))
-    view, visited = world.view(), []
+        harness.run(put(doc_id, {"name": "a"}))
+    view, visited = harness.view(), []
     for found in view.scan_index(THING.indexes[2], 1024, []):
         visited.append(found.id)
         view.put(THING, found.id, {"name": "z"}, None)
@@ -239,15 +244,14 @@ def test_a_loop_over_a_set_may_write_what_it_runs_over() -> None:
     assert 6 == len(list(view.scan(1024)))
 
 
-def test_a_view_counts_the_bytes_that_it_gives_and_takes() -> None:
-    """Documents and index entries, whatever the keys of the store are."""
-    world = World()
-    view = world.view()
+def test_view_counts_bytes_read_and_written() -> None:
+    harness = StoreHarness()
+    view = harness.view()
     view.put(THING, 1, {"kind": "a", "name": "x" * 100}, None)
     assert 100 < view.bytes_written < 1000  # the name is in an index, too
     assert 0 == view.bytes_read
-    world.run(put(1, {"kind": "a", "name": "x" * 100}))
-    view = world.view()
+    harness.run(put(1, {"kind": "a", "name": "x" * 100}))
+    view = harness.view()
     assert [1] == [entry.id for entry in view.scan_index(THING.indexes[0], 1024, ["a"])]
     entries = view.bytes_read
     view.get(1024, 1)
@@ -255,9 +259,9 @@ def test_a_view_counts_the_bytes_that_it_gives_and_takes() -> None:
     assert 0 == view.bytes_written
 
 
-def test_several_writes_of_a_document_make_one_version() -> None:
-    """The last one wins; create and delete in one query leave nothing."""
-    world = World()
+def test_repeated_writes_to_document_produce_one_version() -> None:
+    """The last write wins. Creating and deleting a document in one query writes nothing."""
+    harness = StoreHarness()
 
     def program(view: QueryView) -> None:
         view.put(THING, 1, {"kind": "a"}, None)
@@ -268,37 +272,36 @@ def test_several_writes_of_a_document_make_one_version() -> None:
         assert view.was_deleted(1024, 2)
         assert not view.was_deleted(1024, 1)
 
-    effects = world.run(program)
+    effects = harness.run(program)
     assert {document_prefix(0, 1024, 1)} == {
         prefix for prefix, _ in effects.writes if prefix.startswith(b"d")
     }
     assert 4 == len(effects.writes)  # by_kind, by_two, sorted and the document
     assert not effects.read_only
-    assert world.run(lambda view: view.get(1024, 1)).read_only
+    assert harness.run(lambda view: view.get(1024, 1)).read_only
 
 
-def test_an_update_that_changes_nothing_covered_leaves_the_index_alone() -> None:
-    """Only entries that come, go or change are written."""
-    world, coll = World(), collection(("by_kind", ["kind"], ["name"]))
-    world.run(lambda view: view.put(coll, 1, {"kind": "a", "name": "x"}, None))
-    effects = world.run(lambda view: view.put(coll, 1, {"kind": "a", "name": "x", "n": 1}, None))
+def test_update_of_uncovered_field_writes_no_index_entries() -> None:
+    harness, coll = StoreHarness(), collection(("by_kind", ["kind"], ["name"]))
+    harness.run(lambda view: view.put(coll, 1, {"kind": "a", "name": "x"}, None))
+    effects = harness.run(lambda view: view.put(coll, 1, {"kind": "a", "name": "x", "n": 1}, None))
     assert [document_prefix(0, 1024, 1)] == [prefix for prefix, _ in effects.writes]
-    (entry,) = world.view().scan_index(coll.indexes[0], 1024, ["a"])
+    (entry,) = harness.view().scan_index(coll.indexes[0], 1024, ["a"])
     assert entry.ts is not None
-    assert entry.ts < world.overlay.last_ts
+    assert entry.ts < harness.overlay.last_ts
 
 
 # ---------------------------------------------------------------- time
 
 
-def test_the_time_of_the_transaction_is_filled_in_when_it_is_known() -> None:
-    """In documents, in values and in terms, also when a term is the time itself."""
-    world = World()
+def test_transaction_time_is_resolved_at_commit() -> None:
+    """It is resolved in documents, index values and index terms."""
+    harness = StoreHarness()
     coll = collection(("by_made", ["made"], ["ts"]), ("sorted", [], ["-ts", "made"]))
-    world.run(lambda view: view.put(coll, 1, {"made": TRANSACTION_TIME}, None))
-    ts = world.overlay.last_ts
+    harness.run(lambda view: view.put(coll, 1, {"made": TRANSACTION_TIME}, None))
+    ts = harness.overlay.last_ts
     made = Time.from_micros(ts)
-    view = world.view()
+    view = harness.view()
     found = view.get(1024, 1)
     assert found is not None
     assert ({"made": made}, ts) == (found.data, found.ts)
@@ -306,30 +309,30 @@ def test_the_time_of_the_transaction_is_filled_in_when_it_is_known() -> None:
     assert (made,) == entry.values
     (entry,) = view.scan_index(coll.indexes[1], 1024, [])
     assert (made, made) == entry.values
-    world.run(lambda view: view.put(coll, 1, {"made": None}, None))
-    assert [] == list(world.view().scan_index(coll.indexes[0], 1024, [made]))
+    harness.run(lambda view: view.put(coll, 1, {"made": None}, None))
+    assert [] == list(harness.view().scan_index(coll.indexes[0], 1024, [made]))
 
 
-def test_an_own_write_has_no_time_yet() -> None:
-    """Inside the query the version's time is unknown and its place provisional."""
-    world, coll = World(), collection(("sorted", [], ["ts"]))
-    view = world.view()
+def test_own_write_has_no_timestamp_before_commit() -> None:
+    """Its position in an index ordered by `ts` is provisional."""
+    harness, coll = StoreHarness(), collection(("sorted", [], ["ts"]))
+    view = harness.view()
     view.put(coll, 1, {"made": TRANSACTION_TIME}, None)
     assert Document(1024, 1, None, {"made": TRANSACTION_TIME}) == view.get(1024, 1)
     (entry,) = view.scan_index(coll.indexes[0], 1024, [])
     assert ((TRANSACTION_TIME,), None) == (entry.values, entry.ts)
-    here = Bound((TRANSACTION_TIME,))
-    assert [entry] == list(view.scan_index(coll.indexes[0], 1024, [], lower=here, upper=here))
+    bound = Bound((TRANSACTION_TIME,))
+    assert [entry] == list(view.scan_index(coll.indexes[0], 1024, [], lower=bound, upper=bound))
     view.delete(coll, 1)
     assert [] == list(view.scan_index(coll.indexes[0], 1024, []))
 
 
 def test_expiry_hides_documents_and_their_entries() -> None:
-    """What expires is seen until its ttl, and bounds how late the effects may be sealed."""
-    world = World()
-    until = world.now_us + 1000
-    world.run(lambda view: view.put(THING, 1, {"kind": "a"}, Time.from_micros(until)))
-    view = world.view()
+    """A document is visible until its TTL, which also limits how late its reader may commit."""
+    harness = StoreHarness()
+    until = harness.now_us + 1000
+    harness.run(lambda view: view.put(THING, 1, {"kind": "a"}, Time.from_micros(until)))
+    view = harness.view()
     assert ["a"] == [
         entry.values[1] or "a" for entry in view.scan_index(THING.indexes[0], 1024, ["a"])
     ]
@@ -337,23 +340,23 @@ def test_expiry_hides_documents_and_their_entries() -> None:
     effects = view.effects((1, 1), LEADER_TERM)
     with pytest.raises(AssertionError, match="expired"):
         seal(effects, until)
-    world.now_us = until
-    view = world.view()
+    harness.now_us = until
+    view = harness.view()
     assert view.get(1024, 1) is None
     assert [] == list(view.scan_index(THING.indexes[0], 1024, ["a"]))
     assert view.valid_before is None
-    world.run(put(1, {"kind": "b"}))
-    assert 1 == len(list(world.view().scan_index(THING.indexes[0], 1024, ["b"])))
+    harness.run(put(1, {"kind": "b"}))
+    assert 1 == len(list(harness.view().scan_index(THING.indexes[0], 1024, ["b"])))
 
 
-def test_the_past_ends_at_the_horizon() -> None:
-    """Below it, `at` is refused; with history days it lies further back."""
-    world = World()
-    world.define(1024, {"name": "Thing"})
-    world.define(1025, {"name": "Kept", "history_days": 1})
-    world.define(1026, {"name": "Always", "history_days": None})
-    now = world.view().snapshot_ts
-    view = world.view()
+def test_reads_before_history_horizon_are_rejected() -> None:
+    """`history_days` moves the horizon further back."""
+    harness = StoreHarness()
+    harness.define(1024, {"name": "Thing"})
+    harness.define(1025, {"name": "Kept", "history_days": 1})
+    harness.define(1026, {"name": "Always", "history_days": None})
+    now = harness.view().snapshot_ts
+    view = harness.view()
     assert view.get(1024, 1, at=now - HISTORY_MIN_US + 10) is None
     assert view.get(1025, 1, at=now - DAY_US) is None
     assert view.get(1026, 1, at=1) is None
@@ -367,9 +370,11 @@ def test_the_past_ends_at_the_horizon() -> None:
 # ---------------------------------------------------------------- limits
 
 
-def test_what_is_too_large_is_refused() -> None:
-    """A version over 8 MiB, a transaction over 16 MiB, a key over 64,000 bytes, a product."""
-    view = World().view()
+def test_size_limits_are_enforced() -> None:
+    """The limits are 8 MiB per version, 16 MiB per transaction, 64,000 bytes per key, and an entry
+    count.
+    """
+    view = StoreHarness().view()
     with pytest.raises(QueryError, match="Version bytes"):
         view.put(collection(), 1, {"a": "x" * (8 << 20)}, None)
     for doc_id in range(2):
@@ -379,7 +384,7 @@ def test_what_is_too_large_is_refused() -> None:
     coll = collection(("by_name", ["name"], []), ("sorted", [], ["name"]))
     for index in coll.indexes:
         with pytest.raises(QueryError, match="Key bytes"):
-            World().view().put(
+            StoreHarness().view().put(
                 collection((index.name, ["name"], []) if index.terms else ("s", [], ["name"])),
                 1,
                 {"name": "x" * 64_001},
@@ -388,32 +393,32 @@ def test_what_is_too_large_is_refused() -> None:
     wide = collection(("wide", ["*a"], ["*b"]))
     numbers: list[Value] = list(range(101))
     with pytest.raises(QueryError, match="Index entries"):
-        World().view().put(wide, 1, {"a": numbers, "b": numbers}, None)
+        StoreHarness().view().put(wide, 1, {"a": numbers, "b": numbers}, None)
 
 
-def test_nesting_is_bounded_so_that_all_can_be_read_again() -> None:
-    """250 levels are stored and read, more are refused, however many."""
+def test_nesting_depth_is_bounded() -> None:
+    """Up to 250 levels can be stored and read back. Deeper values are rejected."""
     deep: list[Value] = []
     for _ in range(248):
         deep = [deep]
-    world, coll = World(), collection(("sorted", [], ["a"]))
-    world.run(putting(coll, 1, {"a": deep}))
-    assert {"a": deep} == getattr(world.view().get(1024, 1), "data", None)
+    harness, coll = StoreHarness(), collection(("sorted", [], ["a"]))
+    harness.run(put_document(coll, 1, {"a": deep}))
+    assert {"a": deep} == getattr(harness.view().get(1024, 1), "data", None)
     for more in (2, 100_000):
         for _ in range(more):
             deep = [deep]
         with pytest.raises(QueryError, match="nested"):
-            world.view().put(coll, 1, {"a": deep}, None)
+            harness.view().put(coll, 1, {"a": deep}, None)
 
 
-def test_a_document_read_by_a_deep_program_is_a_stack_overflow() -> None:
-    """The query fails; the bytes are not called broken, whatever depth it has got to."""
+def test_reading_deep_document_near_recursion_limit_is_stack_overflow() -> None:
+    """The query fails, and the stored bytes are never reported as malformed."""
     deep: list[Value] = []
     for _ in range(240):
         deep = [deep]
-    world = World()
-    world.run(putting(collection(), 1, {"a": deep}))
-    view, codes = world.view(), set[str]()
+    harness = StoreHarness()
+    harness.run(put_document(collection(), 1, {"a": deep}))
+    view, codes = harness.view(), set[str]()
 
     def read_below(levels: int) -> None:
         if levels:
@@ -431,8 +436,8 @@ def test_a_document_read_by_a_deep_program_is_a_stack_overflow() -> None:
     assert {"stack_overflow"} == codes
 
 
-def test_paths_go_into_objects_arrays_and_references() -> None:
-    """Also to id, ttl and data; what is not there is null."""
+def test_index_paths_traverse_objects_arrays_and_references() -> None:
+    """Paths can also name `id`, `ttl` and `data`. A missing value is null."""
     coll = collection(
         (
             "sorted",
@@ -440,22 +445,22 @@ def test_paths_go_into_objects_arrays_and_references() -> None:
             ["a.b", "list", "ref.id", "ref.name", "id", "ttl", "data.ttl", "n.x", "id.x"],
         )
     )
-    view = World().view()
+    view = StoreHarness().view()
     data: Fields = {"a": {"b": 1}, "list": [1], "ref": Ref(1024, 5), "n": Date(1)}
     view.put(coll, 9, data, Time(10**19))
     (entry,) = view.scan_index(coll.indexes[0], 1024, [])
     assert (1, [1], 5, None, 9, Time(10**19), None, None, None) == entry.values
 
 
-# ---------------------------------------------------------------- what is read
+# ---------------------------------------------------------------- read sets
 
 
-def test_everything_that_is_read_conflicts_and_nothing_else() -> None:
-    """Absent documents, and ranges up to the last one consumed, are part of the read set."""
-    world = World()
+def test_read_set_covers_exactly_what_was_read() -> None:
+    """It includes absent documents, and scanned ranges up to the last item consumed."""
+    harness = StoreHarness()
     for doc_id in (10, 20, 30):
-        world.run(put(doc_id, {}))
-    view = world.view()
+        harness.run(put(doc_id, {}))
+    view = harness.view()
     view.get(1024, 5)
     scan = view.scan(1024, lower=Bound(id=15))
     assert 20 == next(scan).id
@@ -465,7 +470,7 @@ def test_everything_that_is_read_conflicts_and_nothing_else() -> None:
     ]
     list(scan)
     assert conflicts(view.reads(), prefixes[-1:])
-    backwards = world.view()
+    backwards = harness.view()
     assert 30 == next(backwards.scan(1024, reverse=True)).id
     assert [False, True] == [
         conflicts(backwards.reads(), [document_prefix(0, 1024, doc_id)]) for doc_id in (29, 31)
@@ -473,21 +478,23 @@ def test_everything_that_is_read_conflicts_and_nothing_else() -> None:
     assert after(prefixes[0]) > prefixes[0]
 
 
-def test_a_schema_write_conflicts_with_every_query() -> None:
-    """Every query has read the schema version; secrets do not change it."""
-    world = World()
-    other = world.view().effects((1, 1), LEADER_TERM)
-    schema = world.run(lambda view: view.put_definition(2, 1, {"name": "f", "body": "x => x"}))
-    secret = world.run(lambda view: view.put_definition(6, 1, {"role": "admin"}))
+def test_schema_write_conflicts_with_every_query() -> None:
+    """Every query reads the schema version. Writing a secret does not change it."""
+    harness = StoreHarness()
+    other = harness.view().effects((1, 1), LEADER_TERM)
+    schema = harness.run(
+        lambda view: view.catalog.put_definition(2, 1, {"name": "f", "body": "x => x"})
+    )
+    secret = harness.run(lambda view: view.catalog.put_definition(6, 1, {"role": "admin"}))
     assert schema.schema_changed
     assert not secret.schema_changed
     assert conflicts(other.reads, [prefix for prefix, _ in schema.writes])
     assert not conflicts(other.reads, [prefix for prefix, _ in secret.writes])
 
 
-def test_an_id_that_is_taken_is_drawn_again() -> None:
-    """Two processes of a member draw with one number, and so does a restarted one (SAFETY 27)."""
-    world = World()
+def test_id_in_use_is_generated_again() -> None:
+    """A member's processes share a worker number, which can also be reused (safety rule 27)."""
+    harness = StoreHarness()
     thing = collection()
     taken: list[int] = []
 
@@ -496,14 +503,13 @@ def test_an_id_that_is_taken_is_drawn_again() -> None:
         view.put(thing, taken[-1], {}, None)
 
     for _ in range(3):
-        world.ids = IdSource(7)
-        world.run(create)
+        harness.ids = IdSource(7)
+        harness.run(create)
     assert 3 == len(set(taken))
 
 
-def test_ids_grow() -> None:
-    """Ids of one source grow strictly, also within a millisecond."""
-    view = World().view()
+def test_generated_ids_increase_strictly() -> None:
+    view = StoreHarness().view()
     ids = [view.new_id() for _ in range(3000)]
     assert all(one < other for one, other in pairwise(ids))
     assert {7} == {doc_id % 1024 for doc_id in ids}

@@ -1,4 +1,7 @@
-"""One counter, moved by the middle of the voters' clocks (SAFETY 8 to 11)."""
+"""Tests for the cluster clock: a timestamp counter driven by the median of the voters' clocks.
+
+These cover safety rules 8 to 11 in docs/internals/safety.md.
+"""
 
 from itertools import pairwise
 
@@ -15,25 +18,25 @@ from faunadb.node.cluster.clock import (
     TimestampCounter,
 )
 from support.node import Cluster
-from support.node.cluster import BEGAN_US, query
+from support.node.cluster import START_US, query
 from support.node.helpers import SECONDS, US_PER_HOUR, request, statuses
 
 VOTERS = (1, 2, 3)
 
 
 def median(clocks: dict[int, int]) -> ClockMedian:
-    found = ClockMedian()
+    clock_median = ClockMedian()
     for member, wall_us in clocks.items():
-        found.record(member, wall_us, 0)
-    return found
+        clock_median.record(member, wall_us, 0)
+    return clock_median
 
 
 @given(
     right=st.lists(st.integers(-CLOCK_SKEW_MAX_US // 2, CLOCK_SKEW_MAX_US // 2), min_size=2),
     wrong=st.integers(-US_PER_HOUR, US_PER_HOUR),
 )
-def test_a_minority_of_clocks_moves_nothing(right: list[int], wrong: int) -> None:
-    """The lower median lies among the right clocks while they are the majority."""
+def test_skewed_minority_does_not_move_median(right: list[int], wrong: int) -> None:
+    """The lower median lies among the correct clocks as long as they are a majority."""
     right = right[:3]
     clocks = {n: US_PER_HOUR + skewed for n, skewed in enumerate(right)} | {9: US_PER_HOUR + wrong}
     now_us = median(clocks).now_us(clocks, 0)
@@ -44,32 +47,31 @@ def test_a_minority_of_clocks_moves_nothing(right: list[int], wrong: int) -> Non
         assert US_PER_HOUR + min(right) <= now_us
 
 
-def test_no_time_before_a_majority_was_heard() -> None:
-    """One of three is not enough, and who is no voter does not count."""
+def test_median_requires_reports_from_majority_of_voters() -> None:
     assert median({1: 5, 7: 5, 8: 5}).now_us(VOTERS, 0) is None
     assert 5 == median({1: 5, 3: 9}).now_us(VOTERS, 0)
     assert 9 == median({1: 5, 2: 11, 3: 9}).now_us(VOTERS, 0)
 
 
-def test_time_goes_on_between_what_is_heard() -> None:
-    """By the monotonic clock of this member; a new term hears anew."""
-    found = median({1: 100, 2: 100, 3: 100})
-    assert 150 == found.now_us(VOTERS, 50)
-    found.reset()
-    assert found.now_us(VOTERS, 50) is None
+def test_median_advances_between_reports() -> None:
+    """It advances with the local monotonic clock. A reset for a new term discards the reports."""
+    clock_median = median({1: 100, 2: 100, 3: 100})
+    assert 150 == clock_median.now_us(VOTERS, 50)
+    clock_median.reset()
+    assert clock_median.now_us(VOTERS, 50) is None
 
 
-@pytest.mark.parametrize("off_us", [US_PER_HOUR, -US_PER_HOUR])
-def test_who_is_off_is_known(off_us: int) -> None:
-    """And nobody else."""
-    found = median({1: US_PER_HOUR, 2: US_PER_HOUR + off_us, 3: US_PER_HOUR})
+@pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
+def test_only_skewed_member_is_reported_as_skewed(skew_us: int) -> None:
+    clock_median = median({1: US_PER_HOUR, 2: US_PER_HOUR + skew_us, 3: US_PER_HOUR})
 
-    assert {2} == found.skewed(VOTERS)
+    assert {2} == clock_median.skewed(VOTERS)
 
 
 @given(st.lists(st.one_of(st.none(), st.integers(0, 10_000)), max_size=50), st.integers(1, 9))
-def test_no_timestamp_comes_twice(clocks: list[int | None], count: int) -> None:
-    """Whatever the clock does, timestamps only grow."""
+def test_timestamps_increase_strictly_whatever_the_clock(
+    clocks: list[int | None], count: int
+) -> None:
     counter = TimestampCounter(1000)
     firsts = [counter.issue(now_us, count) for now_us in clocks]
 
@@ -77,8 +79,10 @@ def test_no_timestamp_comes_twice(clocks: list[int | None], count: int) -> None:
     assert all(b - a >= count for a, b in pairwise(firsts))
 
 
-def test_a_client_s_time_is_believed_for_a_minute() -> None:
-    """Beyond the clocks, however often it is said; it never lowers anything."""
+def test_client_timestamp_may_be_at_most_one_minute_ahead() -> None:
+    """The limit is relative to the clocks, so repetition cannot extend it. The counter never
+    falls.
+    """
     counter = TimestampCounter(1000)
     counter.raise_to(500, 0)
     assert 1001 == counter.issue(None)
@@ -91,79 +95,85 @@ def test_a_client_s_time_is_believed_for_a_minute() -> None:
             counter.raise_to(latest + 2, now_us)
 
 
-@pytest.mark.parametrize("off_us", [US_PER_HOUR, -US_PER_HOUR])
-@pytest.mark.parametrize("who", [0, 1, 2])
-def test_one_clock_an_hour_off_moves_nothing(who: int, off_us: int) -> None:
-    """And its owner does not lead for long (SAFETY 11)."""
+@pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
+@pytest.mark.parametrize("skewed_index", [0, 1, 2])
+def test_one_skewed_clock_does_not_affect_timestamps(skewed_index: int, skew_us: int) -> None:
+    """The member with the skewed clock also does not remain the leader (safety rule 11)."""
     cluster = Cluster(3)
-    cluster.hosts[who].clock.off_us = off_us
+    cluster.hosts[skewed_index].clock.skew_us = skew_us
     cluster.elect()
     cluster.tick(3 * SECONDS)
     (leader,) = cluster.leaders()
     leader.data('Collection.create({name: "A"})')
-    found = [host.ask("A.create({})") for host in cluster.hosts]
-    now_us = BEGAN_US + int(cluster.now_s * 1_000_000)
+    responses = [host.execute("A.create({})") for host in cluster.hosts]
+    now_us = START_US + int(cluster.now_s * 1_000_000)
 
-    assert cluster.hosts[who] is not leader
-    assert [200, 200, 200] == statuses([*found])
-    assert all(abs(a.txn_ts - now_us) < 2_000_000 for a in found if isinstance(a, QueryResponse))
+    assert cluster.hosts[skewed_index] is not leader
+    assert [200, 200, 200] == statuses([*responses])
+    assert all(
+        abs(a.txn_ts - now_us) < 2_000_000 for a in responses if isinstance(a, QueryResponse)
+    )
 
 
-@pytest.mark.parametrize("off_us", [US_PER_HOUR, -US_PER_HOUR])
-def test_leadership_goes_to_a_clock_that_is_right(off_us: int) -> None:
-    """Two that are off do not hand it to each other (SAFETY 11)."""
+@pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
+def test_leadership_moves_to_member_with_correct_clock(skew_us: int) -> None:
+    """Two skewed members do not transfer leadership back and forth (safety rule 11)."""
     cluster = Cluster(5)
-    off = cluster.hosts[:2]
+    skewed_hosts = cluster.hosts[:2]
     cluster.elect()
-    cluster.leaders()[-1].member.transfer_leadership(off[0].id)
+    cluster.leaders()[-1].member.transfer_leadership(skewed_hosts[0].id)
     cluster.tick(SECONDS)
-    assert [off[0]] == cluster.leaders()
-    for host in off:
-        host.clock.off_us = off_us
-    cluster.tick(5 * SECONDS)  # the new times are heard one after the other
-    led = set()
+    assert [skewed_hosts[0]] == cluster.leaders()
+    for host in skewed_hosts:
+        host.clock.skew_us = skew_us
+    cluster.tick(5 * SECONDS)  # the skewed clocks are reported one at a time
+    leader_ids = set()
     for _ in range(5 * SECONDS):
         cluster.tick()
-        led.update(host.id for host in cluster.leaders())
+        leader_ids.update(host.id for host in cluster.leaders())
 
-    assert 1 == len(led)
-    assert set() == led & {host.id for host in off}
+    assert 1 == len(leader_ids)
+    assert set() == leader_ids & {host.id for host in skewed_hosts}
 
 
-def test_a_time_from_the_future_is_refused_and_a_near_one_is_kept(three: Cluster) -> None:
-    """`x-last-txn-ts` up to a minute beyond what was issued, on an idle cluster (SAFETY 10)."""
+def test_last_txn_ts_is_honoured_unless_far_in_future(three: Cluster) -> None:
+    """`x-last-txn-ts` may be up to a minute ahead, even on an idle cluster (safety rule 10)."""
     follower = three.others(three.leaders()[-1])[0]
     three.tick(30 * SECONDS)
-    last = follower.ask("1 + 1")
+    last = follower.execute("1 + 1")
     assert isinstance(last, QueryResponse)
-    near = follower.ask("1 + 1", last_txn_ts=last.txn_ts + 30_000_000)
+    near = follower.execute("1 + 1", last_txn_ts=last.txn_ts + 30_000_000)
     assert isinstance(near, QueryResponse)
 
     assert near.txn_ts > last.txn_ts + 30_000_000
-    assert isinstance(follower.ask("1 + 1", last_txn_ts=near.txn_ts + US_PER_HOUR), InvalidRequest)
+    assert isinstance(
+        follower.execute("1 + 1", last_txn_ts=near.txn_ts + US_PER_HOUR), InvalidRequest
+    )
 
 
-def test_a_new_leader_begins_above_all_that_was_told(three: Cluster) -> None:
-    """Reads leave no entry but their ceiling, and all clocks may have gone back (SAFETY 9)."""
+def test_new_leader_starts_above_all_issued_timestamps(three: Cluster) -> None:
+    """Reads log only a ceiling, and all clocks may have moved backwards (safety rule 9)."""
     old = three.leaders()[-1]
-    told = [old.ask("A.byId(1)!.left", last_txn_ts=0) for _ in range(5)][-1]
+    earlier = [old.execute("A.byId(1)!.left", last_txn_ts=0) for _ in range(5)][-1]
     three.isolate(old)
     for host in three.hosts:
-        host.clock.off_us = -US_PER_HOUR
+        host.clock.skew_us = -US_PER_HOUR
     new = three.elect(after=old)
-    later = new.ask("A.byId(1)!.left")
+    later = new.execute("A.byId(1)!.left")
 
-    assert isinstance(told, QueryResponse)
+    assert isinstance(earlier, QueryResponse)
     assert isinstance(later, QueryResponse)
-    assert later.txn_ts > told.txn_ts
+    assert later.txn_ts > earlier.txn_ts
 
 
-@pytest.mark.parametrize("off_us", [US_PER_HOUR, -US_PER_HOUR])
-@pytest.mark.parametrize(("off", "down"), [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)])
-def test_one_clock_off_and_one_member_down_refuses_nobody(off: int, down: int, off_us: int) -> None:
-    """Of two clocks the lower counts; a client's id of today must be good nevertheless."""
+@pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
+@pytest.mark.parametrize(("skewed_host", "down"), [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)])
+def test_writes_succeed_with_one_clock_skewed_and_one_member_down(
+    skewed_host: int, down: int, skew_us: int
+) -> None:
+    """With two clocks the lower one counts, but a current request ID must still be accepted."""
     cluster = Cluster(3)
-    cluster.hosts[off].clock.off_us = off_us
+    cluster.hosts[skewed_host].clock.skew_us = skew_us
     cluster.elect()
     cluster.tick(3 * SECONDS)
     cluster.leaders()[-1].data('Collection.create({name: "A"})')
@@ -171,31 +181,33 @@ def test_one_clock_off_and_one_member_down_refuses_nobody(off: int, down: int, o
     cluster.tick(3 * SECONDS)
     cluster.tick(90 * SECONDS)  # idle
     alive = [host for host in cluster.hosts if host is not cluster.hosts[down]]
-    born = RequestId(BEGAN_US + int(cluster.now_s * 1_000_000), b"1" * 16)
-    answers = [
+    current_id = RequestId(START_US + int(cluster.now_s * 1_000_000), b"1" * 16)
+    responses = [
         host.submit(
             query(
                 f"A.create({{id: {host.id}}})",
-                request=RequestId(born.created_us, bytes([host.id]) * 16),
+                request=RequestId(current_id.created_us, bytes([host.id]) * 16),
             )
         )
         for host in alive
     ]
     cluster.tick(2 * SECONDS)
 
-    assert [200, 200] == statuses([found[0] for found in answers])
+    assert [200, 200] == statuses([outcomes[0] for outcomes in responses])
 
 
-def test_a_leader_without_clocks_does_not_judge_ids_by_an_old_counter() -> None:
-    """After a long idle time its counter is old; ids of today are not from the future."""
+def test_leader_waits_for_clock_reports_before_validating_request_id() -> None:
+    """After a long idle period the counter is stale, so a current ID would look like a future
+    one.
+    """
     cluster = Cluster(3)
     cluster.elect()
     cluster.now_s += 7200
     leader = cluster.leaders()[-1]
     leader.member._cluster_clock.reset()
-    answers = leader.submit(query('Collection.create({name: "A"})', request=request(leader)))
+    responses = leader.submit(query('Collection.create({name: "A"})', request=request(leader)))
     cluster.pump()
-    assert [] == answers
+    assert [] == responses
     cluster.tick(3 * SECONDS)
 
-    assert [200] == statuses([*answers])
+    assert [200] == statuses([*responses])

@@ -1,4 +1,7 @@
-"""Write admission when disk space is short or the log does not commit (safety rule 21)."""
+"""Tests for write admission when disk space is low or the log does not commit.
+
+Safety rules are numbered as in docs/internals/safety.md. These tests mainly cover rule 21.
+"""
 
 import pytest
 
@@ -8,90 +11,90 @@ from faunadb.node.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SP
 from faunadb.store.catalog_writes import SYNC_BUILD_DOCUMENTS_MAX
 from support.node import Cluster, Host
 from support.node.cluster import query
-from support.node.helpers import SECONDS, held, statuses
+from support.node.helpers import SECONDS, stall_log, statuses
 
 
-def refused(answer: object) -> str:
-    assert isinstance(answer, TooManyPending), answer
-    return str(answer)
+def rejection_message(response: object) -> str:
+    assert isinstance(response, TooManyPending), response
+    return str(response)
 
 
-def test_a_disk_that_is_nearly_full_takes_deletes(one: Host) -> None:
-    """Ordinary writes are refused first; at the very end all are; reads go on (SAFETY 21)."""
+def test_nearly_full_disk_accepts_only_deletes(one: Host) -> None:
+    """Ordinary writes are rejected first, then deletes. Reads continue (safety rule 21)."""
     one.data('A.create({id: 1, name: "x"})')
     one.data('A.create({id: 2, name: "y"})')
-    one.snapshots.takes_writes = False
-    created, updated = one.ask("A.create({})"), one.ask("A.byId(1)!.update({n: 1})")
-    mixed = one.ask("A.byId(2)!.delete()\nA.byId(1)!.update({n: 1})")
+    one.snapshots.accepts_writes = False
+    created, updated = one.execute("A.create({})"), one.execute("A.byId(1)!.update({n: 1})")
+    mixed = one.execute("A.byId(2)!.delete()\nA.byId(1)!.update({n: 1})")
     one.data("A.byId(1)!.delete()")
-    one.snapshots.takes_deletes = False
-    deleted = one.ask("A.byId(2)!.delete()")
+    one.snapshots.accepts_deletes = False
+    deleted = one.execute("A.byId(2)!.delete()")
 
-    assert [NO_SPACE] * 3 == [refused(answer) for answer in (created, updated, mixed)]
-    assert NO_SPACE_LEFT == refused(deleted)
+    assert [NO_SPACE] * 3 == [rejection_message(response) for response in (created, updated, mixed)]
+    assert NO_SPACE_LEFT == rejection_message(deleted)
     assert ["y"] == one.data("A.all().map(.name).toArray()")
 
 
-def test_writes_need_room_on_a_majority_of_disks(three: Cluster) -> None:
-    """One full follower stops nobody; two that filled up would end, and the quorum with them."""
+def test_writes_need_free_space_on_majority(three: Cluster) -> None:
+    """One full follower is tolerated. Two would both stop, and the quorum would be lost."""
     leader = three.leaders()[-1]
     first, second = three.others(leader)
-    first.snapshots.takes_writes = first.snapshots.takes_deletes = False
+    first.snapshots.accepts_writes = first.snapshots.accepts_deletes = False
     three.tick(2 * SECONDS)
     leader.data('A.create({id: 101, name: "x"})')
     leader.data('A.create({id: 102, name: "y"})')
 
-    second.snapshots.takes_writes = False
+    second.snapshots.accepts_writes = False
     three.tick(2 * SECONDS)
-    assert NO_SPACE == refused(leader.ask("A.create({})"))
+    assert NO_SPACE == rejection_message(leader.execute("A.create({})"))
     leader.data("A.byId(101)!.delete()")
 
-    second.snapshots.takes_deletes = False
+    second.snapshots.accepts_deletes = False
     three.tick(2 * SECONDS)
-    assert NO_SPACE_LEFT == refused(leader.ask("A.byId(102)!.delete()"))
+    assert NO_SPACE_LEFT == rejection_message(leader.execute("A.byId(102)!.delete()"))
 
-    first.snapshots.takes_writes = first.snapshots.takes_deletes = True
+    first.snapshots.accepts_writes = first.snapshots.accepts_deletes = True
     three.tick(2 * SECONDS)
     leader.data("A.create({})")
 
 
-@pytest.mark.parametrize(("short_count", "hands_over"), [(1, True), (2, False), (3, False)])
-def test_a_leader_that_is_short_of_space_hands_over_if_that_helps(
-    three: Cluster, short_count: int, *, hands_over: bool
+@pytest.mark.parametrize(("short_count", "transfers"), [(1, True), (2, False), (3, False)])
+def test_leader_low_on_space_transfers_leadership_if_that_helps(
+    three: Cluster, short_count: int, *, transfers: bool
 ) -> None:
     leader = three.leaders()[-1]
     term = leader.member.core.term
     for host in [*three.others(leader), leader][-short_count:]:
-        host.snapshots.takes_writes = False
-        three.tick(SECONDS)  # until it has said so
+        host.snapshots.accepts_writes = False
+        three.tick(SECONDS)  # wait for its status report
     three.tick(10 * SECONDS)
 
-    assert term + hands_over == leader.member.core.term
-    assert hands_over == isinstance(leader.ask('A.create({name: "x"})'), QueryResponse)
+    assert term + transfers == leader.member.core.term
+    assert transfers == isinstance(leader.execute('A.create({name: "x"})'), QueryResponse)
 
 
-@pytest.mark.parametrize("is_heard", [False, True])
-def test_the_room_of_a_member_that_is_gone_or_hangs_helps_nobody(
-    three: Cluster, *, is_heard: bool
+@pytest.mark.parametrize("is_reachable", [False, True])
+def test_free_space_of_unreachable_or_stalled_member_does_not_count(
+    three: Cluster, *, is_reachable: bool
 ) -> None:
     leader = three.leaders()[-1]
-    gone, short = three.others(leader)
-    if is_heard:
-        gone.log.hangs, gone.log.sync_age_s = True, 10.0
+    unavailable, low_on_space = three.others(leader)
+    if is_reachable:
+        unavailable.log.stalled, unavailable.log.sync_age_s = True, 10.0
     else:
-        three.isolate(gone)
+        three.isolate(unavailable)
     three.tick(2 * SECONDS)
     leader.data('A.create({name: "x"})')
-    short.snapshots.takes_writes = False
+    low_on_space.snapshots.accepts_writes = False
     three.tick(2 * SECONDS)
 
-    assert NO_SPACE == refused(leader.ask("A.create({})"))
+    assert NO_SPACE == rejection_message(leader.execute("A.create({})"))
 
 
-def test_a_full_disk_takes_what_the_cluster_needs(one: Host) -> None:
-    """Ceilings, and removals of old versions, are no client's writes (SAFETY 21)."""
+def test_full_disk_accepts_internal_entries(one: Host) -> None:
+    """Timestamp ceilings and version removals are not client writes (safety rule 21)."""
     one.data('A.create({id: 1, name: "x"})')
-    one.snapshots.takes_writes = one.snapshots.takes_deletes = False
+    one.snapshots.accepts_writes = one.snapshots.accepts_deletes = False
     last = one.member.core.last.index
     one.cluster.tick(20 * 60 * SECONDS)
 
@@ -99,22 +102,21 @@ def test_a_full_disk_takes_what_the_cluster_needs(one: Host) -> None:
     assert one.member.core.last.index > last
 
 
-def test_an_index_waits_for_space(one: Host) -> None:
-    """Building it makes the state larger; it is built when there is space again."""
+def test_index_build_waits_for_free_space(one: Host) -> None:
     for number in range(SYNC_BUILD_DOCUMENTS_MAX + 1):
         one.data(f'A.create({{name: "{number}"}})')
     one.data('Collection.byName("A")!.update({indexes: {byN: {terms: [{field: "n"}]}}})')
     status = 'Collection.byName("A")!.indexes.byN.status'
-    one.snapshots.takes_writes = False
+    one.snapshots.accepts_writes = False
     one.cluster.tick(2 * SECONDS)
-    without = one.data(status)
-    one.snapshots.takes_writes = True
+    status_without_space = one.data(status)
+    one.snapshots.accepts_writes = True
     one.cluster.tick(2 * SECONDS)
 
-    assert ["building", "complete"] == [without, one.data(status)]
+    assert ["building", "complete"] == [status_without_space, one.data(status)]
 
 
-def test_an_index_that_waits_for_space_holds_up_no_removal(one: Host) -> None:
+def test_paused_index_build_does_not_block_version_removal(one: Host) -> None:
     def is_stored() -> bool:
         one.state.flush()
         with one.kv.read() as reader:
@@ -125,7 +127,7 @@ def test_an_index_that_waits_for_space_holds_up_no_removal(one: Host) -> None:
     one.data('A.create({id: 1, text: "soon gone"}).id')
     one.data("A.byId(1)!.delete()")
     one.data('Collection.byName("A")!.update({indexes: {byN: {terms: [{field: "n"}]}}})')
-    one.snapshots.takes_writes = False
+    one.snapshots.accepts_writes = False
     assert is_stored()
     for _ in range(3):
         one.cluster.now_s += 3600
@@ -134,20 +136,20 @@ def test_an_index_that_waits_for_space_holds_up_no_removal(one: Host) -> None:
     assert not is_stored()
 
 
-def test_a_log_that_does_not_commit_refuses_what_is_large(three: Cluster) -> None:
-    """Before the core refuses a whole turn; what was proposed goes on (SAFETY 6)."""
+def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
+    """The leader rejects them before Raft drops a whole batch (safety rule 6)."""
     leader = three.leaders()[-1]
     for host in three.others(leader):
-        held(host)
+        stall_log(host)
     text = f'A.create({{big: "{"y" * 60_000}"}}).id'
-    answers = [leader.submit(query(text)) for _ in range(BACKLOG_BYTES_MAX // 60_000 + 20)]
+    responses = [leader.submit(query(text)) for _ in range(BACKLOG_BYTES_MAX // 60_000 + 20)]
     three.pump()
-    early = [found[0] for found in answers if found]
+    early = [outcomes[0] for outcomes in responses if outcomes]
     for host in three.others(leader):
-        host.log.hangs = False
+        host.log.stalled = False
     three.tick(20)
 
-    assert {BACKLOG_FULL} == {refused(answer) for answer in early}
+    assert {BACKLOG_FULL} == {rejection_message(response) for response in early}
     assert 0 < len(early) < 25
-    assert {200, TooManyPending} == set(statuses([found[0] for found in answers]))
+    assert {200, TooManyPending} == set(statuses([outcomes[0] for outcomes in responses]))
     assert leader.member.leadership is not None

@@ -5,8 +5,7 @@ from support.node import Cluster
 from support.node.helpers import SECONDS
 
 
-def test_the_feature_level_is_what_the_last_member_understands(three: Cluster) -> None:
-    """It rises when nobody is left who could not read what it brings, and not before."""
+def test_feature_level_rises_after_last_member_upgrades(three: Cluster) -> None:
     levels = []
     for host in three.hosts:
         host.upgrade()
@@ -16,14 +15,14 @@ def test_the_feature_level_is_what_the_last_member_understands(three: Cluster) -
     assert [{1}, {1}, {2}] == levels
 
 
-def test_a_member_that_is_silent_holds_the_feature_level(three: Cluster) -> None:
-    """What it understands is not known; a new leader asks everybody again."""
+def test_unreachable_member_blocks_feature_level(three: Cluster) -> None:
+    """Its supported level is unknown, because a new leader collects all reports again."""
     leader = three.leaders()[-1]
-    silent, heir = three.others(leader)
-    three.isolate(silent)
+    unreachable, successor = three.others(leader)
+    three.isolate(unreachable)
     for host in three.hosts:
         host.upgrade()
-    leader.member.transfer_leadership(heir.id)
+    leader.member.transfer_leadership(successor.id)
     three.elect(after=leader)
     three.tick(2 * SECONDS)
     assert {1} == {host.state.feature_level for host in three.hosts}
@@ -34,27 +33,28 @@ def test_a_member_that_is_silent_holds_the_feature_level(three: Cluster) -> None
     assert {2} == {host.state.feature_level for host in three.hosts}
 
 
-def test_a_leader_that_removes_itself_holds_the_feature_level(three: Cluster) -> None:
-    """It is the last of the old version: it would apply what it cannot read, and end as corrupt."""
+def test_old_leader_that_removes_itself_blocks_feature_level(three: Cluster) -> None:
+    """It runs the old version, so it would apply an unsupported entry and exit as corrupt."""
     old = three.leaders()[-1]
     others = three.others(old)
     for host in others:
         host.upgrade()
     three.tick(2 * SECONDS)
-    at, configuration = old.member.core.committed_configuration
+    configuration_id, configuration = old.member.core.committed_configuration
     peer = configuration.peer(old.id)
     assert peer is not None
     old.member.change_membership(
-        lambda token: ChangeRequested(token, ChangeOp.REMOVE, peer, at), lambda _: None
+        lambda token: ChangeRequested(token, ChangeOp.REMOVE, peer, configuration_id),
+        lambda _: None,
     )
-    others[0].log.hangs = True
+    others[0].log.stalled = True
     three.pump()
-    at, configuration = old.member.core.configuration
+    configuration_id, configuration = old.member.core.configuration
     assert configuration.peer(old.id) is None
     three.tick(SECONDS)
 
     assert old.member.leadership is not None
-    assert at == old.member.core.last
-    others[0].log.hangs = False
+    assert configuration_id == old.member.core.last
+    others[0].log.stalled = False
     three.tick(5 * SECONDS)
     assert {2} == {host.state.feature_level for host in others}

@@ -1,48 +1,51 @@
-"""Reads on a follower that has not yet applied their read point."""
+"""Tests for reads on a follower that has not yet applied their read point.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 from faunadb.errors import DeadlineExceeded
 from support.node import Cluster
 from support.node.cluster import query
-from support.node.helpers import SECONDS, held, value
+from support.node.helpers import SECONDS, stall_log, value
 
 
-def test_reads_that_are_late_are_let_go(three: Cluster) -> None:
-    """A follower whose disk hangs gets read points that it never reaches: it keeps none of them."""
+def test_pending_reads_expire_at_deadline(three: Cluster) -> None:
+    """A follower with a stalled disk never reaches the read points, and must not keep the reads."""
     follower = three.others(three.leaders()[0])[0]
-    held(follower)
+    stall_log(follower)
     three.leaders()[0].data('A.create({name: "x"}).name')
-    asked = [follower.submit(query("A.all().count()", timeout_ms=500)) for _ in range(20)]
+    submitted = [follower.submit(query("A.all().count()", timeout_ms=500)) for _ in range(20)]
     three.pump()
     assert 20 == follower.member.pending_read_count
     three.tick(SECONDS)
 
-    assert [DeadlineExceeded] * 20 == [type(answer) for (answer,) in asked]
+    assert [DeadlineExceeded] * 20 == [type(response) for (response,) in submitted]
     assert 0 == follower.member.pending_read_count
 
 
-def test_a_follower_waits_until_it_has_applied_the_point(three: Cluster) -> None:
-    """A read point is a time and an index; its own state may be behind (SAFETY 8)."""
+def test_follower_waits_until_read_point_is_applied(three: Cluster) -> None:
+    """A read point is a timestamp and a log index, and the follower may lag (safety rule 8)."""
     leader = three.leaders()[-1]
     follower = three.others(leader)[0]
-    held(follower)
+    stall_log(follower)
     assert 4 == leader.data("A.byId(1)!.update({left: 4})!.left")
-    answers = follower.submit(query("A.byId(1)!.left"))
+    responses = follower.submit(query("A.byId(1)!.left"))
     three.pump()
-    assert [] == answers
-    follower.log.hangs = False
+    assert [] == responses
+    follower.log.stalled = False
     three.tick(20)
 
-    assert [4] == [value(answer) for answer in answers]
+    assert [4] == [value(response) for response in responses]
 
 
-def test_a_follower_may_be_told_of_a_collection_that_it_has_not_applied(three: Cluster) -> None:
-    """Its proof that a program only reads stood on an older schema."""
+def test_follower_handles_write_to_collection_it_has_not_applied(three: Cluster) -> None:
+    """The follower first classifies the query as read-only, based on its older schema."""
     leader = three.leaders()[-1]
     follower = three.others(leader)[0]
-    held(follower)
+    stall_log(follower)
     leader.data('Collection.create({name: "B"})')
-    answers = follower.submit(query("B.create({n: 3}).n"))
-    follower.log.hangs = False
+    responses = follower.submit(query("B.create({n: 3}).n"))
+    follower.log.stalled = False
     three.tick(20)
 
-    assert [3] == [value(answer) for answer in answers]
+    assert [3] == [value(response) for response in responses]

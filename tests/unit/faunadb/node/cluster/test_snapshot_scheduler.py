@@ -1,4 +1,7 @@
-"""Voters take their snapshots one at a time, and nobody waits for ever (SAFETY 21)."""
+"""Tests that voters take snapshots one at a time, with a bounded wait.
+
+These cover safety rule 21 in docs/internals/safety.md.
+"""
 
 import pytest
 
@@ -23,7 +26,7 @@ def all_due(size: int) -> Cluster:
     return cluster
 
 
-def taking_soon(cluster: Cluster) -> list[Host]:
+def tick_and_list_snapshotting(cluster: Cluster) -> list[Host]:
     cluster.tick(6 * SECONDS)
     return [host for host in cluster.hosts if host.snapshots.stage is SnapshotStage.TAKING]
 
@@ -31,10 +34,10 @@ def taking_soon(cluster: Cluster) -> list[Host]:
 @pytest.mark.parametrize("size", [1, 3, 5])
 @pytest.mark.parametrize("afterwards", [SnapshotStage.IDLE, SnapshotStage.DUE])
 def test_voters_take_snapshots_one_at_a_time(size: int, afterwards: SnapshotStage) -> None:
-    """Whose copy failed, and is due again, comes after all who wait."""
+    """A member whose snapshot failed and is due again queues behind the waiting members."""
     cluster, order = all_due(size), []
     for _ in range(size):
-        taking = taking_soon(cluster)
+        taking = tick_and_list_snapshotting(cluster)
         assert 1 == len(taking)
         order += taking
         taking[0].snapshots.stage = afterwards
@@ -42,25 +45,25 @@ def test_voters_take_snapshots_one_at_a_time(size: int, afterwards: SnapshotStag
     assert cluster.hosts == order
 
 
-def test_the_turn_of_who_is_gone_passes_on() -> None:
+def test_unreachable_member_loses_its_snapshot_slot() -> None:
     cluster = all_due(3)
-    (first,) = taking_soon(cluster)
+    (first,) = tick_and_list_snapshotting(cluster)
     cluster.isolate(first)
 
-    assert cluster.hosts[:2] == taking_soon(cluster)
+    assert cluster.hosts[:2] == tick_and_list_snapshotting(cluster)
 
 
-def test_nobody_waits_for_ever_behind_a_copy_that_hangs() -> None:
-    turns, served = SnapshotScheduler(MemberId(1)), []
+def test_wait_behind_stalled_snapshot_is_bounded() -> None:
+    scheduler, granted = SnapshotScheduler(MemberId(1)), []
     for now_s in (0.0, PROPAGATION_S, WAIT_S_MAX - 1, WAIT_S_MAX):
-        turns.record_ticket(MemberId(2), GRANTED, now_s)
-        served.append(GRANTED == turns.ticket(SnapshotStage.DUE, now_s))
+        scheduler.record_ticket(MemberId(2), GRANTED, now_s)
+        granted.append(GRANTED == scheduler.ticket(SnapshotStage.DUE, now_s))
 
-    assert [False, False, False, True] == served
+    assert [False, False, False, True] == granted
 
 
-def test_who_applies_much_does_not_wait_to_cut_its_log(one: Host) -> None:
-    """It asks with the next tick what may leave memory, and once."""
+def test_heavy_apply_load_triggers_early_compaction(one: Host) -> None:
+    """The member checks once, on the next tick, which entries it can evict from memory."""
     before = one.snapshots.ticks
     for _ in range(COMPACT_EVERY_BYTES // 60_000 + 1):
         one.data(f'A.create({{big: "{"y" * 60_000}"}}).id')

@@ -1,4 +1,4 @@
-"""Pages of events, from a token that a query made to the JSON of `/feed/1`."""
+"""Tests for event feeds and streams, from the event source token to the JSON of `/feed/1`."""
 
 import json
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from faunadb.errors import InvalidRequest
-from faunadb.fql.wire.event_cursors import decode_position as place
+from faunadb.fql.wire.event_cursors import decode_position
 from faunadb.model.codec import QueryResponse
 from faunadb.node.query.feed_request import FeedRequest, OpenedStream
 from faunadb.node.query.request import Caller, Outcome, Query
@@ -24,7 +24,7 @@ INDEXES = (
 
 @pytest.fixture
 def host() -> Host:
-    """The leader of one, with a collection."""
+    """Return the leader of a single-member cluster that has collection C with one document."""
     leader = Cluster().elect()
     leader.data(f"Collection.create({{name: 'C', indexes: {INDEXES}}})")
     leader.data("C.create({id: '1', kind: 'a', n: 1, tags: ['x', 'y']})")
@@ -32,37 +32,37 @@ def host() -> Host:
 
 
 def token(host: Host, source: str) -> str:
-    found: str = host.data(source)
-    return found
+    result: str = host.data(source)
+    return result
 
 
-def ask(host: Host, asked: FeedRequest, caller: Caller = ROOT) -> Outcome:
-    answers = host.submit(Query(b"", feed=asked, caller=caller))
+def request_feed(host: Host, request: FeedRequest, caller: Caller = ROOT) -> Outcome:
+    responses = host.submit(Query(b"", feed=request, caller=caller))
     host.cluster.pump()
-    (answer,) = answers
-    return answer
+    (response,) = responses
+    return response
 
 
-def page(host: Host, source: str, **asked: Any) -> dict[str, Any]:
-    answer = ask(host, FeedRequest(source, **{"page_size": 16, **asked}))
-    assert isinstance(answer, QueryResponse), answer
-    found: dict[str, Any] = json.loads(answer.data)
-    return found
+def page(host: Host, source: str, **options: Any) -> dict[str, Any]:
+    response = request_feed(host, FeedRequest(source, **{"page_size": 16, **options}))
+    assert isinstance(response, QueryResponse), response
+    body: dict[str, Any] = json.loads(response.data)
+    return body
 
 
-def events(host: Host, source: str, **asked: Any) -> list[tuple[str, Any]]:
-    """Return what happened in short: the kind, and of a document its id and `n`."""
-    return [(e["type"], short(e["data"])) for e in page(host, source, **asked)["events"]]
+def events(host: Host, source: str, **options: Any) -> list[tuple[str, Any]]:
+    """Return a page's events as (type, data). A document is shortened to its ID and `n`."""
+    return [(e["type"], summarize(e["data"])) for e in page(host, source, **options)["events"]]
 
 
-def short(data: Any) -> Any:
+def summarize(data: Any) -> Any:
     if isinstance(data, dict) and "@doc" in data:
         fields = data["@doc"]
         return fields["id"], int(fields["n"]["@int"])
     return int(data["@int"]) if isinstance(data, dict) else data
 
 
-STORIES = [
+EVENT_CASES = [
     ("C.all()", "C.create({id: '2', n: 5})", [("add", ("2", 5))]),
     ("C.all()", "C.byId('1')!.update({n: 2})", [("update", ("1", 2))]),
     ("C.all()", "C.byId('1')!.delete()", [("remove", ("1", 1))]),
@@ -102,15 +102,15 @@ STORIES = [
 ]
 
 
-@pytest.mark.parametrize(("source", "program", "expected"), STORIES)
-def test_one_event_a_document_and_transaction(
+@pytest.mark.parametrize(("source", "program", "expected"), EVENT_CASES)
+def test_one_event_per_document_and_transaction(
     host: Host, source: str, program: str, expected: list[Any]
 ) -> None:
-    """Before and after are compared; what was in between is not seen."""
-    found = token(host, f"{source}.eventSource()")
+    """Only the states before and after the transaction are compared."""
+    source_token = token(host, f"{source}.eventSource()")
     host.data(program + "; null" if "delete()" in program else program)
 
-    assert expected == events(host, found)
+    assert expected == events(host, source_token)
 
 
 WATCHED = [
@@ -129,97 +129,93 @@ WATCHED = [
 
 
 @pytest.mark.parametrize(("source", "fields", "program", "expected"), WATCHED)
-def test_watched_fields_decide_which_events_pass(
+def test_watched_fields_filter_events(
     host: Host, source: str, fields: str, program: str, expected: list[str]
 ) -> None:
-    """One is there (add), one differs (update), all were there (remove)."""
-    found = token(host, f"{source}.eventsOn{fields}")
+    """An add needs one field present, an update one field changed, a remove all fields present."""
+    source_token = token(host, f"{source}.eventsOn{fields}")
     host.data(program)
 
-    assert expected == [event["type"] for event in page(host, found)["events"]]
+    assert expected == [event["type"] for event in page(host, source_token)["events"]]
 
 
-def test_a_source_can_be_filtered_and_shaped(host: Host) -> None:
-    """`where` and `map` of an event source are those of a set."""
-    found = token(host, "C.all().eventsOn(.n).where(.n > 1).map(.n)")
+def test_event_source_supports_where_and_map(host: Host) -> None:
+    source_token = token(host, "C.all().eventsOn(.n).where(.n > 1).map(.n)")
     host.data("C.byId('1')!.update({n: 4})")
 
-    assert [("add", 4)] == events(host, found)
+    assert [("add", 4)] == events(host, source_token)
 
 
-def test_the_query_that_made_the_source_is_not_among_its_events(host: Host) -> None:
-    """Its writes came with its answer; the token begins behind its time."""
-    found = token(host, "C.create({id: '2', n: 1}); C.all().eventSource()")
-    assert [] == events(host, found)
+def test_feed_excludes_writes_of_query_that_created_source(host: Host) -> None:
+    source_token = token(host, "C.create({id: '2', n: 1}); C.all().eventSource()")
+    assert [] == events(host, source_token)
     host.data("C.create({id: '3', n: 3})")
 
-    assert [("add", ("3", 3))] == events(host, found)
+    assert [("add", ("3", 3))] == events(host, source_token)
 
 
-def test_pages_follow_each_other_through_one_transaction(host: Host) -> None:
-    """Nothing is missed and nothing comes twice, wherever a page ends."""
-    found = token(host, "C.all().eventSource()")
+def test_pagination_within_transaction_has_no_gaps_or_duplicates(host: Host) -> None:
+    source_token = token(host, "C.all().eventSource()")
     host.data("Set.sequence(10, 20).forEach(i => C.create({id: i, n: i}))")
     host.data("C.byId('15')!.update({n: 0})")
     for size in (1, 2, 3, 11, 16):
         seen: list[Any] = []
-        asked = FeedRequest(found, size)
+        request = FeedRequest(source_token, size)
         while True:
-            answer = ask(host, asked)
-            assert isinstance(answer, QueryResponse)
-            got = json.loads(answer.data)
-            seen += [(e["type"], short(e["data"])) for e in got["events"]]
-            if not got["has_next"]:
+            response = request_feed(host, request)
+            assert isinstance(response, QueryResponse)
+            body = json.loads(response.data)
+            seen += [(e["type"], summarize(e["data"])) for e in body["events"]]
+            if not body["has_next"]:
                 break
-            asked = FeedRequest(found, size, place(got["cursor"]))
+            request = FeedRequest(source_token, size, decode_position(body["cursor"]))
         assert [("add", (str(i), i)) for i in range(10, 20)] + [("update", ("15", 0))] == seen
-    assert [] == events(host, found, start=place(got["cursor"]))
+    assert [] == events(host, source_token, start=decode_position(body["cursor"]))
 
 
-def test_a_page_without_events_moves_on(host: Host) -> None:
-    """The cursor of an empty page is the time of its snapshot."""
-    found = token(host, "C.all().eventSource()")
-    first = page(host, found)
+def test_empty_page_advances_cursor(host: Host) -> None:
+    """The cursor of an empty page is its snapshot time."""
+    source_token = token(host, "C.all().eventSource()")
+    first = page(host, source_token)
     host.data("1")
-    second = page(host, found, start=place(first["cursor"]))
+    second = page(host, source_token, start=decode_position(first["cursor"]))
 
     assert ([], False) == (second["events"], second["has_next"])
-    assert place(first["cursor"]) < place(second["cursor"])
+    assert decode_position(first["cursor"]) < decode_position(second["cursor"])
 
 
-def test_an_error_ends_the_page_and_the_next_one_goes_on_behind_it(host: Host) -> None:
-    """What came before is delivered; a change that fails does not stand in the way for ever."""
-    found = token(host, "C.all().map(d => if (d.n == 3) abort(d.n) else d.n).eventSource()")
+def test_error_event_ends_page_and_next_page_continues_after_it(host: Host) -> None:
+    """Earlier events are delivered, and the failing change does not block the feed."""
+    source_token = token(host, "C.all().map(d => if (d.n == 3) abort(d.n) else d.n).eventSource()")
     for n in (2, 3, 4):
         host.data(f"C.byId('1')!.update({{n: {n}}})")
-    got = page(host, found)
+    body = page(host, source_token)
 
-    assert ["update", "error"] == [event["type"] for event in got["events"]]
+    assert ["update", "error"] == [event["type"] for event in body["events"]]
     assert {"code": "abort", "message": "Query aborted.", "abort": {"@int": "3"}} == (
-        got["events"][1]["error"]
+        body["events"][1]["error"]
     )
-    assert got["has_next"]
-    after = page(host, found, start=place(got["cursor"]))
+    assert body["has_next"]
+    after = page(host, source_token, start=decode_position(body["cursor"]))
     assert [{"@int": "4"}] == [event["data"] for event in after["events"]]
     host.data("C.byId('1')!.update({n: 3})")
-    last = page(host, found, start=place(after["cursor"]))
+    last = page(host, source_token, start=decode_position(after["cursor"]))
     assert (["error"], False) == ([e["type"] for e in last["events"]], last["has_next"])
-    assert [] == events(host, found, start=place(last["cursor"]))
+    assert [] == events(host, source_token, start=decode_position(last["cursor"]))
 
 
-def test_an_index_that_is_filled_makes_no_event(host: Host) -> None:
-    """Its entries are new, the documents are not."""
-    found = token(host, "C.byKind('a').eventSource()")
-    before = page(host, found)
+def test_index_backfill_produces_no_events(host: Host) -> None:
+    source_token = token(host, "C.byKind('a').eventSource()")
+    before = page(host, source_token)
     host.data("C.definition.update({indexes: {more: {terms: [{field: 'kind'}]}}})")
     host.cluster.tick(100)
     more = token(host, "C.more('a').eventSource()")
 
-    assert [] == events(host, more, start=place(before["cursor"]))
+    assert [] == events(host, more, start=decode_position(before["cursor"]))
 
 
 OLD = ".1900-01-01T00:00:00Z"
-REFUSED = [
+INVALID_TOKENS = [
     (OLD, {}, "Invalid request body: invalid event source provided."),
     (".x", {}, "Invalid request body: invalid event source provided."),
     ("x", {}, "Invalid request body: invalid event source provided."),
@@ -227,76 +223,73 @@ REFUSED = [
 ]
 
 
-@pytest.mark.parametrize(("source", "more", "message"), REFUSED)
-def test_what_is_no_token_is_refused(
-    host: Host, source: str, more: dict[str, Any], message: str
+@pytest.mark.parametrize(("source", "options", "message"), INVALID_TOKENS)
+def test_invalid_token_is_rejected(
+    host: Host, source: str, options: dict[str, Any], message: str
 ) -> None:
-    """With the words of Fauna v10."""
+    """The messages are those of Fauna v10."""
     good = token(host, "C.create({id: '2', n: 1}); C.all().eventSource()").partition(".")[0]
-    made = good + source if source[:1] == "." else source
-    answer = ask(host, FeedRequest(made, 16, **more))
+    invalid_token = good + source if source[:1] == "." else source
+    response = request_feed(host, FeedRequest(invalid_token, 16, **options))
 
-    assert isinstance(answer, InvalidRequest)
-    assert message == str(answer)
-
-
-def test_a_stream_cannot_begin_before_its_source(host: Host) -> None:
-    """A feed can."""
-    began = page(host, token(host, "C.all().eventSource()"))
-    found = token(host, "C.create({id: '2', n: 1}); C.all().eventSource()")
-    earlier = place(began["cursor"])
-
-    assert [("add", ("2", 1))] == events(host, found, start=earlier)
-    answer = ask(host, FeedRequest(found, 16, earlier, stream=True))
-    assert isinstance(answer, InvalidRequest)
-    assert "can not be before" in str(answer)
+    assert isinstance(response, InvalidRequest)
+    assert message == str(response)
 
 
-def test_a_start_beyond_history_is_an_error_event(host: Host) -> None:
-    """The versions before it may be gone."""
-    found = token(host, "C.all().eventSource()")
-    got = page(host, found, start=(1, 0))
+def test_only_feed_can_start_before_its_source(host: Host) -> None:
+    """A stream cannot."""
+    first_page = page(host, token(host, "C.all().eventSource()"))
+    source_token = token(host, "C.create({id: '2', n: 1}); C.all().eventSource()")
+    earlier = decode_position(first_page["cursor"])
 
-    assert "invalid_stream_start_time" == got["events"][0]["error"]["code"]
-    assert not got["has_next"]
+    assert [("add", ("2", 1))] == events(host, source_token, start=earlier)
+    response = request_feed(host, FeedRequest(source_token, 16, earlier, stream=True))
+    assert isinstance(response, InvalidRequest)
+    assert "can not be before" in str(response)
 
 
-def test_a_source_of_a_collection_that_is_gone_is_refused(host: Host) -> None:
-    """There is nothing to compare any more."""
-    found = token(host, "C.all().eventSource()")
+def test_start_before_retained_history_is_error_event(host: Host) -> None:
+    source_token = token(host, "C.all().eventSource()")
+    body = page(host, source_token, start=(1, 0))
+
+    assert "invalid_stream_start_time" == body["events"][0]["error"]["code"]
+    assert not body["has_next"]
+
+
+def test_source_of_deleted_collection_is_rejected(host: Host) -> None:
+    source_token = token(host, "C.all().eventSource()")
     host.data("C.definition.delete(); null")
-    answer = ask(host, FeedRequest(found, 16))
+    response = request_feed(host, FeedRequest(source_token, 16))
 
-    assert isinstance(answer, InvalidRequest)
+    assert isinstance(response, InvalidRequest)
 
 
-def test_a_long_history_is_read_in_a_worker(host: Host) -> None:
-    """The loop gives it away, and the page is the same."""
-    found = token(host, "C.all().eventSource()")
+def test_long_history_is_read_in_worker(host: Host) -> None:
+    source_token = token(host, "C.all().eventSource()")
     for start in range(100, 700, 100):
         host.data(f"Set.sequence({start}, {start + 100}).forEach(i => C.create({{id: i, n: i}}))")
-    answers = host.submit(Query(b"", feed=FeedRequest(found, 1000)))
+    responses = host.submit(Query(b"", feed=FeedRequest(source_token, 1000)))
     host.cluster.pump()
-    assert [] == answers
+    assert [] == responses
     host.workers.evaluate()()
-    (answer,) = answers
+    (response,) = responses
 
-    assert isinstance(answer, QueryResponse)
-    assert 600 == len(json.loads(answer.data)["events"])
+    assert isinstance(response, QueryResponse)
+    assert 600 == len(json.loads(response.data)["events"])
 
 
-def test_the_right_to_read_is_part_of_the_set(host: Host) -> None:
-    """Losing it is a remove that shows what was readable, gaining it an add."""
+def test_read_privilege_changes_produce_add_and_remove_events(host: Host) -> None:
+    """Losing access is a remove with the last readable version. Gaining access is an add."""
     host.data(
         "Role.create({name: 'Reader',"
         " privileges: {resource: 'C', actions: {read: 'doc => doc.n < 10'}}}); null"
     )
-    found = token(host, "C.all().eventSource()")
+    source_token = token(host, "C.all().eventSource()")
     for n in (2, 20, 30, 3):
         host.data(f"C.byId('1')!.update({{n: {n}}})")
-    answer = ask(host, FeedRequest(found, 16), Caller(role="@role/Reader"))
-    assert isinstance(answer, QueryResponse)
-    seen = [(e["type"], short(e["data"])) for e in json.loads(answer.data)["events"]]
+    response = request_feed(host, FeedRequest(source_token, 16), Caller(role="@role/Reader"))
+    assert isinstance(response, QueryResponse)
+    seen = [(e["type"], summarize(e["data"])) for e in json.loads(response.data)["events"]]
 
     assert [("update", ("1", 2)), ("remove", ("1", 2)), ("add", ("1", 3))] == seen
 
@@ -309,57 +302,60 @@ def test_the_right_to_read_is_part_of_the_set(host: Host) -> None:
         ("Set.single(C('1'))", "create a stream on the source document."),
     ],
 )
-def test_who_may_read_nothing_opens_no_feed(host: Host, source: str, reason: str) -> None:
-    """A source that somebody else has made gives no rights; a stream is refused as it opens."""
-    found = token(host, f"{source}.eventSource()")
-    for asked, what in (
-        (FeedRequest(found, 16), "event source"),
-        (FeedRequest(found, 0, stream=True), "stream"),
+def test_caller_without_read_privilege_cannot_open_feed_or_stream(
+    host: Host, source: str, reason: str
+) -> None:
+    """A token created by another caller grants no privileges."""
+    source_token = token(host, f"{source}.eventSource()")
+    for request, kind in (
+        (FeedRequest(source_token, 16), "event source"),
+        (FeedRequest(source_token, 0, stream=True), "stream"),
     ):
-        answer = ask(host, asked, Caller(role="client"))
-        assert isinstance(answer, InvalidRequest)
-        text = f"Error evaluating provided {what}, Insufficient privileges to {reason}"
-        assert text == str(answer)
+        response = request_feed(host, request, Caller(role="client"))
+        assert isinstance(response, InvalidRequest)
+        text = f"Error evaluating provided {kind}, Insufficient privileges to {reason}"
+        assert text == str(response)
 
 
-def test_a_wrong_role_opens_no_feed(host: Host) -> None:
-    """As it opens no query."""
-    answer = ask(
+def test_unknown_role_cannot_open_feed(host: Host) -> None:
+    response = request_feed(
         host, FeedRequest(token(host, "C.all().eventSource()"), 16), Caller(role="@role/No")
     )
 
-    assert isinstance(answer, QueryResponse)
-    assert 401 == answer.http_status
+    assert isinstance(response, QueryResponse)
+    assert 401 == response.http_status
 
 
-class Heard:
-    """Implements `node.subscriptions.Follower`."""
+class RecordingSubscriber:
+    """A subscriber that records the notifications it receives."""
 
     def __init__(self) -> None:
         self.changes: list[Change] = []
-        self.broken_count = 0
+        self.replaced_count = 0
 
     def on_changes(self, changes: Sequence[Change]) -> None:
         self.changes += changes
 
     def on_state_replaced(self) -> None:
-        self.broken_count += 1
+        self.replaced_count += 1
 
 
-def opened(host: Host, source: str) -> KeyRange:
-    answer = ask(host, FeedRequest(token(host, source), 0, stream=True))
-    assert isinstance(answer, QueryResponse)
-    found = msgspec.msgpack.decode(answer.data, type=OpenedStream)
-    return KeyRange(found.start, found.end)
+def open_stream(host: Host, source: str) -> KeyRange:
+    response = request_feed(host, FeedRequest(token(host, source), 0, stream=True))
+    assert isinstance(response, QueryResponse)
+    stream = msgspec.msgpack.decode(response.data, type=OpenedStream)
+    return KeyRange(stream.start, stream.end)
 
 
-def test_what_is_heard_is_what_history_says(host: Host) -> None:
-    """The same changes, in the same order, with the same places: pages and streams agree."""
+def test_live_notifications_match_history(host: Host) -> None:
+    """Streams and feeds report the same changes, in the same order, with the same cursors."""
     sources = ("C.all()", "C.byKind('a')", "C.tagged('x')", "Set.single(C.byId('1'))")
-    heard = {source: Heard() for source in sources}
+    subscribers = {source: RecordingSubscriber() for source in sources}
     tokens = {}
     for source in sources:
-        host.state.subscriptions.add(opened(host, f"{source}.eventSource()"), heard[source])
+        host.state.subscriptions.add(
+            open_stream(host, f"{source}.eventSource()"), subscribers[source]
+        )
         tokens[source] = token(host, f"{source}.eventSource()")
     host.data(
         "Set.sequence(5, 9).forEach(i => C.create({id: i, kind: 'a', n: 9 - i, tags: ['x']}))"
@@ -367,74 +363,72 @@ def test_what_is_heard_is_what_history_says(host: Host) -> None:
     host.data("C.byId('1')!.update({kind: 'b', tags: ['y', 'x', 'z']})")
     host.data("C.byId('6')!.delete(); C.byId('5')!.update({n: 0}); null")
     for source in sources:
-        changes = tuple(heard[source].changes)
+        changes = tuple(subscribers[source].changes)
         live = page(host, tokens[source], page_size=100, changes=changes, stream=True)
         past = page(host, tokens[source], page_size=100)
         assert past["events"] == live["events"], source
         assert past["events"]
 
 
-def test_who_follows_is_told_that_the_state_is_another_one(host: Host) -> None:
-    """Once; after a snapshot was installed nobody follows any more."""
-    heard = Heard()
-    host.state.subscriptions.add(opened(host, "C.all().eventSource()"), heard)
+def test_subscriber_is_notified_once_when_state_is_replaced(host: Host) -> None:
+    """Installing a snapshot ends all subscriptions."""
+    subscriber = RecordingSubscriber()
+    host.state.subscriptions.add(open_stream(host, "C.all().eventSource()"), subscriber)
     host.state.reopen(host.kv)
     host.state.reopen(host.kv)
 
-    assert 1 == heard.broken_count
+    assert 1 == subscriber.replaced_count
 
 
-def test_a_follower_is_told_by_the_commits_that_it_applies() -> None:
-    """A member that does not lead tells those who follow on it."""
+def test_follower_notifies_subscribers_of_applied_writes() -> None:
     cluster = Cluster(size=3)
     leader = cluster.elect()
     leader.data("Collection.create({name: 'C'})")
     cluster.tick(20)
     other = next(host for host in cluster.hosts if host is not leader)
-    heard = Heard()
-    other.state.subscriptions.add(opened(other, "C.all().eventSource()"), heard)
+    subscriber = RecordingSubscriber()
+    other.state.subscriptions.add(open_stream(other, "C.all().eventSource()"), subscriber)
     leader.data("C.create({id: '7'})")
     cluster.tick(20)
 
-    assert [7] == [change.doc_id for change in heard.changes]
+    assert [7] == [change.doc_id for change in subscriber.changes]
 
 
-def test_a_stream_looks_back_in_small_steps(host: Host) -> None:
-    """It asks again rather than wait for a worker, and gets all of it."""
-    found = token(host, "C.all().eventSource()")
+def test_stream_catches_up_in_small_pages_without_worker(host: Host) -> None:
+    source_token = token(host, "C.all().eventSource()")
     host.data("Set.sequence(100, 200).forEach(i => C.create({id: i, n: i}))")
     seen: list[Any] = []
     start: tuple[int, int] | None = None
     more = True
     while more:
-        got = page(host, found, page_size=129, start=start, stream=True)
-        seen += [int(event["data"]["@doc"]["id"]) for event in got["events"]]
-        start, more = place(got["cursor"]), got["has_next"]
-        assert len(got["events"]) < 100
+        body = page(host, source_token, page_size=129, start=start, stream=True)
+        seen += [int(event["data"]["@doc"]["id"]) for event in body["events"]]
+        start, more = decode_position(body["cursor"]), body["has_next"]
+        assert len(body["events"]) < 100
 
     assert list(range(100, 200)) == seen
     assert not host.workers.jobs
 
 
-def test_who_asks_again_needs_no_look_through_everything(host: Host) -> None:
-    """The first page of a large collection takes a worker, the next ones what was applied since."""
-    found = token(host, "C.all().eventSource()")
+def test_later_pages_use_change_cache_instead_of_worker(host: Host) -> None:
+    """The first page of a large collection needs a worker. Later pages read only recent changes."""
+    source_token = token(host, "C.all().eventSource()")
     for first in range(100, 4200, 100):
         host.data(f"Set.sequence({first}, {first + 100}).forEach(i => C.create({{id: i, n: i}}))")
-    answers = host.submit(Query(b"", feed=FeedRequest(found, 16_000)))
+    responses = host.submit(Query(b"", feed=FeedRequest(source_token, 16_000)))
     host.cluster.pump()
     host.workers.evaluate()()
-    (answer,) = answers
-    assert isinstance(answer, QueryResponse)
-    cursor = place(json.loads(answer.data)["cursor"])
+    (response,) = responses
+    assert isinstance(response, QueryResponse)
+    cursor = decode_position(json.loads(response.data)["cursor"])
     host.data("C.byId('150')!.update({n: 0})")
 
-    assert [("update", ("150", 0))] == events(host, found, start=cursor)
+    assert [("update", ("150", 0))] == events(host, source_token, start=cursor)
     assert not host.workers.jobs
 
 
-def test_an_event_knows_the_time_of_its_transaction(host: Host) -> None:
-    """In what a mapper gives, and in what it aborts with."""
+def test_event_resolves_transaction_time(host: Host) -> None:
+    """This holds for the result of a mapper and for its abort value."""
     mapped = token(host, "C.all().map(d => [TransactionTime(), d.ts]).eventSource()")
     aborted = token(host, "C.all().map(d => abort([TransactionTime(), d.ts])).eventSource()")
     host.data("C.create({id: '5', n: 5})")
@@ -444,14 +438,14 @@ def test_an_event_knows_the_time_of_its_transaction(host: Host) -> None:
     assert [written] * 2 == page(host, aborted)["events"][0]["error"]["abort"]
 
 
-def test_a_mapper_of_events_may_draw_ids(host: Host) -> None:
-    """A worker does it: whoever only reads has no number to make ids of."""
-    found = token(host, "C.all().map(d => newId()).eventSource()")
+def test_event_mapper_can_generate_ids(host: Host) -> None:
+    """The page is evaluated in a worker, because a read on the event loop cannot generate IDs."""
+    source_token = token(host, "C.all().map(d => newId()).eventSource()")
     host.data("C.create({id: '5', n: 5})")
-    answers = host.submit(Query(b"", feed=FeedRequest(found, 16)))
+    responses = host.submit(Query(b"", feed=FeedRequest(source_token, 16)))
     host.cluster.pump()
     host.workers.evaluate()()
-    (answer,) = answers
+    (response,) = responses
 
-    assert isinstance(answer, QueryResponse)
-    assert 1 == len(json.loads(answer.data)["events"])
+    assert isinstance(response, QueryResponse)
+    assert 1 == len(json.loads(response.data)["events"])

@@ -1,4 +1,6 @@
-"""A query on which the language itself breaks is refused, and every member lives on."""
+"""Tests that a bug in the query engine fails only the query, and that every member keeps
+running.
+"""
 
 import json
 from collections.abc import Iterator
@@ -18,74 +20,75 @@ from faunadb.store.transaction import QueryView
 from support.node import Cluster
 from support.store.memory import MemoryKeyValue, MemoryTransaction
 
-UNLUCKY = "7304123"
+FAILING_ID = "7304123"
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 
 
-class _Brittle(MemoryTransaction):
-    """Stands for a mistake that no other test has found: one document cannot be looked at."""
+class _FailingTransaction(MemoryTransaction):
+    """A transaction that simulates a bug: reading one particular document fails an assertion."""
 
     def get(self, key: bytes) -> bytes | None:
-        assert int(UNLUCKY).to_bytes(8, "big") not in key, "a mistake"
+        assert int(FAILING_ID).to_bytes(8, "big") not in key, "simulated bug"
         return super().get(key)
 
     def scan(
         self, start: bytes, end: bytes | None, *, reverse: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        assert int(UNLUCKY).to_bytes(8, "big") not in start, "a mistake"
+        assert int(FAILING_ID).to_bytes(8, "big") not in start, "simulated bug"
         return super().scan(start, end, reverse=reverse)
 
 
-class _BrittleKeyValue(MemoryKeyValue):
+class _FailingKeyValue(MemoryKeyValue):
     @contextmanager
     def read(self) -> Iterator[MemoryTransaction]:
-        yield _Brittle(self.pairs)
+        yield _FailingTransaction(self.pairs)
 
 
 @pytest.fixture
-def faults() -> list[Exception]:
+def errors() -> list[Exception]:
     return []
 
 
 @pytest.fixture
-def three(faults: list[Exception]) -> Cluster:
-    cluster = Cluster(3, make_kv=lambda _: _BrittleKeyValue(), broke=faults.append)
+def three(errors: list[Exception]) -> Cluster:
+    cluster = Cluster(3, make_kv=lambda _: _FailingKeyValue(), on_internal_error=errors.append)
     cluster.elect().data('Collection.create({name: "A"})')
     return cluster
 
 
 @pytest.mark.parametrize(
     "text",
-    [f"A.byId('{UNLUCKY}').exists()", f"A.create({{id: '{UNLUCKY}'}})"],
+    [f"A.byId('{FAILING_ID}').exists()", f"A.create({{id: '{FAILING_ID}'}})"],
     ids=["read", "write"],
 )
-def test_the_members_live(three: Cluster, faults: list[Exception], text: str) -> None:
-    """Whoever is asked says that it is the database's fault, and answers the next query."""
+def test_members_survive_internal_error(three: Cluster, errors: list[Exception], text: str) -> None:
+    """Each member responds with `internal_error` and serves the next query."""
     for host in three.hosts:
-        refused(host.ask(text))
+        assert_internal_error(host.execute(text))
         assert 2 == host.data("1 + 1")
         assert host.data("A.create({}).id").isdecimal()
-    assert ["a mistake"] * 3 == [str(fault).splitlines()[0] for fault in faults]
+    assert ["simulated bug"] * 3 == [str(error).splitlines()[0] for error in errors]
 
 
-def test_long_ones_too(three: Cluster, faults: list[Exception]) -> None:
-    """A worker refuses it in the same words."""
+def test_worker_reports_internal_error(three: Cluster, errors: list[Exception]) -> None:
     leader = three.leaders()[-1]
-    answers = leader.submit(Query(json.dumps({"query": f"{LONG}\nA({UNLUCKY})!"}).encode()))
+    responses = leader.submit(Query(json.dumps({"query": f"{LONG}\nA({FAILING_ID})!"}).encode()))
     three.pump()
     leader.workers.evaluate()()
     three.pump()
-    refused(answers[0])
-    assert 1 == len(faults)
+    assert_internal_error(responses[0])
+    assert 1 == len(errors)
 
 
-def test_before_it_is_even_compiled(three: Cluster, faults: list[Exception]) -> None:
-    """The member that takes a query looks whether it only reads, before anybody evaluates it."""
+def test_internal_error_before_compilation_is_reported(
+    three: Cluster, errors: list[Exception]
+) -> None:
+    """The receiving member checks whether a query is read-only before it is evaluated."""
     host = three.hosts[0]
-    answers = host.submit(Query(cast("bytes", ["what no decoder expects"])))
+    responses = host.submit(Query(cast("bytes", ["not bytes"])))
     three.pump()
-    refused(answers[0])
-    assert faults
+    assert_internal_error(responses[0])
+    assert errors
     assert 2 == host.data("1 + 1")
 
 
@@ -93,29 +96,28 @@ def no_computer(_: Schema) -> Compute:
     raise AssertionError("no index has a computed field")
 
 
-class _BrittleView(QueryView):
-    """Stands for a mistake that shows only when a query is done."""
+class _FailingView(QueryView):
+    """A view that simulates a bug that appears only after the query has been evaluated."""
 
     def effects(self, base: tuple[int, int], leader_term: int) -> Effects:
-        raise AssertionError("a mistake")
+        raise AssertionError("simulated bug")
 
 
-def test_what_a_query_leaves_behind(faults: list[Exception]) -> None:
-    """Nothing, where it cannot be told: a leader has nothing to append."""
-    language = QueryEngine(b"k" * 32, b"i" * 24, bytes, faults.append)
+def test_internal_error_while_collecting_effects_leaves_no_writes(errors: list[Exception]) -> None:
+    engine = QueryEngine(b"k" * 32, b"i" * 24, bytes, errors.append)
     with MemoryKeyValue().read() as reader:
-        view = _BrittleView(
+        view = _FailingView(
             reader, EMPTY_SCHEMA, snapshot_ts=7, generate_id=int, computer=no_computer
         )
         query = Query(b'{"query": "Role.create({ name: \'r\' }).name"}')
-        answer, effects = language.execute_with_effects(query, view, Budget(10_000), (1, 2), 3)
-    refused(answer)
+        response, effects = engine.execute_with_effects(query, view, Budget(10_000), (1, 2), 3)
+    assert_internal_error(response)
     assert Effects((1, 2), 3, 7, ReadSet()) == effects
-    assert ["a mistake"] == [str(fault) for fault in faults]
+    assert ["simulated bug"] == [str(error) for error in errors]
 
 
-def refused(answer: object) -> None:
-    assert isinstance(answer, QueryResponse)
-    error = json.loads(answer.data)
-    assert (500, "internal_error") == (answer.http_status, error["code"])
+def assert_internal_error(response: object) -> None:
+    assert isinstance(response, QueryResponse)
+    error = json.loads(response.data)
+    assert (500, "internal_error") == (response.http_status, error["code"])
     assert "Nothing was applied" in error["message"]

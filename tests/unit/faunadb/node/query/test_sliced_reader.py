@@ -1,4 +1,4 @@
-"""A long scan holds no state for long and misses nothing."""
+"""Tests that a long scan never holds one read transaction for long and misses no rows."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,7 +15,7 @@ PAIRS = [(b"%03d" % n, b"v%d" % n) for n in range(200)]
 
 
 class Store(MemoryKeyValue):
-    """Counts its readers, and time passes with every one of its rows."""
+    """A store and clock that counts read transactions and advances `row_s` for each scanned row."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -51,10 +51,10 @@ class Store(MemoryKeyValue):
 @pytest.mark.parametrize("row_s", [0.0, 0.01, SLICE_S, 2.0])
 @pytest.mark.parametrize("reverse", [False, True])
 @pytest.mark.parametrize("bounds", [(b"", None), (b"010", b"150"), (b"0105", b"011"), (b"9", None)])
-def test_a_scan_in_slices_is_a_scan(
+def test_sliced_scan_equals_plain_scan(
     row_s: float, bounds: tuple[bytes, bytes | None], *, reverse: bool
 ) -> None:
-    """However slow it is; readers are opened one after the other."""
+    """At any scan speed, at most one read transaction is open at a time."""
     store = Store()
     store.row_s = row_s
     reader = SlicedReader(store, store)
@@ -70,8 +70,8 @@ def test_a_scan_in_slices_is_a_scan(
     assert 0 == store.open
 
 
-def test_scans_within_each_other_share_one_reader() -> None:
-    """The inner one gives the reader back under the outer one, which goes on behind its row."""
+def test_nested_scans_share_one_transaction() -> None:
+    """The inner scan replaces the transaction, and the outer scan resumes after its last row."""
     store = Store()
     store.row_s = 0.03
     reader = SlicedReader(store, store)
@@ -81,8 +81,8 @@ def test_scans_within_each_other_share_one_reader() -> None:
     assert 1 == store.open
 
 
-def test_who_computes_holds_nothing() -> None:
-    """Another thread gives the reader back; the next read opens another."""
+def test_idle_reader_releases_expired_transaction() -> None:
+    """Another thread releases the transaction, and the next read opens a new one."""
     store = Store()
     reader = SlicedReader(store, store)
     rows = reader.scan(b"", None)
@@ -97,8 +97,8 @@ def test_who_computes_holds_nothing() -> None:
     assert b"v7" == reader.get(b"007")
 
 
-def test_lmdb_lets_go_of_a_scan_that_is_under_way(tmp_path: Path) -> None:
-    """A cursor whose transaction has ended is not used any more."""
+def test_lmdb_scan_resumes_after_transaction_is_released(tmp_path: Path) -> None:
+    """The cursor of the ended transaction must not be used again."""
     engine, store = LmdbEngine(tmp_path, "state"), Store()
     with engine.write() as writer:
         writer.put_many(PAIRS)

@@ -1,4 +1,4 @@
-"""Answers to other members that found no way."""
+"""Tests for the queue that retries replies which could not be sent to another member."""
 
 from faunadb.node.routing.messages import NodeMessage, ReadPoint
 from faunadb.node.routing.reply_queue import QUEUED_MAX, RETRY_FOR_S, ReplyQueue
@@ -8,20 +8,20 @@ TWO, THREE = MemberId(2), MemberId(3)
 
 
 class Peers:
-    """Takes messages for some members; counts what it was asked to take."""
+    """A network that accepts messages only for the members in `open` and counts send attempts."""
 
     def __init__(self) -> None:
-        self.now_s, self.tries = 0.0, 0
+        self.now_s, self.attempts = 0.0, 0
         self.open: set[MemberId] = set()
-        self.got: list[tuple[MemberId, int]] = []
+        self.received: list[tuple[MemberId, int]] = []
         self.replies = ReplyQueue(self._send, lambda: self.now_s)
 
     def _send(self, to: MemberId, message: NodeMessage) -> bool:
-        self.tries += 1
+        self.attempts += 1
         if to not in self.open:
             return False
         assert isinstance(message, ReadPoint)
-        self.got.append((to, message.call))
+        self.received.append((to, message.call))
         return True
 
     def reply(self, to: MemberId, *calls: int) -> None:
@@ -29,8 +29,8 @@ class Peers:
             self.replies.reply(to, ReadPoint(call, 1, 1))
 
 
-def test_a_reply_that_finds_a_full_queue_is_sent_later() -> None:
-    """Who asked would wait for it until its deadline."""
+def test_unsent_reply_is_retried() -> None:
+    """Otherwise the requester would wait until its deadline."""
     peers = Peers()
     peers.reply(TWO, 1, 2)
     peers.replies.tick()
@@ -38,25 +38,24 @@ def test_a_reply_that_finds_a_full_queue_is_sent_later() -> None:
     peers.replies.tick()
     peers.replies.tick()
 
-    assert [(TWO, 1), (TWO, 2)] == peers.got
+    assert [(TWO, 1), (TWO, 2)] == peers.received
     assert 0 == peers.replies.queued_count
 
 
-def test_who_is_full_is_tried_once_and_delays_nobody() -> None:
-    """In each round; the order of one member's replies stays."""
+def test_blocked_peer_is_tried_once_per_tick_and_delays_no_other() -> None:
     peers = Peers()
     peers.reply(TWO, 1, 2, 3)
     peers.reply(THREE, 4)
-    peers.tries, peers.open = 0, {THREE}
+    peers.attempts, peers.open = 0, {THREE}
     peers.replies.tick()
 
-    assert 2 == peers.tries
-    assert [(THREE, 4)] == peers.got
+    assert 2 == peers.attempts
+    assert [(THREE, 4)] == peers.received
     assert 3 == peers.replies.queued_count
 
 
-def test_nothing_is_kept_for_ever() -> None:
-    """A link that breaks makes the other ask again; so many fit, and so long."""
+def test_queue_is_bounded_by_age_and_size() -> None:
+    """Replies are also dropped when the link breaks, because the peer then retries its requests."""
     peers = Peers()
     peers.reply(TWO, 1)
     peers.reply(THREE, 2)
@@ -64,7 +63,7 @@ def test_nothing_is_kept_for_ever() -> None:
     assert 1 == peers.replies.queued_count
     peers.now_s, peers.open = RETRY_FOR_S, {TWO, THREE}
     peers.replies.tick()
-    assert [] == peers.got
+    assert [] == peers.received
     peers.open = set()
     peers.reply(TWO, *range(QUEUED_MAX + 1))
 

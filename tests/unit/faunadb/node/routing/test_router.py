@@ -1,4 +1,7 @@
-"""What a member may say of a query that it handed on; each of these was found by the simulator."""
+"""Regression tests for the outcome of forwarded writes. The simulator found each of these cases.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 from collections.abc import Callable
 
@@ -14,7 +17,7 @@ LATE = encode_refusal(DeadlineExceeded("The deadline passed before the query beg
 
 
 class Fixed:
-    """Time that stands still, and chance that begins where it is told."""
+    """A stopped clock and a random source whose bytes always encode `first`."""
 
     def __init__(self, first: int = 0) -> None:
         self._first = first
@@ -33,7 +36,7 @@ class Fixed:
 
 
 class Follower:
-    """A member that does not lead and hands everything on."""
+    """A member that is not the leader and forwards every query."""
 
     own_id = MemberId(1)
 
@@ -45,13 +48,13 @@ class Follower:
         return False
 
     def write(self, query: Query, deadline_s: float, done: Done) -> None:
-        raise AssertionError("it does not lead")
+        raise AssertionError("this member is not the leader")
 
     def read_point(self, count: int, last_txn_ts: int, done: PointDone) -> None:
-        raise AssertionError("it does not lead")
+        raise AssertionError("this member is not the leader")
 
     def read_at(self, query: Query, point: ReadPoint, deadline_s: float, done: ReadDone) -> None:
-        raise AssertionError("nothing is read")
+        raise AssertionError("unexpected read")
 
     def now_us(self) -> int:
         return 1
@@ -62,41 +65,41 @@ class Follower:
         return True
 
 
-def router(first: int = 0) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
-    follower, answers = Follower(), list[Outcome]()
-    made = Router(follower, Fixed(), Fixed(first))
-    return made, follower, answers, lambda: made.submit(Query(b"{}"), answers.append)
+def make_router(first: int = 0) -> tuple[Router, Follower, list[Outcome], Callable[[], None]]:
+    follower, responses = Follower(), list[Outcome]()
+    router = Router(follower, Fixed(), Fixed(first))
+    return router, follower, responses, lambda: router.submit(Query(b"{}"), responses.append)
 
 
-def test_what_one_leader_refuses_an_earlier_one_may_have_applied() -> None:
-    """Never applied is said only by the first leader that was asked (SAFETY 6)."""
-    made, follower, answers, submit = router()
+def test_rejection_by_second_leader_is_unknown_outcome() -> None:
+    """The first leader may have applied the write (safety rule 6)."""
+    router, follower, responses, submit = make_router()
     submit()
     follower.leader = MemberId(3)
-    made.leader_changed()
-    made.on_forwarded(Forwarded(follower.sent[-1].call, error=LATE))
+    router.leader_changed()
+    router.on_forwarded(Forwarded(follower.sent[-1].call, error=LATE))
 
     assert 2 == len(follower.sent)
-    assert [OutcomeUnknown] == [type(answer) for answer in answers]
+    assert [OutcomeUnknown] == [type(response) for response in responses]
 
 
-def test_the_first_leader_that_is_asked_is_believed() -> None:
-    """It knows whether it proposed the query."""
-    made, follower, answers, submit = router()
+def test_rejection_by_first_leader_is_definite() -> None:
+    """The first leader knows whether it proposed the write."""
+    router, follower, responses, submit = make_router()
     submit()
-    made.on_forwarded(Forwarded(follower.sent[0].call, error=LATE))
+    router.on_forwarded(Forwarded(follower.sent[0].call, error=LATE))
 
-    assert [DeadlineExceeded] == [type(answer) for answer in answers]
+    assert [DeadlineExceeded] == [type(response) for response in responses]
 
 
-def test_an_answer_to_an_earlier_process_is_nobody_s() -> None:
-    """A leader may answer, over the new connection, what a process before this one asked."""
-    _, earlier, _, submit_earlier = router(first=1)
-    made, _, answers, submit = router(first=2**40)
+def test_response_to_previous_process_is_ignored() -> None:
+    """A leader may respond over a new connection to a request from before the restart."""
+    _, earlier, _, submit_earlier = make_router(first=1)
+    router, _, responses, submit = make_router(first=2**40)
     submit_earlier()
     submit()
-    made.on_forwarded(
+    router.on_forwarded(
         Forwarded(earlier.sent[0].call, QueryResponse(200, b'"of another"', "", 1, 1))
     )
 
-    assert [] == answers
+    assert [] == responses

@@ -1,4 +1,7 @@
-"""Every query that a member takes is answered once, and with no more than is known."""
+"""Tests that the router gives each query exactly one outcome and never overstates its certainty.
+
+Safety rules are numbered as in docs/internals/safety.md.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -32,14 +35,14 @@ from faunadb.node.routing.router import (
 )
 from faunadb.raft.entries import MemberId
 
-NOBODY, ME, OTHER, THIRD = MemberId(0), MemberId(1), MemberId(2), MemberId(3)
-YES = QueryResponse(200, b'"yes"', "", 5, 1)
+NO_LEADER, ME, OTHER, THIRD = MemberId(0), MemberId(1), MemberId(2), MemberId(3)
+SUCCESS = QueryResponse(200, b'"yes"', "", 5, 1)
 READ, WRITE, BAD = b"read", b"write", b"bad"
 Body = bytes
 
 
-class World:
-    """A member around a gateway: who leads, what was sent, and what is evaluated here."""
+class FakeMember:
+    """A fake member around a `Router` that records sent messages and local evaluations."""
 
     own_id = ME
 
@@ -52,11 +55,11 @@ class World:
         self.writes: list[tuple[Query, Done]] = []
         self.points: list[tuple[int, int, PointDone]] = []
         self.reads: list[tuple[Query, ReadPoint, ReadDone]] = []
-        self.answers: dict[str, list[Outcome]] = {}
-        self.draws = 0
+        self.responses: dict[str, list[Outcome]] = {}
+        self.generated_count = 0
         self.router = Router(self, self, self)
 
-    # the ports
+    # The router's ports
 
     def monotonic_s(self) -> float:
         return self.now_s
@@ -68,8 +71,8 @@ class World:
         return 0.5
 
     def bytes(self, count: int) -> bytes:
-        self.draws += 1
-        return self.draws.to_bytes(count, "big")
+        self.generated_count += 1
+        return self.generated_count.to_bytes(count, "big")
 
     def is_read_only(self, query: Query) -> bool:
         if query.body == BAD:
@@ -93,16 +96,16 @@ class World:
             self.sent.append((to, message))
         return self.reachable
 
-    # what a test does
+    # Methods for tests
 
-    def ask(
+    def submit(
         self, body: Body, name: str = "q", *, timeout_ms: int = 10_000, last_txn_ts: int = 0
     ) -> None:
-        answers = self.answers.setdefault(name, [])
+        responses = self.responses.setdefault(name, [])
         query = Query(body, timeout_ms=timeout_ms, last_txn_ts=last_txn_ts)
-        self.router.submit(query, answers.append)
+        self.router.submit(query, responses.append)
 
-    def pass_time(self, seconds: float) -> None:
+    def advance_time(self, seconds: float) -> None:
         self.now_s += seconds
         self.router.tick()
 
@@ -115,296 +118,303 @@ class World:
         return [message for _, message in self.sent if isinstance(message, Forward)]
 
     @property
-    def points_asked(self) -> list[ReadPointRequest]:
+    def read_point_requests(self) -> list[ReadPointRequest]:
         return [message for _, message in self.sent if isinstance(message, ReadPointRequest)]
 
-    def kinds(self, name: str = "q") -> list[type]:
-        return [type(answer) for answer in self.answers[name]]
+    def outcome_types(self, name: str = "q") -> list[type]:
+        return [type(response) for response in self.responses[name]]
 
 
-def answered(world: World) -> None:
-    world.router.on_forwarded(Forwarded(world.forwards[-1].call, YES))
+def respond(member: FakeMember) -> None:
+    member.router.on_forwarded(Forwarded(member.forwards[-1].call, SUCCESS))
 
 
-def refused(world: World, fault: FaunaError) -> None:
-    world.router.on_forwarded(Forwarded(world.forwards[-1].call, error=encode_refusal(fault)))
+def reject(member: FakeMember, error: FaunaError) -> None:
+    member.router.on_forwarded(Forwarded(member.forwards[-1].call, error=encode_refusal(error)))
 
 
-def not_leader(world: World) -> None:
-    world.router.on_forwarded(Forwarded(world.forwards[-1].call, not_leader=True))
+def not_leader(member: FakeMember) -> None:
+    member.router.on_forwarded(Forwarded(member.forwards[-1].call, not_leader=True))
 
 
-def lose_link(world: World) -> None:
-    world.router.disconnected(OTHER)
+def lose_link(member: FakeMember) -> None:
+    member.router.disconnected(OTHER)
 
 
-def lose_leader(world: World) -> None:
-    world.elect(NOBODY)
+def lose_leader(member: FakeMember) -> None:
+    member.elect(NO_LEADER)
 
 
-def unreachable(world: World) -> None:
-    world.reachable = False
+def unreachable(member: FakeMember) -> None:
+    member.reachable = False
 
 
 late = DeadlineExceeded("late")
 full = TooManyPending("full")
-wait = partial(World.pass_time, seconds=0.0)
-Step = Callable[[World], None]
+wait = partial(FakeMember.advance_time, seconds=0.0)
+Step = Callable[[FakeMember], None]
 
-TRUTH: dict[str, tuple[bytes, MemberId, Sequence[Step], type]] = {
-    "answered": (WRITE, OTHER, [answered], QueryResponse),
-    "the leader was too late to begin": (WRITE, OTHER, [partial(refused, fault=late)], type(late)),
-    "the leader was full": (WRITE, OTHER, [partial(refused, fault=full)], type(full)),
-    "the leader does not know": (
+OUTCOME_CASES: dict[str, tuple[bytes, MemberId, Sequence[Step], type]] = {
+    "leader responds": (WRITE, OTHER, [respond], QueryResponse),
+    "deadline passed at the leader": (WRITE, OTHER, [partial(reject, error=late)], type(late)),
+    "leader is overloaded": (WRITE, OTHER, [partial(reject, error=full)], type(full)),
+    "leader reports unknown outcome": (
         WRITE,
         OTHER,
-        [partial(refused, fault=OutcomeUnknown("?"))],
+        [partial(reject, error=OutcomeUnknown("?"))],
         OutcomeUnknown,
     ),
-    "the leader is silent": (
+    "leader does not respond": (
         WRITE,
         OTHER,
-        [partial(World.pass_time, seconds=10.3)],
+        [partial(FakeMember.advance_time, seconds=10.3)],
         OutcomeUnknown,
     ),
-    "no leader": (WRITE, NOBODY, [partial(World.pass_time, seconds=5.1)], TooManyPending),
-    "no leader for a read": (READ, NOBODY, [partial(World.pass_time, seconds=5.1)], TooManyPending),
-    "no leader and no time": (
+    "no leader": (
         WRITE,
-        NOBODY,
-        [partial(World.pass_time, seconds=11)],
+        NO_LEADER,
+        [partial(FakeMember.advance_time, seconds=5.1)],
+        TooManyPending,
+    ),
+    "no leader for a read": (
+        READ,
+        NO_LEADER,
+        [partial(FakeMember.advance_time, seconds=5.1)],
+        TooManyPending,
+    ),
+    "no leader until the deadline": (
+        WRITE,
+        NO_LEADER,
+        [partial(FakeMember.advance_time, seconds=11)],
         DeadlineExceeded,
     ),
-    "the link broke and nobody leads any more": (
+    "link and leader are lost": (
         WRITE,
         OTHER,
-        [lose_link, lose_leader, partial(World.pass_time, seconds=10.3)],
+        [lose_link, lose_leader, partial(FakeMember.advance_time, seconds=10.3)],
         OutcomeUnknown,
     ),
-    "sent twice, and the second refusal is no proof": (
+    "retry is rejected": (
         WRITE,
         OTHER,
-        [lose_link, wait, partial(refused, fault=late)],
+        [lose_link, wait, partial(reject, error=late)],
         OutcomeUnknown,
     ),
-    "sent twice and answered": (WRITE, OTHER, [lose_link, wait, answered, answered], QueryResponse),
-    "the leader had just resigned": (
+    "retry succeeds": (WRITE, OTHER, [lose_link, wait, respond, respond], QueryResponse),
+    "leader has just stepped down": (
         WRITE,
         OTHER,
-        [not_leader, partial(World.elect, leader=THIRD), answered],
+        [not_leader, partial(FakeMember.elect, leader=THIRD), respond],
         QueryResponse,
     ),
-    "a read whose leader is silent": (
+    "leader does not respond to a read": (
         READ,
         OTHER,
-        [partial(World.pass_time, seconds=10.3)],
+        [partial(FakeMember.advance_time, seconds=10.3)],
         DeadlineExceeded,
     ),
-    "not a query": (BAD, OTHER, [], InvalidRequest),
-    "the leader answers when it is too late": (
+    "invalid query": (BAD, OTHER, [], InvalidRequest),
+    "leader responds after the deadline": (
         WRITE,
         OTHER,
-        [partial(World.pass_time, seconds=10.3), answered],
+        [partial(FakeMember.advance_time, seconds=10.3), respond],
         OutcomeUnknown,
     ),
 }
 
 
-@pytest.mark.parametrize("case", TRUTH)
-def test_one_answer_and_a_true_one(case: str) -> None:
-    """440 and 429 only where nothing can have been proposed, 503 where it may (SAFETY 6)."""
-    body, leader, steps, expected = TRUTH[case]
-    world = World(leader)
-    world.ask(body)
-    world.router.flush_batch()
+@pytest.mark.parametrize("case", OUTCOME_CASES)
+def test_query_gets_exactly_one_accurate_outcome(case: str) -> None:
+    """The status is 440 or 429 only if nothing was proposed, and otherwise 503 (safety rule 6)."""
+    body, leader, steps, expected = OUTCOME_CASES[case]
+    member = FakeMember(leader)
+    member.submit(body)
+    member.router.flush_batch()
     for step in steps:
-        step(world)
-        world.router.flush_batch()
+        step(member)
+        member.router.flush_batch()
 
-    assert [expected] == world.kinds()
-    assert 0 == world.router.pending_count
+    assert [expected] == member.outcome_types()
+    assert 0 == member.router.pending_count
 
 
-def test_a_write_of_a_lost_leader_is_sent_again_under_its_id() -> None:
-    """So that it is applied once, whoever had proposed it; the attempt is counted (SAFETY 5)."""
-    world = World()
-    world.ask(WRITE)
-    world.elect(THIRD)
+def test_write_is_resent_to_new_leader_with_same_request_id() -> None:
+    """The ID ensures that the write is applied once. The attempt count rises (safety rule 5)."""
+    member = FakeMember()
+    member.submit(WRITE)
+    member.elect(THIRD)
 
-    first, second = world.forwards
+    first, second = member.forwards
     assert first.query.request == second.query.request is not None
     assert RequestId(7_000_000, (2).to_bytes(16, "big")) == first.query.request
     assert [1, 2] == [first.query.attempt, second.query.attempt]
-    assert [OTHER, THIRD] == [to for to, _ in world.sent]
+    assert [OTHER, THIRD] == [to for to, _ in member.sent]
 
 
-def test_what_is_forwarded_carries_the_time_that_is_left() -> None:
-    """A deadline is of one member's clock; another is told how much is left."""
-    world = World(NOBODY)
-    world.ask(WRITE, timeout_ms=10_000)
-    world.now_s += 4
-    world.elect(OTHER)
+def test_forwarded_query_carries_remaining_timeout() -> None:
+    """A deadline is meaningful only on the clock of one member."""
+    member = FakeMember(NO_LEADER)
+    member.submit(WRITE, timeout_ms=10_000)
+    member.now_s += 4
+    member.elect(OTHER)
 
-    assert [6_000] == [forward.query.timeout_ms for forward in world.forwards]
-
-
-def test_a_member_that_leads_evaluates_itself() -> None:
-    """And what its leadership did not do, the next leader is asked."""
-    world = World(ME)
-    world.ask(WRITE)
-    world.leader = OTHER
-    world.writes[0][1](NotLeader())
-    world.router.leader_changed()
-    answered(world)
-
-    assert 1 == len(world.forwards)
-    assert [YES] == world.answers["q"]
+    assert [6_000] == [forward.query.timeout_ms for forward in member.forwards]
 
 
-def test_the_late_end_of_an_own_leadership_answers_nobody_twice() -> None:
-    """The next leader may be faster than a worker of the last leadership."""
-    world = World(ME)
-    world.ask(WRITE)
-    world.elect(OTHER)
-    answered(world)
-    world.writes[0][1](NotLeader())
-    world.writes[0][1](YES)
-    world.router.tick()
+def test_local_write_is_forwarded_after_losing_leadership() -> None:
+    member = FakeMember(ME)
+    member.submit(WRITE)
+    member.leader = OTHER
+    member.writes[0][1](NotLeader())
+    member.router.leader_changed()
+    respond(member)
 
-    assert [YES] == world.answers["q"]
-    assert 1 == len(world.forwards)
+    assert 1 == len(member.forwards)
+    assert [SUCCESS] == member.responses["q"]
 
 
-def test_reads_of_one_turn_share_one_question() -> None:
-    """Each gets a timestamp of its own, in order of arrival."""
-    world = World()
+def test_late_local_result_does_not_cause_second_response() -> None:
+    """The next leader can respond before a worker from this member's leadership finishes."""
+    member = FakeMember(ME)
+    member.submit(WRITE)
+    member.elect(OTHER)
+    respond(member)
+    member.writes[0][1](NotLeader())
+    member.writes[0][1](SUCCESS)
+    member.router.tick()
+
+    assert [SUCCESS] == member.responses["q"]
+    assert 1 == len(member.forwards)
+
+
+def test_reads_in_one_batch_share_read_point_request() -> None:
+    """Each read gets its own timestamp, in order of arrival."""
+    member = FakeMember()
     for name in "abc":
-        world.ask(READ, name)
-    world.router.flush_batch()
-    (asked,) = world.points_asked
-    world.router.on_read_point(ReadPoint(asked.call, 50, 9))
+        member.submit(READ, name)
+    member.router.flush_batch()
+    (request,) = member.read_point_requests
+    member.router.on_read_point(ReadPoint(request.call, 50, 9))
 
-    assert 3 == asked.count
-    assert [(50, 9), (51, 9), (52, 9)] == [(p.ts, p.index) for _, p, _ in world.reads]
+    assert 3 == request.count
+    assert [(50, 9), (51, 9), (52, 9)] == [(p.ts, p.index) for _, p, _ in member.reads]
 
 
-def test_one_header_from_the_future_fails_one_read() -> None:
-    """The others of its turn are asked for again without it."""
-    world = World()
+def test_future_last_txn_ts_fails_only_its_own_read() -> None:
+    """The other reads of the batch are retried without it."""
+    member = FakeMember()
     for name, last_txn_ts in {"a": 0, "b": 0, "future": 10**18, "c": 3}.items():
-        world.ask(READ, name, last_txn_ts=last_txn_ts)
-    world.router.flush_batch()
+        member.submit(READ, name, last_txn_ts=last_txn_ts)
+    member.router.flush_batch()
     seen = 0
-    while seen < len(world.points_asked):
-        asked = world.points_asked[seen]
+    while seen < len(member.read_point_requests):
+        request = member.read_point_requests[seen]
         seen += 1
-        fault = encode_refusal(InvalidRequest("later than any transaction"))
-        refusal = asked.last_txn_ts > 1000
-        world.router.on_read_point(
-            ReadPoint(asked.call, 0, 0, fault) if refusal else ReadPoint(asked.call, 50, 9)
+        error = encode_refusal(InvalidRequest("later than any transaction"))
+        is_rejected = request.last_txn_ts > 1000
+        member.router.on_read_point(
+            ReadPoint(request.call, 0, 0, error) if is_rejected else ReadPoint(request.call, 50, 9)
         )
-    for _, _, done in world.reads:
-        done(YES)
+    for _, _, done in member.reads:
+        done(SUCCESS)
 
-    assert [InvalidRequest] == world.kinds("future")
+    assert [InvalidRequest] == member.outcome_types("future")
     assert {"a": [QueryResponse], "b": [QueryResponse], "c": [QueryResponse]} == {
-        n: world.kinds(n) for n in "abc"
+        n: member.outcome_types(n) for n in "abc"
     }
 
 
-@pytest.mark.parametrize("lost", [lose_link, partial(World.elect, leader=THIRD)])
-def test_a_read_point_that_was_lost_is_asked_again(lost: Step) -> None:
-    """And the answer to the first question, should it still come, is nobody's."""
-    world = World()
-    world.ask(READ)
-    world.router.flush_batch()
-    lost(world)
-    world.router.tick()
-    world.router.flush_batch()
-    first, second = world.points_asked
-    world.router.on_read_point(ReadPoint(first.call, 40, 8))
-    world.router.on_read_point(ReadPoint(second.call, 50, 9))
+@pytest.mark.parametrize("lost", [lose_link, partial(FakeMember.elect, leader=THIRD)])
+def test_lost_read_point_request_is_retried(lost: Step) -> None:
+    """A late response to the first request is ignored."""
+    member = FakeMember()
+    member.submit(READ)
+    member.router.flush_batch()
+    lost(member)
+    member.router.tick()
+    member.router.flush_batch()
+    first, second = member.read_point_requests
+    member.router.on_read_point(ReadPoint(first.call, 40, 8))
+    member.router.on_read_point(ReadPoint(second.call, 50, 9))
 
-    assert [50] == [point.ts for _, point, _ in world.reads]
-
-
-def test_a_point_of_a_member_that_no_longer_leads_is_none() -> None:
-    """Timestamp 0 means: ask elsewhere."""
-    world = World()
-    world.ask(READ)
-    world.router.flush_batch()
-    world.router.on_read_point(ReadPoint(world.points_asked[0].call, 0, 0))
-    world.elect(THIRD)
-    world.router.flush_batch()
-
-    assert [OTHER, THIRD] == [to for to, _ in world.sent]
-    assert [] == world.answers["q"]
+    assert [50] == [point.ts for _, point, _ in member.reads]
 
 
-def test_what_writes_at_its_read_point_goes_to_the_leader() -> None:
-    """This member had not heard of the collection yet, or a function became a writing one."""
-    world = World()
-    world.ask(READ)
-    world.router.flush_batch()
-    world.router.on_read_point(ReadPoint(world.points_asked[0].call, 50, 9))
-    world.reads[0][2](NotReadOnly())
-    answered(world)
+def test_read_point_from_former_leader_is_retried() -> None:
+    """Timestamp 0 means that the member is no longer the leader."""
+    member = FakeMember()
+    member.submit(READ)
+    member.router.flush_batch()
+    member.router.on_read_point(ReadPoint(member.read_point_requests[0].call, 0, 0))
+    member.elect(THIRD)
+    member.router.flush_batch()
 
-    assert [YES] == world.answers["q"]
-
-
-def test_ids_are_drawn_only_in_the_cluster_s_time() -> None:
-    """A write without an id waits until this member has heard what time it is."""
-    world = World()
-    world.time_us = 0
-    world.ask(WRITE)
-    assert [] == world.forwards
-    world.time_us = 9
-    world.router.leader_changed()
-
-    assert [9] == [f.query.request.created_us for f in world.forwards if f.query.request]
+    assert [OTHER, THIRD] == [to for to, _ in member.sent]
+    assert [] == member.responses["q"]
 
 
-def test_an_outage_leaves_nothing_behind() -> None:
-    """What was refused because nobody leads is forgotten, however long it lasts."""
-    world = World(NOBODY)
+def test_read_that_turns_out_to_write_is_forwarded() -> None:
+    """The member had not applied a new collection yet, or a function now writes."""
+    member = FakeMember()
+    member.submit(READ)
+    member.router.flush_batch()
+    member.router.on_read_point(ReadPoint(member.read_point_requests[0].call, 50, 9))
+    member.reads[0][2](NotReadOnly())
+    respond(member)
+
+    assert [SUCCESS] == member.responses["q"]
+
+
+def test_request_id_is_generated_only_once_cluster_time_is_known() -> None:
+    member = FakeMember()
+    member.time_us = 0
+    member.submit(WRITE)
+    assert [] == member.forwards
+    member.time_us = 9
+    member.router.leader_changed()
+
+    assert [9] == [f.query.request.created_us for f in member.forwards if f.query.request]
+
+
+def test_queries_rejected_during_outage_are_not_retained() -> None:
+    member = FakeMember(NO_LEADER)
     for nth in range(100):
-        world.ask(WRITE, f"q{nth}")
-        world.pass_time(5.1)
-    world.router.tick()
+        member.submit(WRITE, f"q{nth}")
+        member.advance_time(5.1)
+    member.router.tick()
 
-    assert {TooManyPending} == {type(a) for answers in world.answers.values() for a in answers}
-    assert [] == world.router._unsent
+    assert {TooManyPending} == {
+        type(a) for responses in member.responses.values() for a in responses
+    }
+    assert [] == member.router._unsent
 
 
-def test_a_member_takes_so_many_queries() -> None:
-    """One more is refused, and nothing of it was done."""
-    world = World()
+def test_pending_queries_are_bounded() -> None:
+    member = FakeMember()
     for _ in range(QUERIES_PENDING_MAX):
-        world.ask(WRITE)
-    world.ask(WRITE, "one more")
+        member.submit(WRITE)
+    member.submit(WRITE, "one more")
 
-    assert [TooManyPending] == world.kinds("one more")
-    assert QUERIES_PENDING_MAX == len(world.forwards)
-
-
-def test_an_unreachable_leader_is_no_leader() -> None:
-    """Held like a query without a leader, and sent as soon as there is a link."""
-    world = World()
-    unreachable(world)
-    world.ask(WRITE)
-    world.ask(READ, "r")
-    world.router.flush_batch()
-    world.reachable = True
-    world.pass_time(0.1)
-    world.router.flush_batch()
-
-    assert 1 == len(world.forwards)
-    assert 1 == len(world.points_asked)
+    assert [TooManyPending] == member.outcome_types("one more")
+    assert QUERIES_PENDING_MAX == len(member.forwards)
 
 
-def test_a_fault_that_cannot_be_told_proves_nothing() -> None:
-    """Only what says so itself is a refusal before anything was proposed."""
+def test_queries_wait_while_leader_is_unreachable() -> None:
+    member = FakeMember()
+    unreachable(member)
+    member.submit(WRITE)
+    member.submit(READ, "r")
+    member.router.flush_batch()
+    member.reachable = True
+    member.advance_time(0.1)
+    member.router.flush_batch()
+
+    assert 1 == len(member.forwards)
+    assert 1 == len(member.read_point_requests)
+
+
+def test_unknown_error_type_decodes_as_unknown_outcome() -> None:
+    """Only known rejections prove that nothing was proposed."""
 
     class Novel(FaunaError):
         code, http_status = "novel", 500

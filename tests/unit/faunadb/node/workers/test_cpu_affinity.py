@@ -1,4 +1,4 @@
-"""Where the workers of long queries may run."""
+"""Tests for the CPU affinity of query worker processes."""
 
 import pytest
 
@@ -9,6 +9,7 @@ from faunadb.node.workers.pool import worker_cpus
     ("member", "workers"),
     [({0}, {0}), ({3}, {3}), ({0, 1}, {1}), ({2, 5, 7}, {5, 7})],
 )
-def test_one_processor_is_never_a_worker_s(member: set[int], workers: set[int]) -> None:
-    """All processors of the member but the first are the workers', and its only one too."""
+def test_workers_avoid_first_cpu_unless_it_is_the_only_one(
+    member: set[int], workers: set[int]
+) -> None:
     assert workers == worker_cpus(member)

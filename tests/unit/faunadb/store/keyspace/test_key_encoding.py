@@ -1,4 +1,4 @@
-"""Index keys order values as the documentation says, and tell apart what differs."""
+"""Tests that index keys sort in the documented order and keep distinct values distinct."""
 
 import pytest
 from hypothesis import example, given, settings
@@ -6,7 +6,12 @@ from hypothesis import strategies as st
 
 from faunadb.model.values import TRANSACTION_TIME, Long, Time, Value, resolved
 from faunadb.store.keyspace.collation import string_key
-from faunadb.store.keyspace.key_encoding import array_prefix, order_key, order_keys, waits_for_time
+from faunadb.store.keyspace.key_encoding import (
+    array_prefix,
+    has_transaction_time,
+    order_key,
+    order_keys,
+)
 from faunadb.store.keyspace.keys import VALUES_PREFIX_BYTES, encoded_terms, successor, values_key
 from support.store.values import compare, texts, values
 
@@ -63,15 +68,15 @@ TYPES_IN_ORDER: list[Value] = [
 ]
 
 
-def test_the_order_of_types_and_values() -> None:
-    """Numbers, bytes, strings, arrays, objects, times, booleans, null: each in its order."""
+def test_sort_order_of_types_and_values() -> None:
+    """Types sort as numbers, bytes, strings, arrays, objects, times, booleans, null."""
     assert TYPES_IN_ORDER == sorted(TYPES_IN_ORDER, key=order_key)
     keys = [order_key(value) for value in TYPES_IN_ORDER]
     assert len(keys) == len(set(keys))
 
 
-def test_numbers_are_ordered_by_value_across_types() -> None:
-    """1 and 1.0 stand at one place; an accent is minor, upper case comes behind lower."""
+def test_numbers_sort_by_value_and_strings_by_collation() -> None:
+    """1 and 1.0 have the same key. Accents are secondary, and lower case sorts first."""
     assert order_key(1) == order_key(1.0) == order_key(Long(1))
     assert ["cote", "Cote", "coté", "côte", "côté", "coter"] == sorted(
         ["coter", "côté", "coté", "Cote", "côte", "cote"], key=order_key
@@ -85,41 +90,41 @@ def test_numbers_are_ordered_by_value_across_types() -> None:
 @example(2**53 + 1, 2.0**53)
 @example(float("nan"), float("inf"))
 def test_keys_compare_like_values(one: Value, other: Value) -> None:
-    """Bytes of keys stand as the values do; descending turns that round."""
-    wanted = compare(one, other)
+    """Descending keys compare in reverse."""
+    expected = compare(one, other)
     keys = order_key(one), order_key(other)
-    assert wanted == (keys[0] > keys[1]) - (keys[0] < keys[1])
-    turned = order_key(one, descending=True), order_key(other, descending=True)
-    assert -wanted == (turned[0] > turned[1]) - (turned[0] < turned[1])
+    assert expected == (keys[0] > keys[1]) - (keys[0] < keys[1])
+    descending_keys = order_key(one, descending=True), order_key(other, descending=True)
+    assert -expected == (descending_keys[0] > descending_keys[1]) - (
+        descending_keys[0] < descending_keys[1]
+    )
 
 
 @settings(max_examples=200, deadline=None)
 @given(values, values, st.booleans())
-def test_no_key_begins_another(one: Value, other: Value, descending: bool) -> None:
-    """Keys can be joined: none is the beginning of a different one."""
+def test_keys_are_prefix_free(one: Value, other: Value, descending: bool) -> None:
+    """This allows keys to be concatenated."""
     keys = [order_key(value, descending=descending) for value in (one, other)]
     assert keys[0] == keys[1] or not keys[1].startswith(keys[0])
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.lists(values, max_size=3), values)
-def test_a_longer_array_has_the_prefix_of_the_shorter(some: list[Value], more: Value) -> None:
-    """The prefix of an array begins its own key and that of each longer one."""
+def test_array_prefix_is_shared_by_longer_arrays(items: list[Value], more: Value) -> None:
     for descending in (False, True):
-        prefix = array_prefix(some, descending=descending)
-        for array in (some, [*some, more]):
+        prefix = array_prefix(items, descending=descending)
+        for array in (items, [*items, more]):
             assert order_key(array, descending=descending).startswith(prefix)
 
 
 @settings(max_examples=200, deadline=None)
 @given(texts, texts)
 def test_string_keys_are_equal_only_for_equal_strings(one: str, other: str) -> None:
-    """Ties of collation are broken."""
     assert (one == other) == (string_key(one) == string_key(other))
 
 
-def test_long_strings_keep_order_up_to_the_cut_and_stay_apart() -> None:
-    """Cut keys fit, agree on equality, and are ordered by their beginning."""
+def test_truncated_string_keys_stay_ordered_and_distinct() -> None:
+    """Truncated keys fit the size limit and are ordered by their prefix."""
     one, other = "a" * 300 + "x", "a" * 300 + "y"
     keys = [values_key([text], [False]) for text in (one, other, "b", "A" * 300)]
 
@@ -131,34 +136,30 @@ def test_long_strings_keep_order_up_to_the_cut_and_stay_apart() -> None:
 
 
 @pytest.mark.parametrize("value", ["é" * 300 + "x", "\x00" * 300, "x" * 100_000, [["a"]] * 2000])
-def test_any_length_has_a_key(value: Value) -> None:
-    """Length costs a hash, not an error, in the order of values."""
+def test_long_value_has_bounded_key(value: Value) -> None:
+    """The excess is hashed instead of causing an error."""
     assert len(values_key([value, None], [True, False])) <= VALUES_PREFIX_BYTES + 16
 
 
-def test_terms_are_told_apart_by_type_but_not_by_order_of_keys() -> None:
-    """1 does not find 1.0; objects are equal whatever order they were written in."""
+def test_terms_distinguish_types_but_not_field_order() -> None:
     assert encoded_terms([1]) != encoded_terms([1.0])
     assert encoded_terms([[{"a": 1, "b": 2}]]) == encoded_terms([[{"b": 2, "a": 1}]])
 
 
-def test_values_go_in_their_own_directions() -> None:
-    """Each position of a tuple has its own direction."""
+def test_each_value_has_its_own_sort_direction() -> None:
     tuples = [(2, 1), (2, 2), (1, 1)]
     assert tuples == sorted(sorted(tuples), key=lambda pair: order_keys(pair, (True, False)))
 
 
-def test_the_time_of_a_transaction_has_no_place_before_it_is_known() -> None:
-    """A placeholder is refused until it is resolved, at any depth."""
+def test_transaction_time_has_no_key_until_resolved() -> None:
     value: Value = {"a": [1, TRANSACTION_TIME]}
-    with pytest.raises(AssertionError, match="no place"):
+    with pytest.raises(AssertionError, match="no sort key"):
         order_key(value)
-    assert waits_for_time(value)
+    assert has_transaction_time(value)
     assert {"a": [1, Time(5)]} == resolved(value, Time(5))
-    assert not waits_for_time(resolved(value, Time(5)))
+    assert not has_transaction_time(resolved(value, Time(5)))
 
 
-def test_a_successor_skips_bytes_that_cannot_grow() -> None:
-    """The first key that does not begin with a prefix, whatever that ends in."""
+def test_successor_skips_trailing_ff_bytes() -> None:
     assert b"b" == successor(b"a\xff\xff")
     assert b"ab" == successor(b"aa")

@@ -1,4 +1,4 @@
-"""A snapshot sees the newest version at or before it, and nothing that is deleted or expired."""
+"""Tests that a snapshot sees the newest version at or before it, unless deleted or expired."""
 
 import pytest
 from hypothesis import given, settings
@@ -44,54 +44,54 @@ def model(history: list[Write], doc_id: int, at: int) -> int | None:
 
 @settings(max_examples=200, deadline=None)
 @given(writes, st.integers(0, 40))
-def test_a_snapshot_is_what_a_list_of_versions_says(history: list[Write], at: int) -> None:
-    """Point reads and scans in both directions agree with a list that is searched by hand."""
-    wanted = {doc_id: model(history, doc_id, at) for doc_id in range(1, 5)}
-    wanted = {doc_id: content for doc_id, content in wanted.items() if content is not None}
+def test_snapshot_reads_match_model(history: list[Write], at: int) -> None:
+    """Point reads and scans in both directions agree with a search through a list of versions."""
+    expected = {doc_id: model(history, doc_id, at) for doc_id in range(1, 5)}
+    expected = {doc_id: content for doc_id, content in expected.items() if content is not None}
     head = keys.collection_prefix(0, 1024)
     with stored(history).read() as reader:
         points = {}
         for doc_id in range(1, 5):
-            found = mvcc.newest(reader, keys.document_prefix(0, 1024, doc_id), at)
-            if found is not None and found.live_at(at):
-                points[doc_id] = mvcc.fields_of(found.raw, found.ts)["n"]
+            version = mvcc.newest(reader, keys.document_prefix(0, 1024, doc_id), at)
+            if version is not None and version.live_at(at):
+                points[doc_id] = mvcc.decode_fields(version.raw, version.ts)["n"]
         scans = [
             [
-                (keys.entry_doc_id(found.prefix), mvcc.fields_of(found.raw, found.ts)["n"])
-                for found in mvcc.scan_newest(
+                (
+                    keys.entry_doc_id(version.prefix),
+                    mvcc.decode_fields(version.raw, version.ts)["n"],
+                )
+                for version in mvcc.scan_newest(
                     reader, head, keys.successor(head), at, reverse=reverse
                 )
-                if found.live_at(at)
+                if version.live_at(at)
             ]
             for reverse in (False, True)
         ]
-    assert wanted == points
-    assert sorted(wanted.items()) == scans[0]
+    assert expected == points
+    assert sorted(expected.items()) == scans[0]
     assert scans[0] == scans[1][::-1]
 
 
-def test_the_time_of_the_transaction_reads_back_as_that_of_the_version() -> None:
-    """A placeholder in stored bytes is the version's time, at any depth."""
+def test_transaction_time_decodes_as_version_timestamp() -> None:
     raw = mvcc.encode_version({"a": [TRANSACTION_TIME], "b": 1}, None)
-    assert {"a": [Time(7000)], "b": 1} == mvcc.fields_of(raw, 7)
-    assert {"a": [TRANSACTION_TIME], "b": 1} == mvcc.fields_of(raw, None)
+    assert {"a": [Time(7000)], "b": 1} == mvcc.decode_fields(raw, 7)
+    assert {"a": [TRANSACTION_TIME], "b": 1} == mvcc.decode_fields(raw, None)
 
 
 @pytest.mark.parametrize(
     "raw",
     [b"", b"\x00", b"\x07", b"\x01", b"\x02\x00", b"\x01\xc1", b"\x01\x01", b"\x02" + bytes(13)],
 )
-def test_bytes_that_are_no_document_are_malformed(raw: bytes) -> None:
-    """A version that is not one is never half read."""
+def test_invalid_document_bytes_are_malformed(raw: bytes) -> None:
     with pytest.raises(Malformed):
-        mvcc.fields_of(raw, 1)
+        mvcc.decode_fields(raw, 1)
 
 
-def test_a_cut_ttl_and_an_entry_that_is_no_array_are_malformed() -> None:
-    """Heads and payloads are checked."""
+def test_truncated_ttl_and_non_array_entry_are_malformed() -> None:
     with pytest.raises(Malformed):
-        mvcc.ttl_of(b"\x02\x00")
+        mvcc.decode_ttl(b"\x02\x00")
     with pytest.raises(Malformed):
-        mvcc.values_of(mvcc.encode_version({}, None), 1)
+        mvcc.decode_values(mvcc.encode_version({}, None), 1)
     values: tuple[Value, ...] = (1, "a")
-    assert values == mvcc.values_of(mvcc.encode_version(list(values), Time(9)), 1)
+    assert values == mvcc.decode_values(mvcc.encode_version(list(values), Time(9)), 1)
