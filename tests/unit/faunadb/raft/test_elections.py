@@ -317,7 +317,7 @@ def test_newer_log_without_majority_does_not_block_election() -> None:
 
 
 def test_losing_peer_other_than_leader_has_no_effect() -> None:
-    """Only losing the leader ends a follower's lease (safety rule 5). A leader has no lease."""
+    """Only losing the leader ends a follower's lease. A leader has no lease."""
     cluster = cluster_with_leader()
 
     assert EMPTY is cluster.step(2, PeerLost(THREE, 0.0))
