@@ -1,7 +1,7 @@
-"""Print branch coverage for each package, and hold the cores to their goal.
+"""A report of line and branch coverage by package.
 
-Goal: 90 % in `raft`, `disk`, `store` and the operator's `plan`. The figures come from the file that
-the unit stage left, which is the argument.
+It fails if `raft`, `disk`, `store` or the operator's planner is below 90%. The argument is the
+coverage file that the unit stage wrote.
 """
 
 import json
@@ -11,7 +11,12 @@ from pathlib import Path
 
 GOAL_PERCENT = 90.0
 _ALL = ("covered_lines", "missing_lines", "covered_branches", "missing_branches")
-HELD = ("faunadb/raft", "faunadb/disk", "faunadb/store", "fauna_operator/controllers/cluster/plan")
+ENFORCED = (
+    "faunadb/raft",
+    "faunadb/disk",
+    "faunadb/store",
+    "fauna_operator/controllers/cluster/plan",
+)
 
 
 def main() -> None:
@@ -22,15 +27,15 @@ def main() -> None:
         if parts[0] not in {"database", "operator"}:
             continue
         summary = found["summary"]
-        held = (each for each in HELD if Path(*parts[1:]).is_relative_to(each))
-        package = next(held, "/".join(parts[1:3]))
+        enforced = (each for each in ENFORCED if Path(*parts[1:]).is_relative_to(each))
+        package = next(enforced, "/".join(parts[1:3]))
         covered[package][0] += summary["covered_lines"] + summary["covered_branches"]
         covered[package][1] += sum(summary[key] for key in _ALL)
-    low = [package for package in HELD if package not in covered]
+    low = [package for package in ENFORCED if package not in covered]
     for package, (hit, all_) in sorted(covered.items()):
         percent = 100.0 * hit / all_ if all_ else 100.0
         print(f"{package:42} {percent:5.1f} %  of {all_} lines and branches")
-        if package in HELD and percent < GOAL_PERCENT:
+        if package in ENFORCED and percent < GOAL_PERCENT:
             low.append(package)
     if low:
         sys.exit(f"below {GOAL_PERCENT:.0f} %: {', '.join(low)}")

@@ -1,4 +1,8 @@
-"""A real Kubernetes for tests: tools, images, clusters, faults."""
+"""The development cluster behind `make run` and the end-to-end tests.
+
+It installs tools, builds the images, starts a real Kubernetes cluster and deploys the product on
+it.
+"""
 
 import sys
 

@@ -1,10 +1,10 @@
-"""What do `make run` and `make down` do?
+"""The commands behind `make run` and `make down`: `python -m devcluster check|up|down|status`.
 
-`python -m devcluster check|up|down|status`. `check` verifies the machine's requirements
-and changes nothing. `up` starts a cluster of three nodes, or finds the one that runs, and shows the
-product on it. `down` takes away every cluster of this checkout, also what an interrupted run or
-test left. House rules: standard library only on the way down, so that it works with whatever is
-installed; what `up` tells a person to type is run by a test from the printed text.
+`check` verifies the machine's requirements and changes nothing. `up` starts or reuses a three-node
+cluster and deploys a sample database. `down` removes every cluster of this checkout, including what
+an interrupted run left behind.
+
+Invariants: `down` needs only the standard library. A test runs the commands that `up` suggests.
 """
 
 import shlex
@@ -15,15 +15,15 @@ from pathlib import Path
 from devcluster import deploy, requirements
 from devcluster.api import Json
 from devcluster.cluster import RESTRICTED, Cluster
-from devcluster.failures import CommandFailed, HangLimit, Unavailable
+from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
 from devcluster.paths import run_folder
 from devcluster.progress import say, stage
 from devcluster.providers import lifecycle
-from devcluster.providers.kind import cluster
-from devcluster.tools import forget_go_work
+from devcluster.providers.kind.cluster import CONFIG_FILE
+from devcluster.tools import remove_go_build_cache
 
 NODES = 3
-LAID = ("kubeconfig", "kubectl", "environment")
+CONVENIENCE_FILES = ("kubeconfig", "kubectl", "environment")
 PROGRAM = """#!/bin/sh
 exec {kubectl} --kubeconfig={kubeconfig} "$@"
 """
@@ -40,19 +40,19 @@ print(c.get_node_count(), c.query("Airport.byState(state).count()", state="TX"))
 
 
 def up() -> None:
-    """Start the cluster, and show the product on it."""
+    """Start the cluster and deploy the sample database."""
     requirements.check()
     with stage("preparing Kubernetes"):
         cluster = lifecycle.up(cluster_folder(), NODES)
     present(cluster)
-    forget_go_work()
+    remove_go_build_cache()
 
 
 def present(cluster: Cluster) -> None:
-    """Put the product on a cluster, show it, and say what to try next."""
+    """Deploy the operator and a database, run sample queries, and print what to try next."""
     from devcluster.demo import show  # noqa: PLC0415 - it needs the official driver
 
-    _lay_kubectl(cluster)
+    _write_kubectl(cluster)
     cluster.make_namespace(deploy.OPERATOR)
     cluster.apply(_restricted("default"))
     deploy.install_operator(cluster, deploy.OPERATOR, watch=("default",))
@@ -62,7 +62,7 @@ def present(cluster: Cluster) -> None:
         database.create(deploy.manifest(cluster))
     seconds = database.await_ready()
     endpoint, secret = database.endpoint(), database.secret()
-    _lay_environment(endpoint, secret)
+    _write_environment(endpoint, secret)
     show(endpoint, secret)
     print(f"\n{cluster.kubectl('get', 'faunacluster,pods')}")
     if fresh:
@@ -70,8 +70,8 @@ def present(cluster: Cluster) -> None:
     print(f"clients: {endpoint}, secret in .run/environment\n\n{TRY_NEXT}\n\n{TRY}")
 
 
-def _lay_kubectl(cluster: Cluster) -> None:
-    """Lay kubeconfig and kubectl where a person looks for them."""
+def _write_kubectl(cluster: Cluster) -> None:
+    """Write a kubeconfig link and a kubectl wrapper into the run folder."""
     link = run_folder() / "kubeconfig"
     link.unlink(missing_ok=True)
     link.symlink_to(cluster.kubeconfig)
@@ -83,7 +83,7 @@ def _lay_kubectl(cluster: Cluster) -> None:
     say(f"kubeconfig: {link}")
 
 
-def _lay_environment(endpoint: str, secret: str) -> None:
+def _write_environment(endpoint: str, secret: str) -> None:
     path = run_folder() / "environment"
     path.touch(mode=0o600)
     path.write_text(f"export FAUNA_ENDPOINT={endpoint}\nexport FAUNA_SECRET={secret}\n")
@@ -95,8 +95,8 @@ def _restricted(namespace: str) -> Json:
 
 
 def down() -> None:
-    """Take away every cluster that was started from this checkout."""
-    for name in LAID:
+    """Remove every cluster that was started from this checkout."""
+    for name in CONVENIENCE_FILES:
         (run_folder() / name).unlink(missing_ok=True)
     for folder in clusters():
         lifecycle.down(folder)
@@ -104,12 +104,12 @@ def down() -> None:
 
 
 def status() -> None:
-    """Say which clusters there are, and whether they are whole."""
+    """Print the state of each cluster."""
     found = clusters()
     if not found:
         print("no cluster: `make run` starts one")
     for folder in found:
-        state = "runs" if lifecycle.is_whole(folder) else "is not whole: `make down` cleans up"
+        state = "runs" if lifecycle.is_complete(folder) else "is incomplete: `make down` removes it"
         print(f"{folder.name}: {state}")
 
 
@@ -118,8 +118,8 @@ def cluster_folder() -> Path:
 
 
 def clusters() -> list[Path]:
-    """The folders of clusters, whole or not."""
-    marks = ("ledger.json", cluster.TOLD, "kubeconfig")
+    """Return the folders of all clusters, including partly started ones."""
+    marks = ("ledger.json", CONFIG_FILE, "kubeconfig")
     return sorted({found.parent for mark in marks for found in run_folder().glob(f"*/{mark}")})
 
 
@@ -132,7 +132,7 @@ COMMANDS: dict[str, Callable[[], None]] = {
 
 
 def main(arguments: list[str]) -> int:
-    """Run one command; a failure is a sentence, not a traceback."""
+    """Run one command and return the exit status. Failures are reported without a traceback."""
     if len(arguments) != 1 or arguments[0] not in COMMANDS:
         print(f"usage: python -m devcluster {'|'.join(COMMANDS)}", file=sys.stderr)
         return 64
@@ -141,8 +141,8 @@ def main(arguments: list[str]) -> int:
     except Unavailable as reason:
         print(reason, file=sys.stderr)
         return 69
-    except (CommandFailed, HangLimit) as failed:
-        print(f"{failed}\n`make down` takes away what was begun.", file=sys.stderr)
+    except (CommandFailed, WaitTimeout) as failed:
+        print(f"{failed}\nRun `make down` to remove a partly started cluster.", file=sys.stderr)
         return 70
     except KeyboardInterrupt:
         print("Interrupted. Run `make down` to remove a partly started cluster.", file=sys.stderr)

@@ -1,8 +1,7 @@
-"""How does a helper speak to the API server without a library?
+"""A minimal Kubernetes API client that uses only the standard library.
 
-JSON over HTTPS with a client certificate or a token, from a kubeconfig in JSON that carries
-everything inside.
-House rule: an answer of 400 or more raises `Refused` with the server's own message.
+It sends JSON over HTTPS and authenticates with the client certificate or token of a self-contained
+JSON kubeconfig. A response with status 400 or higher raises `Refused` with the server's message.
 """
 
 import base64
@@ -18,12 +17,12 @@ from urllib.parse import urlsplit
 
 from devcluster.failures import Unavailable
 
-ANSWER_SECONDS_MAX = 30.0
+REQUEST_TIMEOUT_S = 30.0
 Json = dict[str, Any]
 
 
 class Refused(Exception):
-    """The API server answered with an error; holds its status code."""
+    """An error response from the API server, with its HTTP status code."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(f"{status}: {message}")
@@ -32,7 +31,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """An API server and the right to speak to it."""
+    """The address of an API server and the credentials for it."""
 
     host: str
     port: int
@@ -41,25 +40,26 @@ class Api:
 
     @classmethod
     def of(cls, kubeconfig: Mapping[str, Any]) -> "Api":
-        """Take address and rights from the only entry of a kubeconfig.
+        """Create a client from the first cluster and user of a kubeconfig.
 
-        Raises `Unavailable` for rights that only a program of the user's provider can get.
+        Raises `Unavailable` if the kubeconfig has neither a token nor a client certificate, for
+        example because it uses a credential plugin.
         """
         cluster = kubeconfig["clusters"][0]["cluster"]
         user = kubeconfig["users"][0]["user"]
         address = urlsplit(cluster["server"])
         assert address.hostname
-        authority = base64.b64decode(cluster.get("certificate-authority-data", "")).decode()
-        context = ssl.create_default_context(cadata=authority or None)
+        ca_pem = base64.b64decode(cluster.get("certificate-authority-data", "")).decode()
+        context = ssl.create_default_context(cadata=ca_pem or None)
         port = address.port or 443
         if token := user.get("token"):
             return cls(address.hostname, port, context, {"Authorization": f"Bearer {token}"})
         if "client-certificate-data" not in user:
             raise Unavailable(
-                "This kubeconfig holds neither a certificate nor a token: make one that does, with"
-                " `kubectl create token` for an account that is cluster-admin."
+                "This kubeconfig holds neither a certificate nor a token. Run"
+                " `kubectl create token` for a cluster-admin service account and add that token."
             )
-        with tempfile.TemporaryDirectory() as folder:  # the library reads them from files only
+        with tempfile.TemporaryDirectory() as folder:  # `ssl` loads certificates only from files
             for name in ("client-certificate-data", "client-key-data"):
                 Path(folder, name).write_bytes(base64.b64decode(user[name]))
             context.load_cert_chain(
@@ -72,19 +72,19 @@ class Api:
         return cls.of(json.loads(path.read_text()))
 
     def text(self, path: str) -> str:
-        """GET a path that answers with text."""
+        """GET a path and return the response body as text."""
         return self._send("GET", path).decode()
 
     def get(self, path: str) -> Json:
         return self._json("GET", path)
 
     def items(self, path: str) -> list[Json]:
-        """The members of a list."""
+        """GET a list and return its items."""
         found: list[Json] = self.get(path)["items"]
         return found
 
     def await_change(self, path: str, version: str, seconds_max: int) -> None:
-        """Return when a list is no longer at a resource version, or after some seconds."""
+        """Wait until a list changes after the resource version `version`, or for `seconds_max`."""
         self._send(
             "GET",
             f"{path}?watch=1&resourceVersion={version}&timeoutSeconds={seconds_max}",
@@ -95,50 +95,54 @@ class Api:
         return self._json("POST", path, body)
 
     def merge(self, path: str, body: Json) -> Json:
-        """Change the fields that the body names."""
+        """Apply a JSON merge patch."""
         return self._json("PATCH", path, body, "application/merge-patch+json")
 
     def apply(self, path: str, body: Json, manager: str) -> Json:
-        """Apply a whole object on the server's side, winning over other managers."""
-        question = f"{path}?fieldManager={manager}&force=true"
-        return self._json("PATCH", question, body, "application/apply-patch+yaml")
+        """Apply an object with server-side apply, overriding other field managers."""
+        url = f"{path}?fieldManager={manager}&force=true"
+        return self._json("PATCH", url, body, "application/apply-patch+yaml")
 
     def delete(self, path: str, body: Json | None = None) -> Json:
         return self._json("DELETE", path, body)
 
     def _json(
-        self, method: str, path: str, body: Json | None = None, kind: str = "application/json"
+        self,
+        method: str,
+        path: str,
+        body: Json | None = None,
+        content_type: str = "application/json",
     ) -> Json:
-        answer: Json = json.loads(self._send(method, path, body, kind))
-        return answer
+        content: Json = json.loads(self._send(method, path, body, content_type))
+        return content
 
     def _send(
         self,
         method: str,
         path: str,
         body: Json | None = None,
-        kind: str = "application/json",
+        content_type: str = "application/json",
         *,
         first_line: bool = False,
     ) -> bytes:
         connection = http.client.HTTPSConnection(
-            self.host, self.port, context=self.context, timeout=ANSWER_SECONDS_MAX
+            self.host, self.port, context=self.context, timeout=REQUEST_TIMEOUT_S
         )
         try:
             payload = None if body is None else json.dumps(body)
-            told = {"Content-Type": kind} if payload else {}
-            connection.request(method, path, payload, {**told, **self.authorization})
+            headers = {"Content-Type": content_type} if payload else {}
+            connection.request(method, path, payload, {**headers, **self.authorization})
             response = connection.getresponse()
-            answer = response.readline() if first_line else response.read()
+            content = response.readline() if first_line else response.read()
         finally:
             connection.close()
         if response.status >= http.client.BAD_REQUEST:
-            raise Refused(response.status, _message(answer))
-        return answer
+            raise Refused(response.status, _message(content))
+        return content
 
 
-def _message(answer: bytes) -> str:
+def _message(content: bytes) -> str:
     try:
-        return str(json.loads(answer)["message"])
+        return str(json.loads(content)["message"])
     except (ValueError, KeyError, TypeError):
-        return answer.decode(errors="replace")[:500]
+        return content.decode(errors="replace")[:500]

@@ -1,9 +1,10 @@
-"""How does a folder's tar become an image that containerd and buildah load?
+"""A writer of container images in the docker-archive format, which containerd and buildah load.
 
-The format is docker-archive: a tar of layers, a configuration and a manifest. It is written here
-because both readers need nothing more, and no registry and no daemon takes part. House rule: the
-same content gives the same bytes, times and owners included. The trap: references must be
-complete (`docker.io/…`), or containerd files them under another name.
+An archive is a tar file with layers, a configuration and a manifest, so no registry or daemon is
+needed. The output is reproducible: the same content gives the same bytes.
+
+Note: image references must be fully qualified (`docker.io/...`), or containerd stores the image
+under a different name.
 """
 
 import hashlib
@@ -41,7 +42,10 @@ def rewrite_layer(
     keep: Callable[[tarfile.TarInfo], bool],
     added: Iterable[Entry],
 ) -> bytes:
-    """Copy the members of a tar that are to be kept, without their times, and add files."""
+    """Return a layer with the entries of `source` that `keep` accepts, plus `added`.
+
+    Modification times are reset to zero.
+    """
     packed = io.BytesIO()
     with (
         tarfile.open(source) as old,
@@ -88,5 +92,5 @@ def _add(tar: tarfile.TarFile, path: str, content: bytes, mode: int) -> None:
 
 
 def _directories_then_links(member: tarfile.TarInfo) -> tuple[bool, bool, str]:
-    """A hard link must follow the file that it names, a file its directory."""
+    """Sort directories first and hard links last, because each must follow what it refers to."""
     return (not member.isdir(), member.islnk(), member.name)

@@ -1,8 +1,7 @@
-"""What does a test hold in its hand when it asks for a Kubernetes?
+"""A handle to a running Kubernetes cluster, independent of the provider that created it.
 
-A `Cluster`: where it is, which images to use, kubectl, and its faults. It is the same whichever
-provider made it. House rule: tests take nothing about the provider from here; what one of them
-cannot do raises `Unavailable` with what to do about it.
+Tests must not depend on the provider. An operation that a provider does not support raises
+`Unavailable`.
 """
 
 import contextlib
@@ -17,13 +16,13 @@ from functools import cached_property
 from pathlib import Path
 
 from devcluster.api import Api, Json
-from devcluster.commands import COMMAND_SECONDS_MAX, await_that, run
+from devcluster.commands import COMMAND_SECONDS_MAX, run, wait_for
 from devcluster.failures import CommandFailed
 from devcluster.nodes import FaultyNode
 
 READY_SECONDS_MAX = 300.0
 RESTRICTED = {"pod-security.kubernetes.io/enforce": "restricted"}
-Door = tuple[str, int]  # address and port
+Address = tuple[str, int]  # address and port
 
 
 @dataclass(frozen=True)
@@ -36,7 +35,9 @@ class Machines:
 
 @dataclass(frozen=True)
 class Cluster:
-    """A running Kubernetes; `logs` holds its daemons' files, and `machines` controls them."""
+    """A running Kubernetes cluster. `logs` is the folder with its daemons' logs, if there is
+    one.
+    """
 
     provider: str
     kubeconfig: Path  # JSON, with certificates inside
@@ -44,19 +45,20 @@ class Cluster:
     images: Mapping[str, str]  # target of the Dockerfile -> complete reference
     node_names: tuple[str, ...]
     storage_class: str
-    capped_storage_class: str | None  # a class whose disks can be full
-    node_address: str  # of one of them
+    capped_storage_class: str | None  # a StorageClass whose volumes have a size limit
+    node_address: str  # the address of one node
     machines: Machines | None  # None for an existing cluster, whose machines are not ours
     logs: Path | None = None
-    doors: Mapping[Door, Door] = field(default_factory=dict)  # NodePorts published elsewhere
+    # Maps a node's NodePort to a host address, where the two differ (kind).
+    port_mappings: Mapping[Address, Address] = field(default_factory=dict)
 
-    def door(self, address: str, port: int) -> Door:
-        """Where a NodePort of a node is reached from here."""
-        return self.doors.get((address, port), (address, port))
+    def reachable_address(self, address: str, port: int) -> Address:
+        """Return the address at which this machine can reach a NodePort of a node."""
+        return self.port_mappings.get((address, port), (address, port))
 
     @cached_property
     def api(self) -> Api:
-        """The API server, as administrator."""
+        """An API client with administrator credentials."""
         return Api.from_file(self.kubeconfig)
 
     def kubectl(
@@ -72,38 +74,40 @@ class Cluster:
         )
 
     @contextlib.contextmanager
-    def forwarded(self, namespace: str, pod: str, port: int) -> Iterator[Door]:
-        """Where a port of a pod is reached while the block runs; its own address may not be."""
-        words = (self.kubectl_program, f"--kubeconfig={self.kubeconfig}", "port-forward")
-        where = ("--address=127.0.0.1", f"--namespace={namespace}", f"pod/{pod}", f":{port}")
-        with subprocess.Popen([*words, *where], stdout=subprocess.PIPE, text=True) as process:
+    def forwarded(self, namespace: str, pod: str, port: int) -> Iterator[Address]:
+        """Forward a local port to a pod's port, and yield the local address."""
+        command = (self.kubectl_program, f"--kubeconfig={self.kubeconfig}", "port-forward")
+        options = ("--address=127.0.0.1", f"--namespace={namespace}", f"pod/{pod}", f":{port}")
+        with subprocess.Popen([*command, *options], stdout=subprocess.PIPE, text=True) as process:
             assert process.stdout is not None
             try:
-                said = process.stdout.readline()
-                found = re.search(r" 127\.0\.0\.1:(\d+) ->", said)
-                assert found, f"kubectl port-forward to {pod} said: {said!r}"
+                line = process.stdout.readline()
+                found = re.search(r" 127\.0\.0\.1:(\d+) ->", line)
+                assert found, f"kubectl port-forward to {pod} printed: {line!r}"
                 yield "127.0.0.1", int(found[1])
             finally:
                 process.kill()
 
     def apply(self, *objects: Json) -> None:
-        """Apply objects on the server's side."""
+        """Apply objects with server-side apply."""
         wrapped = {"apiVersion": "v1", "kind": "List", "items": list(objects)}
         arguments = ("apply", "--server-side", "--force-conflicts", "-f", "-")
         self.kubectl(*arguments, stdin=json.dumps(wrapped))
 
     def get(self, kind: str, name: str, namespace: str | None = None) -> Json:
-        """One object, as the server has it."""
-        where = ("--namespace", namespace) if namespace else ()
-        found: Json = json.loads(self.kubectl("get", kind, name, *where, "-o", "json"))
+        """Return one object from the API server."""
+        options = ("--namespace", namespace) if namespace else ()
+        found: Json = json.loads(self.kubectl("get", kind, name, *options, "-o", "json"))
         return found
 
     def make_namespace(self, name: str) -> None:
-        """Make a namespace under the restricted Pod Security Standard, ready for pods."""
+        """Create a namespace with the restricted Pod Security Standard and wait until it can run
+        pods.
+        """
         metadata = {"name": name, "labels": RESTRICTED}
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
         accounts = f"/api/v1/namespaces/{name}/serviceaccounts?fieldSelector=metadata.name=default"
-        await_that(
+        wait_for(
             f"the service account of {name}",
             lambda: self.api.items(accounts),
             seconds_max=READY_SECONDS_MAX,
@@ -118,10 +122,10 @@ class Cluster:
             )
             return found[0] if found and is_ready(found[0]) else None
 
-        return await_that(f"{namespace}/{pod} to be ready", ready, seconds_max=seconds_max)
+        return wait_for(f"{namespace}/{pod} to be ready", ready, seconds_max=seconds_max)
 
     def collect(self, folder: Path) -> None:
-        """Write down everything that may explain a failure: objects, events, logs."""
+        """Save the cluster's objects, events and logs in `folder`, to help diagnose a failure."""
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         for name, arguments in {
@@ -130,12 +134,14 @@ class Cluster:
             "pods.yaml": ("get", "pods,pvc,services", "-A", "-o", "yaml"),
             "fauna.yaml": ("get", "faunaclusters.fauna.dev", "-A", "-o", "yaml"),
         }.items():
-            (folder / name).write_text(self._said(*arguments))
+            (folder / name).write_text(self._output_or_error(*arguments))
         for pod in self._pods():
             namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
             common = ("logs", "-n", namespace, name, "--all-containers", "--timestamps")
-            (folder / f"{namespace}.{name}.log").write_text(self._said(*common))
-            (folder / f"{namespace}.{name}.before.log").write_text(self._said(*common, "-p"))
+            (folder / f"{namespace}.{name}.log").write_text(self._output_or_error(*common))
+            (folder / f"{namespace}.{name}.before.log").write_text(
+                self._output_or_error(*common, "-p")
+            )
         if self.logs is not None:
             for log in self.logs.glob("*/log/*.log"):
                 shutil.copy(log, folder / f"{log.parent.parent.name}.{log.name}")
@@ -147,7 +153,7 @@ class Cluster:
         except OSError:
             return []
 
-    def _said(self, *arguments: str) -> str:
+    def _output_or_error(self, *arguments: str) -> str:
         try:
             return self.kubectl(*arguments)
         except CommandFailed as failed:
@@ -155,7 +161,7 @@ class Cluster:
 
 
 def is_ready(found: Json) -> bool:
-    """Whether a pod or a node says that it is ready and is not on its way out."""
+    """Return whether a pod or node is Ready and is not being deleted."""
     if "deletionTimestamp" in found["metadata"]:
         return False
     conditions = found["status"].get("conditions", [])

@@ -1,7 +1,4 @@
-"""How is another program run, and what is awaited?
-
-House rules: a failed command raises with its own words; nothing waits without a limit.
-"""
+"""Helpers that run a command or wait for a condition, always with a time limit."""
 
 import subprocess
 import time
@@ -9,12 +6,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TypeVar
 
-from devcluster.failures import CommandFailed, HangLimit
+from devcluster.failures import CommandFailed, WaitTimeout
 
-COMMAND_SECONDS_MAX = 120.0  # twenty times the slowest quick command seen
+COMMAND_SECONDS_MAX = 120.0  # twenty times the slowest short command observed
 POLL_SECONDS = 0.05
 
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
 def run(
@@ -24,11 +21,14 @@ def run(
     folder: Path | None = None,
     seconds_max: float = COMMAND_SECONDS_MAX,
 ) -> str:
-    """Run a command to its end and return its standard output; raise `CommandFailed` otherwise."""
-    words = [str(word) for word in command]
+    """Run a command and return its standard output.
+
+    Raises `CommandFailed` for a non-zero exit status, and `WaitTimeout` after `seconds_max`.
+    """
+    arguments = [str(word) for word in command]
     try:
         done = subprocess.run(
-            words,
+            arguments,
             input=stdin,
             capture_output=True,
             text=True,
@@ -38,36 +38,43 @@ def run(
             timeout=seconds_max,
         )
     except subprocess.TimeoutExpired as late:
-        raise HangLimit(f"`{' '.join(words)}` still ran after {seconds_max} s") from late
+        raise WaitTimeout(
+            f"`{' '.join(arguments)}` did not finish within {seconds_max} s"
+        ) from late
     except FileNotFoundError as missing:
-        raise CommandFailed(words, 127, f"{missing.filename}: no such program or folder") from None
+        raise CommandFailed(
+            arguments, 127, f"{missing.filename}: no such program or folder"
+        ) from None
     if done.returncode != 0:
-        raise CommandFailed(words, done.returncode, done.stdout + done.stderr)
+        raise CommandFailed(arguments, done.returncode, done.stdout + done.stderr)
     return done.stdout
 
 
 def succeeds(*command: str | Path, seconds_max: float = COMMAND_SECONDS_MAX) -> bool:
-    """Run a command and tell whether it exited 0."""
+    """Run a command and return whether it exited with status 0."""
     try:
         run(*command, seconds_max=seconds_max)
-    except (CommandFailed, HangLimit):
+    except (CommandFailed, WaitTimeout):
         return False
     return True
 
 
-def await_that(
+def wait_for(
     what: str,
-    ask: Callable[[], Answer | None],
+    probe: Callable[[], Result | None],
     *,
     seconds_max: float,
     every: float = POLL_SECONDS,
-) -> Answer:
-    """Ask until the answer is neither None nor False; raise `HangLimit` at the limit."""
+) -> Result:
+    """Call `probe` until it returns something other than None or False, and return that.
+
+    Raises `WaitTimeout`, with the description `what`, after `seconds_max`.
+    """
     deadline = time.monotonic() + seconds_max
     while True:
-        answer = ask()
-        if answer is not None and answer is not False:
-            return answer
+        result = probe()
+        if result is not None and result is not False:
+            return result
         if time.monotonic() > deadline:
-            raise HangLimit(f"waited {seconds_max} s in vain: {what}")
+            raise WaitTimeout(f"timed out after {seconds_max} s waiting for {what}")
         time.sleep(every)

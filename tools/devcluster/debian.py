@@ -1,8 +1,9 @@
-"""Which of Debian's own packages are missing, and may they be installed?
+"""Installation of missing Debian packages.
 
-House rules: nothing is asked of the network when nothing is missing; nothing is removed for what is
-installed. The trap: Docker's own packages and Debian's containerd and runc exclude each other, so
-that a willing apt-get would take away the Docker of whoever runs the tests.
+The network is not used when nothing is missing, and no package is ever removed.
+
+Note: Docker's packages conflict with Debian's containerd and runc. Without `--no-remove`, apt-get
+would uninstall the user's Docker.
 """
 
 import os
@@ -20,12 +21,12 @@ INSTALL = ("install", "--no-install-recommends", "--no-remove")
 
 
 def missing_packages(packages: Mapping[str, str]) -> list[str]:
-    """The packages whose telling file is not there."""
+    """Return the packages whose marker file does not exist."""
     return sorted({name for path, name in packages.items() if not Path(path).exists()})
 
 
 def install_missing(packages: Mapping[str, str] = EVERYTHING) -> None:
-    """Install what is missing; raise `Unavailable` with the command where that cannot be done."""
+    """Install the missing packages. Raises `Unavailable`, naming the command, if that fails."""
     missing = missing_packages(packages)
     if not missing:
         return

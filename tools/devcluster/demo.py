@@ -1,7 +1,7 @@
-"""What does a person see after `make run`: does it answer, over real data?
+"""The sample data and queries that `make run` shows.
 
-The 3,376 airports of airports.csv, loaded through the official driver, and three questions about
-them. House rule: everything may be repeated on a cluster that was shown before.
+It loads 3,376 airports through the official driver and runs three queries. Running it again on the
+same cluster is harmless.
 """
 
 import csv
@@ -35,7 +35,7 @@ if (Collection.byName("Airport") == null) {
 """
 LOAD = """${airports}.forEach(airport =>
   if (Airport.byIata(airport.iata).isEmpty()) { Airport.create(airport) })"""
-QUESTIONS = (
+QUERIES = (
     "Airport.all().count()",
     'Airport.byIata("JFK").first() { name, city, state }',
     'Airport.byState("HI").where(.latitude > 21).map(.city).distinct().toArray()',
@@ -43,7 +43,7 @@ QUESTIONS = (
 
 
 def airports() -> list[dict[str, Any]]:
-    """The rows of airports.csv, as documents."""
+    """Return the rows of airports.csv as documents."""
     found = importlib.util.find_spec("vega_datasets")
     assert found is not None
     assert found.origin is not None, "vega_datasets is not installed: make dev"
@@ -56,7 +56,7 @@ def airports() -> list[dict[str, Any]]:
 
 
 def show(endpoint: str, secret: str) -> None:
-    """Load the airports and print three questions with their answers."""
+    """Load the airports and print three queries with their results."""
     with httpx.Client(timeout=SECONDS_MAX, trust_env=False) as http:
         client = Client(
             endpoint=endpoint,
@@ -72,5 +72,5 @@ def show(endpoint: str, secret: str) -> None:
                 client.query(fql(LOAD, airports=batch))
                 loaded += len(batch)
                 step.detail = f"{loaded} of {AIRPORTS} airports"
-        for question in QUESTIONS:
-            print(f"\n> {question}\n{client.query(fql(question)).data}")
+        for query in QUERIES:
+            print(f"\n> {query}\n{client.query(fql(query)).data}")

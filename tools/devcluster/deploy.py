@@ -1,8 +1,7 @@
-"""How does the product come onto a cluster, and when does it answer?
+"""Deployment of the operator and of FaunaClusters onto a development cluster.
 
-The chart is the only description of the operator: `helm template` renders it, kubectl applies it.
-A FaunaCluster is an example of `examples/` with the image of the present source. House rule: what
-is awaited says what it still waits for, in the words of the resource's own status.
+The operator is rendered from the Helm chart and applied with kubectl. A FaunaCluster is a manifest
+from `examples/` with the image of the current source.
 """
 
 import base64
@@ -14,8 +13,8 @@ from functools import partial
 
 from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that, run
-from devcluster.failures import HangLimit
+from devcluster.commands import run, wait_for
+from devcluster.failures import WaitTimeout
 from devcluster.paths import REPOSITORY
 from devcluster.progress import stage
 from devcluster.tool_versions import HELM, KUBERNETES_VERSION
@@ -25,17 +24,17 @@ OPERATOR = "fauna-operator"
 API_PATH = "/apis/fauna.dev/v1alpha1"
 CLIENT_PORT = 8443
 READY_SECONDS_MAX = 400.0  # twenty times the goal
-REACHED_SECONDS_MAX = 60.0  # a Service reaches the rules of a node within a second
-ASK_EVERY_SECONDS = 0.25
+REACHED_SECONDS_MAX = 60.0  # kube-proxy normally programs a Service within a second
+POLL_SECONDS = 0.25
 SERVER_SIDE = ("apply", "--server-side", "--force-conflicts", "-f", "-")
 
 
 def install_operator(
     cluster: Cluster, namespace: str, *, watch: tuple[str, ...] = (), replicas: int = 2
 ) -> None:
-    """Install CRDs and operator into a namespace, and wait until it is ready.
+    """Install the CRDs and the operator into a namespace, and wait until it is ready.
 
-    Without the admission policies: tests delete volumes and namespaces as an administrator.
+    The admission policies are disabled, because tests delete PVCs and namespaces.
     """
     repository, _, tag = cluster.images["fauna-operator"].rpartition(":")
     settings = [f"image.repository={repository}", f"image.tag={tag}", f"replicas={replicas}"]
@@ -55,7 +54,7 @@ def install_operator(
 
 
 def manifest(cluster: Cluster, example: str = "orders", *, name: str = "", **spec: object) -> Json:
-    """Return an example with the image of the present source, and with other fields of spec."""
+    """Return an example FaunaCluster with the current image and with `spec` merged in."""
     repository, _, tag = cluster.images["faunadb"].rpartition(":")
     patch = {"spec": {"image": {"repository": repository, "tag": tag}, **spec}}
     path = REPOSITORY / "examples" / f"{example}.yaml"
@@ -67,7 +66,7 @@ def manifest(cluster: Cluster, example: str = "orders", *, name: str = "", **spe
 
 @dataclass(frozen=True)
 class Database:
-    """One FaunaCluster on a cluster, as its owner sees it."""
+    """A handle to one FaunaCluster."""
 
     cluster: Cluster
     namespace: str
@@ -82,7 +81,7 @@ class Database:
         return self.cluster.api.get(self.path)
 
     def status(self) -> Json:
-        """What the resource says about itself; {} before it said anything."""
+        """Return the status, or {} if the operator has not written one yet."""
         found: Json = self.resource().get("status", {})
         return found
 
@@ -93,7 +92,7 @@ class Database:
     def await_ready(self, seconds_max: float = READY_SECONDS_MAX) -> float:
         """Wait for the Ready condition and return the seconds that it took.
 
-        Raises `HangLimit` with the last conditions after `seconds_max`.
+        Raises `WaitTimeout` with the last conditions after `seconds_max`.
         """
         began = time.monotonic()
         resource: Json = {}
@@ -107,42 +106,42 @@ class Database:
 
             what = f"{self.namespace}/{self.name} to be ready"
             try:
-                await_that(what, ready, seconds_max=seconds_max, every=ASK_EVERY_SECONDS)
-            except HangLimit as timeout:
+                wait_for(what, ready, seconds_max=seconds_max, every=POLL_SECONDS)
+            except WaitTimeout as timeout:
                 details = describe(resource.get("status", {}))
-                raise HangLimit(f"{timeout}\n{details}") from None
+                raise WaitTimeout(f"{timeout}\n{details}") from None
         return time.monotonic() - began
 
     def secret(self) -> str:
-        """The root secret that the operator drew."""
+        """Return the root secret that the operator generated."""
         found = self.cluster.api.get(
             f"/api/v1/namespaces/{self.namespace}/secrets/{self.name}-root"
         )
         return base64.b64decode(found["data"]["secret"]).decode()
 
     def pods(self) -> list[Json]:
-        """The members' pods, by serial."""
+        """Return the member pods, ordered by member ID."""
         selector = f"labelSelector=fauna.dev/cluster={self.name},fauna.dev/component=member"
         found = self.cluster.api.items(f"/api/v1/namespaces/{self.namespace}/pods?{selector}")
-        return sorted(found, key=lambda pod: serial(pod["metadata"]["name"]))
+        return sorted(found, key=lambda pod: member_id(pod["metadata"]["name"]))
 
     def endpoint(self) -> str:
-        """A URL of the whole cluster that works from here: a NodePort."""
-        return self._door(self.cluster.node_address)
+        """Return a NodePort URL that reaches any member from this machine."""
+        return self._cluster_endpoint(self.cluster.node_address)
 
-    def doors(self) -> list[str]:
-        """URLs of the whole cluster through three nodes: members come and go, and nodes do, too."""
+    def endpoints_via_nodes(self) -> list[str]:
+        """Return NodePort URLs on three nodes, so that clients survive the failure of a node."""
         addresses = [
             node["status"]["addresses"][0]["address"]
             for node in self.cluster.api.items("/api/v1/nodes")
             if node["metadata"]["name"] in self.cluster.node_names
         ]
-        return [self._door(address) for address in addresses[:3]]
+        return [self._cluster_endpoint(address) for address in addresses[:3]]
 
     def endpoints(self) -> list[str]:
-        """A URL of each member that works from here and stays when its pod is made again.
+        """Return a URL for each member that stays valid when its pod is recreated.
 
-        Through the member's own node, so that a fault of that node is the member's alone.
+        Each URL uses the member's own node, so that a node failure affects only that member's URL.
         """
         addresses = {
             node["metadata"]["name"]: node["status"]["addresses"][0]["address"]
@@ -151,14 +150,17 @@ class Database:
         return [
             self._expose(
                 f"{pod['metadata']['name']}-outside",
-                {"fauna.dev/cluster": self.name, "fauna.dev/serial": labels["fauna.dev/serial"]},
+                {
+                    "fauna.dev/cluster": self.name,
+                    "fauna.dev/member-id": labels["fauna.dev/member-id"],
+                },
                 addresses[pod["spec"]["nodeName"]],
             )
             for pod in self.pods()
             for labels in [pod["metadata"]["labels"]]
         ]
 
-    def _door(self, address: str) -> str:
+    def _cluster_endpoint(self, address: str) -> str:
         selector = {"fauna.dev/cluster": self.name, "fauna.dev/component": "member"}
         return self._expose(f"{self.name}-outside", selector, address)
 
@@ -175,14 +177,14 @@ class Database:
         }
         path = f"/api/v1/namespaces/{self.namespace}/services/{service}"
         made = self.cluster.api.apply(path, wanted, "kind-test-helpers")
-        host, port = self.cluster.door(address, made["spec"]["ports"][0]["nodePort"])
-        reached = partial(answers, host, port)
-        await_that(f"{service} at {host}:{port}", reached, seconds_max=REACHED_SECONDS_MAX)
+        host, port = self.cluster.reachable_address(address, made["spec"]["ports"][0]["nodePort"])
+        reached = partial(responds, host, port)
+        wait_for(f"{service} at {host}:{port}", reached, seconds_max=REACHED_SECONDS_MAX)
         return f"http://{host}:{port}"
 
 
-def answers(host: str, port: int) -> bool:
-    """Whether a member answers there; a published port takes connections before there is one."""
+def responds(host: str, port: int) -> bool:
+    """Return whether a member responds. A published port accepts connections even without one."""
     connection = http.client.HTTPConnection(host, port, timeout=2)
     try:
         connection.request("GET", "/ping")
@@ -194,13 +196,13 @@ def answers(host: str, port: int) -> bool:
     return True
 
 
-def serial(member: str) -> int:
-    """The number at the end of a member's name."""
+def member_id(member: str) -> int:
+    """Return the member ID at the end of a pod name."""
     return int(member.rpartition("-")[2])
 
 
 def condition(status: Json, kind: str) -> str:
-    """The status of a condition; "" when it is not there."""
+    """Return the status of a condition, or "" if it is absent."""
     found = [each["status"] for each in status.get("conditions", ()) if each["type"] == kind]
     return found[0] if found else ""
 
@@ -221,16 +223,6 @@ def describe(status: Json) -> str:
         for each in status.get("conditions", ())
     ]
     return "\n".join([f"phase: {status.get('phase', 'not reported')}", *conditions])
-
-
-def told(status: Json) -> str:
-    """A line of what a resource says it is waiting for."""
-    waiting = [
-        f"{each['type']}={each['status']} {each.get('reason', '')}: {each.get('message', '')}"
-        for each in status.get("conditions", ())
-        if each["type"] in ("Ready", "Progressing")
-    ]
-    return f"{status.get('phase', 'not seen yet')}; {'; '.join(waiting)}"[:400]
 
 
 def exists(cluster: Cluster, path: str) -> bool:

@@ -1,16 +1,16 @@
-"""Which failures do the helpers tell apart?
+"""The exceptions of the development cluster tools.
 
-House rule: a failure is one sentence that says what to do about it; the command's own words follow
-on lines of their own.
+Each message is one sentence that gives the remedy. A failed command's output follows on separate
+lines.
 """
 
 
 class Unavailable(Exception):
-    """No Kubernetes, or a part of it, can be had here; the message says what to do."""
+    """A cluster, or a feature of one, is not available on this machine."""
 
 
 class CommandFailed(Exception):
-    """A command that had to succeed did not; holds its exit code and what it printed."""
+    """A command exited with a non-zero status. It holds the exit code and the output."""
 
     def __init__(self, command: list[str], code: int, output: str) -> None:
         super().__init__(f"`{' '.join(command)}` exited {code}:\n{output.strip()[-4000:]}")
@@ -19,5 +19,5 @@ class CommandFailed(Exception):
         self.output = output
 
 
-class HangLimit(Exception):
-    """Something awaited did not come within its limit."""
+class WaitTimeout(Exception):
+    """A command or a wait exceeded its time limit."""

@@ -1,11 +1,11 @@
-"""Are the two images of the present source there, and if not, who builds them?
+"""The build of the `faunadb` and `fauna-operator` images from the current source, with buildah.
 
-`python -m devcluster.images` builds what is missing and prints references and archives. The
-tag is a digest of everything that decides the content: the files that the build may read, the
-Dockerfile, the bases. So an old image is never tested, and a tag that is there is never built
-again. House rule: buildah runs in mounts of its own and keeps its storage in the cache, so that
-nothing of it stays on the machine. The trap: `.dockerignore` and `sources()` must agree; a test
-holds them together.
+`python -m devcluster.images` builds the missing images and prints their references. The tag is a
+digest of everything that affects an image's content, so tests never use a stale image and an
+existing tag is never rebuilt. buildah runs in its own mount namespace and keeps its storage in the
+tool cache.
+
+Note: `.dockerignore` and `sources()` must agree. A test checks this.
 """
 
 import hashlib
@@ -27,22 +27,22 @@ from devcluster.tool_versions import BASE, WORKSHOP
 from devcluster.tools import ensure
 
 TARGETS = ("faunadb", "fauna-operator")
-ARCHIVES_KEPT = 6  # three states of the source, 100 MB each
-STORAGE_BYTES_MAX = 6 * 2**30  # then it is thrown away; a cold build takes a minute
+ARCHIVES_KEPT = 6  # two images for each of three versions of the source
+STORAGE_BYTES_MAX = 6 * 2**30  # the build storage is deleted above this size
 TAG_CHARACTERS = 12
 CERTIFICATES_INSIDE = "/etc/fauna-build-certificates.crt"
 
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """One of our images for one state of the source."""
+    """One image, for one version of the source."""
 
     target: str
     tag: str
 
     @property
     def reference(self) -> str:
-        """The complete name, as a pod names it."""
+        """The fully qualified image name."""
         return f"docker.io/fauna-local/{self.target}:{self.tag}"
 
     @property
@@ -52,27 +52,27 @@ class Image:
 
 
 def images() -> tuple[Image, ...]:
-    """The images that belong to the source as it stands."""
+    """Return the images for the current source, whether or not they have been built."""
     tag = tag_of(REPOSITORY)
     return tuple(Image(target, tag) for target in TARGETS)
 
 
 def ensure_images() -> tuple[Image, ...]:
-    """Return the images of the present source, with their archives, building what is missing."""
+    """Return the images for the current source, building any that are missing."""
     wanted = images()
     if not all(image.archive.exists() for image in wanted):
         with held("images"):
             missing = [image for image in wanted if not image.archive.exists()]
             if missing:
                 _build(missing)
-                _forget_old(wanted)
+                _remove_old_archives(wanted)
     for image in wanted:
         image.archive.touch()
     return wanted
 
 
 def tag_of(repository: Path) -> str:
-    """A digest of everything that decides what is in the images."""
+    """Return a digest of everything that affects the content of the images."""
     hashed = hashlib.sha256(f"{BASE.digest} {WORKSHOP.digest}".encode())
     for path in sources(repository):
         content = path.read_bytes()
@@ -81,7 +81,7 @@ def tag_of(repository: Path) -> str:
 
 
 def sources(repository: Path) -> Iterator[Path]:
-    """Every file that a build reads, sorted: the Dockerfile and what `.dockerignore` lets in."""
+    """Yield the files that a build reads: the Dockerfile and those that `.dockerignore` allows."""
     names = {"Dockerfile"}
     for line in (repository / ".dockerignore").read_text().splitlines():
         if line.startswith("!"):
@@ -99,15 +99,15 @@ def sources(repository: Path) -> Iterator[Path]:
 
 
 def pip_index() -> list[str]:
-    """The index that pip outside was told, as a build's arguments."""
+    """Return the build arguments that pass on the host's package index setting."""
     index = os.environ.get("PIP_INDEX_URL")
     return ["--build-arg", f"PIP_INDEX_URL={index}"] if index else []
 
 
 def pip_certificates() -> Path | None:
-    """The authorities that pip outside was told to believe, where a proxy reads along."""
-    told = os.environ.get("PIP_CERT") or os.environ.get("SSL_CERT_FILE")
-    return Path(told).resolve() if told and Path(told).is_file() else None
+    """Return the CA bundle that the host's pip uses, if one is configured."""
+    path = os.environ.get("PIP_CERT") or os.environ.get("SSL_CERT_FILE")
+    return Path(path).resolve() if path and Path(path).is_file() else None
 
 
 def _build(missing: Iterable[Image]) -> None:
@@ -138,7 +138,7 @@ def _build(missing: Iterable[Image]) -> None:
 
 
 def _pip_settings() -> list[str]:
-    """How pip inside reaches the index that pip outside does; nothing of it stays in the images."""
+    """Return the build arguments that let pip in the build reach the host's package index."""
     settings = pip_index()
     if (certificates := pip_certificates()) is not None:
         settings += ["--volume", f"{certificates}:{CERTIFICATES_INSIDE}:ro"]
@@ -147,7 +147,7 @@ def _pip_settings() -> list[str]:
 
 
 def _buildah(*arguments: str) -> None:
-    """Run buildah in mounts of its own, with its storage in the cache."""
+    """Run buildah in its own mount namespace, with its storage in the tool cache."""
     storage = _storage()
     storage.mkdir(parents=True, exist_ok=True)
     run(
@@ -160,8 +160,8 @@ def _buildah(*arguments: str) -> None:
     )
 
 
-def _forget_old(wanted: Iterable[Image]) -> None:
-    """Remove the archives used longest ago."""
+def _remove_old_archives(wanted: Iterable[Image]) -> None:
+    """Remove the least recently used image archives."""
     kept = {image.archive for image in wanted}
     archives = sorted((cache() / "images").glob("*.tar"), key=lambda path: path.stat().st_mtime)
     for path in archives[: -ARCHIVES_KEPT or None]:
@@ -178,7 +178,7 @@ def _bytes_in(folder: Path) -> int:
 
 
 def main() -> int:
-    """Build what is missing and say where it is."""
+    """Build the missing images and print their locations."""
     try:
         for image in ensure_images():
             size = image.archive.stat().st_size / 1e6

@@ -1,6 +1,7 @@
-"""What of a local cluster can be seen on the machine?
+"""Detection of anything that a local cluster has left on the machine.
 
-Everything that one could leave behind, as lines, so that two moments can be compared.
+Tests capture the machine's state before a cluster starts and compare it after the cluster is
+removed.
 """
 
 import json
@@ -14,8 +15,8 @@ from devcluster.providers.local import cluster as local
 from devcluster.tool_versions import KUBERNETES
 
 GONE_SECONDS_MAX = 180.0
-# Settings that other programs, or the kernel by itself, change at any time.
-RESTLESS = (
+# Settings that the kernel or other programs can change at any time.
+VOLATILE_SYSCTLS = (
     r"^(fs\.(file-nr|inode-|dentry-state|aio-nr)|fs\.quota|kernel\.(ns_last_pid|random|pty\.nr|perf)"
     r"|kernel\.sched_domain|net\.netfilter\.nf_conntrack_count|net\..*\.(fl[0-9a-f]{6}.*)\.|vm\.stat"
     r"|fs\.mqueue)"
@@ -23,7 +24,9 @@ RESTLESS = (
 
 
 def assert_same(before: dict[str, list[str]]) -> None:
-    """The kernel buries the dead in its own time; what is still there after that is ours."""
+    """Wait until the machine's state equals `before`, because the kernel cleans up
+    asynchronously.
+    """
 
     def differing() -> dict[str, set[str]]:
         now = traces()
@@ -38,7 +41,7 @@ def assert_same(before: dict[str, list[str]]) -> None:
 
 
 def traces() -> dict[str, list[str]]:
-    """Everything that a cluster could leave behind, in comparable lines."""
+    """Return everything that a cluster could leave behind, as lines grouped by kind."""
     settings = run("sh", "-c", "sysctl -a 2>/dev/null || true").splitlines()
     return {
         "iptables": rules(),
@@ -49,13 +52,13 @@ def traces() -> dict[str, list[str]]:
         "namespaces": [path.name for path in Path("/run/netns").glob("*")],
         "cgroups": ours(str(path) for path in Path("/sys/fs/cgroup").rglob("fauna-local-*")),
         "processes": ours(commands()),
-        "sysctl": [line for line in settings if not re.search(RESTLESS, line)],
+        "sysctl": [line for line in settings if not re.search(VOLATILE_SYSCTLS, line)],
         "folders": [str(path) for path in map(Path, local.folders_needed()) if path.exists()],
     }
 
 
 def rules() -> list[str]:
-    """Rules and policies; an empty table with open policies is the same as none."""
+    """Return the iptables rules, ignoring counters and empty tables with default policies."""
     saved = run("sh", "-c", "iptables-save; ip6tables-save").splitlines()
     return [
         re.sub(r"\[\d+:\d+\]", "", line)
@@ -66,7 +69,7 @@ def rules() -> list[str]:
 
 
 def ours(lines: Iterator[str] | list[str]) -> list[str]:
-    """The lines that speak of a local cluster: other programs come and go meanwhile."""
+    """Return the lines that belong to a local cluster, ignoring those of other programs."""
     return sorted(line for line in lines if "fauna-local" in line or str(KUBERNETES.folder) in line)
 
 

@@ -1,7 +1,7 @@
-"""Who may change a part of the cache?
+"""Inter-process locks for the entries of the tool cache.
 
-House rule: a lock is an flock on a file of its own under `locks/`; the kernel gives it back when
-its holder dies, so that there is never a stale one.
+Each lock is an `flock` on a file under `locks/`. The kernel releases it when its holder exits, so a
+lock is never stale.
 """
 
 import fcntl
@@ -15,7 +15,7 @@ from devcluster.progress import stage
 
 @contextmanager
 def held(name: str, *, shared: bool = False) -> Iterator[None]:
-    """Hold the lock of one cache entry, saying so when somebody else has it."""
+    """Hold the lock of one cache entry, and show progress while another process has it."""
     locks = cache() / "locks"
     locks.mkdir(parents=True, exist_ok=True)
     descriptor = os.open(locks / name, os.O_CREAT | os.O_RDWR, 0o644)

@@ -1,7 +1,7 @@
-"""What can a test do to a node, whichever way the cluster came about?
+"""The interface through which tests control a node directly, to inject faults.
 
-The local cluster and kind both give this; a cluster that was only named by a kubeconfig gives none.
-House rule: what can be done by a command on the node is done so, and stands in `faults.py` once.
+The local and kind providers implement it. Faults that only need a command on the node are
+implemented once, in `tests/kind_test_helpers/faults.py`, on top of `run`.
 """
 
 from pathlib import Path
@@ -9,7 +9,7 @@ from typing import Protocol
 
 
 class FaultyNode(Protocol):
-    """A node that can be hurt."""
+    """A node into which faults can be injected."""
 
     @property
     def name(self) -> str: ...
@@ -19,31 +19,33 @@ class FaultyNode(Protocol):
         ...
 
     def launch(self, name: str, module: str, *arguments: str) -> None:
-        """Start a module of these helpers on the node's network, in the background."""
+        """Start a Python module from `tests/` in the background, in the node's network
+        namespace.
+        """
         ...
 
     def freeze(self, *, frozen: bool) -> None:
-        """Stop every process of the node between two instructions, or let them go on."""
+        """Suspend or resume every process on the node."""
         ...
 
-    def limit(self, processors: float) -> None:
-        """Let the node use so many processors at most, a fraction too; 0: as many as there are."""
+    def limit(self, cpus: float) -> None:
+        """Limit the node to a number of CPUs, which may be fractional. 0 removes the limit."""
         ...
 
     def unplug(self, *, unplugged: bool) -> None:
-        """Let nothing pass to and from the node, or everything again."""
+        """Disconnect the node from the network, or reconnect it."""
         ...
 
     def power_off(self) -> None:
-        """End everything on the node between two instructions."""
+        """Kill every process on the node at once."""
         ...
 
     def power_on(self) -> None:
-        """Start the node again on the disks that it had."""
+        """Start the node again with its existing disks."""
         ...
 
     def stop(self, daemon: str) -> None:
-        """Kill `containerd` or `kubelet`, whose containers go on, or what was launched."""
+        """Kill `containerd`, `kubelet` or a launched module. Containers keep running."""
         ...
 
     def start(self, daemon: str) -> None:

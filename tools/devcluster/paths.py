@@ -1,8 +1,9 @@
-"""Where do the helpers keep things: tools, images, running clusters?
+"""The locations of the tool cache and of the files of running clusters.
 
-House rule: only this module reads the environment for a place, and it reads it at every call, so
-that a test may choose another. The trap: nothing here may be under /tmp of one session, or a
-cluster that an interrupted run left behind could not be found again.
+The environment is read at each call, so that a test can override a location.
+
+Note: these locations must outlive the session, or `make down` could not find a cluster that an
+interrupted run left behind.
 """
 
 import os
@@ -13,10 +14,10 @@ REPOSITORY = PACKAGE.parent.parent
 
 
 def cache() -> Path:
-    """The folder of built tools and images, kept by `make down`."""
+    """Return the folder of cached tools and images. `make down` keeps it."""
     return Path(os.environ.get("FAUNA_TOOLS") or Path.home() / ".cache" / "fauna-tools")
 
 
 def run_folder() -> Path:
-    """The folder of everything that belongs to running clusters: kubeconfig, ledger, logs."""
+    """Return the folder with the kubeconfig, ledger and logs of each running cluster."""
     return Path(os.environ.get("FAUNA_RUN") or REPOSITORY / ".run")

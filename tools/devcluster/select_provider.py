@@ -1,10 +1,11 @@
-"""Where does this machine's Kubernetes come from?
+"""The selection of the provider that supplies the Kubernetes cluster.
 
-In this order: a cluster that the caller named on purpose by `FAUNA_TEST_KUBECONFIG`; what
-`FAUNA_TEST_PROVIDER` says (`kind` or `local`); kind, where Docker answers; a local one. The current
-context of somebody's kubectl is never used. House rule: Docker is asked whether it answers; that
-its program is installed says nothing. The trap: a program called docker may be Podman's, which
-kind drives in another way; it knows no `ServerVersion`.
+The order is: the existing cluster in `FAUNA_TEST_KUBECONFIG`, the provider in `FAUNA_TEST_PROVIDER`
+(`kind` or `local`), kind if a Docker daemon responds, and otherwise a local cluster. The user's
+current kubectl context is never used.
+
+Note: a program named `docker` may be Podman, which kind drives differently. Podman reports no
+`ServerVersion`, so it is not mistaken for Docker.
 """
 
 import os
@@ -12,7 +13,7 @@ from collections.abc import Callable, Mapping
 from enum import Enum
 
 from devcluster.commands import run
-from devcluster.failures import CommandFailed, HangLimit, Unavailable
+from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
 
 NAMED = "FAUNA_TEST_KUBECONFIG"
 CHOSEN = "FAUNA_TEST_PROVIDER"
@@ -20,20 +21,20 @@ DOCKER_SECONDS_MAX = 20.0
 
 
 class Provider(Enum):
-    """Who makes the cluster."""
+    """The source of the cluster."""
 
-    NAMED = "named"  # somebody else did
+    NAMED = "named"  # an existing cluster, named by FAUNA_TEST_KUBECONFIG
     KIND = "kind"
     LOCAL = "local"
 
 
 def provider() -> Provider:
-    """The provider for this process's environment and machine."""
+    """Return the provider for this environment and machine."""
     return choose(os.environ, docker_answers)
 
 
 def choose(environment: Mapping[str, str], docker: Callable[[], bool]) -> Provider:
-    """Choose; Docker is asked only when nothing else decides."""
+    """Return the provider. `docker` is called only if the environment does not decide."""
     if environment.get(NAMED):
         return Provider.NAMED
     match environment.get(CHOSEN, ""):
@@ -44,13 +45,15 @@ def choose(environment: Mapping[str, str], docker: Callable[[], bool]) -> Provid
         case "":
             return Provider.KIND if docker() else Provider.LOCAL
         case other:
-            raise Unavailable(f"{CHOSEN}={other} is not known: say kind or local, or nothing.")
+            raise Unavailable(
+                f"{CHOSEN}={other} is not known: set it to kind or local, or unset it."
+            )
 
 
 def docker_answers() -> bool:
-    """Whether a Docker daemon can be used."""
-    asked = ("docker", "info", "--format", "{{.ServerVersion}}")
+    """Return whether a Docker daemon is usable."""
+    command = ("docker", "info", "--format", "{{.ServerVersion}}")
     try:
-        return bool(run(*asked, seconds_max=DOCKER_SECONDS_MAX).strip())
-    except (CommandFailed, HangLimit):
+        return bool(run(*command, seconds_max=DOCKER_SECONDS_MAX).strip())
+    except (CommandFailed, WaitTimeout):
         return False

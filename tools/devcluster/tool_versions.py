@@ -1,9 +1,10 @@
-"""Which tools, in which versions, made how?
+"""The pinned version and the build recipe of each tool.
 
-A recipe is a frozen value; its digest is part of the folder's name in the cache, so that a changed
-recipe never meets an old result. House rule: everything that changes the result is in the digest:
-versions, commands, the bytes of the sources. The trap: a builder's own code is not; raise
-`RECIPE_FORMAT` when it changes what comes out.
+A recipe's digest is part of its folder name in the cache, so a changed recipe never reuses an old
+result. The digest covers versions, commands and source files.
+
+Note: the digest does not cover the builder's code. Increment `RECIPE_FORMAT` when a change to a
+builder changes its output.
 """
 
 import hashlib
@@ -39,7 +40,7 @@ KUBERNETES_LINKER_FLAGS = " ".join(
 )
 GO_SOURCES = ("main.go", "go.mod", "go.sum")
 
-# Debian packages by the program that shows that they are there.
+# Debian packages, keyed by a file whose presence shows that the package is installed.
 TEST_PACKAGES = {
     "/usr/bin/ps": "procps",
     "/usr/bin/openssl": "openssl",
@@ -50,7 +51,7 @@ TEST_PACKAGES = {
     "/usr/share/doc/python3-pip": "python3-pip",
     "/etc/ssl/certs/ca-certificates.crt": "ca-certificates",
 }
-# What only a Kubernetes of our own needs; Docker brings its own containerd and runc.
+# Packages that only the local provider needs. Docker includes its own containerd and runc.
 LOCAL_PACKAGES = {
     "/usr/sbin/iptables": "iptables",
     "/usr/sbin/conntrack": "conntrack",
@@ -68,18 +69,18 @@ LOCAL_PACKAGES = {
 
 @dataclass(frozen=True, slots=True)
 class Recipe:
-    """One entry of the cache: what it is called, what decides it, and what it needs first."""
+    """One entry of the tool cache: its name, its inputs and the recipes that it depends on."""
 
     name: str
     version: str
     ingredients: tuple[str, ...]  # command lines and texts
     sources: tuple[Path, ...] = ()
     needs: tuple["Recipe", ...] = ()
-    result: str = ""  # the file that a user of the recipe wants, relative to its folder
+    result: str = ""  # the main file, relative to the recipe's folder
 
     @property
     def digest(self) -> str:
-        """The first characters of a SHA-256 over everything that decides the result."""
+        """A prefix of the SHA-256 digest of everything that affects the result."""
         hashed = hashlib.sha256()
         parts = [RECIPE_FORMAT, platform.machine(), self.name, self.version, *self.ingredients]
         parts += [need.digest for need in self.needs]
@@ -91,12 +92,12 @@ class Recipe:
 
     @property
     def folder(self) -> Path:
-        """Where the finished result stands."""
+        """The folder of the finished result."""
         return cache() / f"{self.name}-{self.version}-{self.digest}"
 
     @property
     def path(self) -> Path:
-        """The file that a user of the recipe wants."""
+        """The path of the main file."""
         return self.folder / self.result
 
 

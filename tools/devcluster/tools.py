@@ -1,9 +1,11 @@
-"""Are the tools in the cache, and if not, who makes them?
+"""The tool cache, which installs or builds each tool once.
 
-`python -m devcluster.tools [name…]` fills the cache; without names, with everything that
-`make run` and `make test` need on this machine. House rules: standard library only, because this
-runs before anything is installed; a result appears by one rename under a lock, so that a killed
-build leaves nothing that looks finished and two builds never make the same thing twice.
+`python -m devcluster.tools [NAME...]` fills the cache. Without names, it installs everything that
+`make run` and `make test` need on this machine.
+
+Invariants: this module uses only the standard library, because it runs before the virtual
+environment exists. A tool appears through one rename under a lock, so an interrupted build never
+looks finished and two processes never build the same tool.
 """
 
 import shutil
@@ -15,7 +17,7 @@ from pathlib import Path
 
 from devcluster.builders import BUILDERS
 from devcluster.debian import EVERYTHING, install_missing
-from devcluster.failures import CommandFailed, HangLimit, Unavailable
+from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
 from devcluster.locks import held
 from devcluster.paths import cache
 from devcluster.progress import say, stage
@@ -34,13 +36,13 @@ from devcluster.tool_versions import (
     preferred,
 )
 
-OF_OUR_OWN = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})  # what only a local cluster runs
+LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
 
-GO_LEFTOVERS = "go-work.old-"
+GO_TRASH_PREFIX = "go-work.old-"
 
 
 def ensure(recipe: Recipe, builders: Mapping[Recipe, Builder] = BUILDERS) -> Path:
-    """Return the finished result of a recipe; make it and its needs first if it is missing."""
+    """Return the path of a recipe's result, building it and its dependencies if necessary."""
     if recipe.path.exists():
         return recipe.path
     for need in recipe.needs:
@@ -60,34 +62,33 @@ def ensure(recipe: Recipe, builders: Mapping[Recipe, Builder] = BUILDERS) -> Pat
 
 
 def needed(chosen: Provider) -> list[Recipe]:
-    """What `make run` and `make test` use, when the clusters are of a provider."""
+    """Return the recipes that `make run` and `make test` use with a provider."""
     unneeded = {
         Provider.LOCAL: {KIND, KUBECTL},
-        Provider.KIND: OF_OUR_OWN,
-        Provider.NAMED: {KIND, *OF_OUR_OWN},
+        Provider.KIND: LOCAL_PROVIDER_ONLY,
+        Provider.NAMED: {KIND, *LOCAL_PROVIDER_ONLY},
     }[chosen]
     alternatives = {*PREBUILT, *PREBUILT.values()} - set(map(preferred, PREBUILT))
     return [recipe for recipe in BUILDERS if recipe not in unneeded | alternatives]
 
 
-def forget_go_work() -> None:
-    """Remove Go's downloads and half-built packages, 7 GB that only an interrupted build needs.
+def remove_go_build_cache() -> None:
+    """Remove Go's module and build caches, up to 7 GB, in the background.
 
-    Some disks take minutes to give 60,000 files back, so nobody waits for it. What an interrupted
-    removal leaves, the next call removes.
+    Deleting them takes minutes on some disks. The next call finishes an interrupted removal.
     """
     work = cache() / "go-work"
-    with held("go-work"):  # not from under a build
+    with held("go-work"):  # wait for running builds
         if work.exists():
-            work.rename(cache() / f"{GO_LEFTOVERS}{time.time_ns()}")
-    if leftovers := list(cache().glob(f"{GO_LEFTOVERS}*")):
+            work.rename(cache() / f"{GO_TRASH_PREFIX}{time.time_ns()}")
+    if leftovers := list(cache().glob(f"{GO_TRASH_PREFIX}*")):
         say("removing the Go build cache in the background")
         remove = 'nice -n 19 rm -rf -- "$@" </dev/null >/dev/null 2>&1 &'
         subprocess.run(["sh", "-c", remove, "sh", *leftovers], check=True, start_new_session=True)
 
 
 def main(arguments: list[str]) -> int:
-    """Fill the cache and print where things are."""
+    """Fill the cache and return the exit status."""
     by_name = {recipe.name: recipe for recipe in BUILDERS}
     if unknown := [name for name in arguments if name not in by_name]:
         print(f"unknown: {', '.join(unknown)}; there are {', '.join(by_name)}", file=sys.stderr)
@@ -98,12 +99,12 @@ def main(arguments: list[str]) -> int:
         for recipe in [by_name[name] for name in arguments] or needed(chosen):
             ensure(recipe)
         say(f"the tools are in {cache()}")
-        forget_go_work()
+        remove_go_build_cache()
     except Unavailable as reason:
         print(reason, file=sys.stderr)
         return 69
-    except (CommandFailed, HangLimit) as failed:
-        print(f"A tool could not be made; the command below says why.\n{failed}", file=sys.stderr)
+    except (CommandFailed, WaitTimeout) as failed:
+        print(f"A tool could not be installed.\n{failed}", file=sys.stderr)
         return 70
     return 0
 

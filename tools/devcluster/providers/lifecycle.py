@@ -1,7 +1,4 @@
-"""How does a cluster come from its provider, and how does it go again?
-
-`choice.py` says which provider it is.
-"""
+"""Starting and removing a cluster with the provider that `select_provider` chooses."""
 
 import os
 from pathlib import Path
@@ -11,7 +8,7 @@ from devcluster.cluster import Cluster, Machines
 from devcluster.commands import run
 from devcluster.failures import Unavailable
 from devcluster.images import TARGETS, ensure_images
-from devcluster.providers.kind import cluster
+from devcluster.providers.kind import cluster as kind
 from devcluster.providers.local import cluster as local
 from devcluster.providers.local.ledger import Ledger
 from devcluster.providers.local.provisioner import CAPPED_CLASS, CLASS
@@ -23,33 +20,35 @@ IMAGES = "FAUNA_TEST_IMAGES"  # "faunadb=REFERENCE,fauna-operator=REFERENCE"
 
 
 def up(folder: Path, nodes: int) -> Cluster:
-    """Return a cluster of that many nodes with our images in it, started if need be."""
+    """Return a cluster with `nodes` nodes and the product's images, starting it if necessary."""
     match provider():
         case Provider.NAMED:
             return named(folder)
         case Provider.KIND:
-            return cluster.up(folder, nodes)
+            return kind.up(folder, nodes)
         case Provider.LOCAL:
             return started_here(folder, nodes)
 
 
 def down(folder: Path) -> None:
-    """Take away the cluster of a folder; a named one is left alone."""
+    """Remove the cluster that was started from `folder`. An existing cluster is left alone."""
     if Ledger.load(folder) is not None:
         local.down(folder)
-    cluster.down(folder)
+    kind.down(folder)
     (folder / "kubeconfig").unlink(missing_ok=True)
 
 
-def is_whole(folder: Path) -> bool:
-    """Whether what was started from a folder runs; a named cluster is its owner's affair."""
+def is_complete(folder: Path) -> bool:
+    """Return whether the cluster started from `folder` is running. An existing cluster always
+    is.
+    """
     if (ledger := Ledger.load(folder)) is not None:
-        return local.is_whole(local.LocalCluster(ledger.layout))
-    return cluster.told(folder) is None or cluster.is_whole(folder)
+        return local.is_complete(local.LocalCluster(ledger.layout))
+    return kind.saved_configuration(folder) is None or kind.is_complete(folder)
 
 
 def started_here(folder: Path, nodes: int) -> Cluster:
-    """The local cluster of a folder."""
+    """Start or reuse the local cluster of `folder`."""
     images = ensure_images()
     running = local.up(folder, nodes, [image.archive for image in images])
     kubeconfig = folder / "kubeconfig"
@@ -78,7 +77,9 @@ def started_here(folder: Path, nodes: int) -> Cluster:
 
 
 def named(folder: Path) -> Cluster:
-    """The cluster that the caller named; it has to have the images, or be able to fetch them."""
+    """Return the existing cluster in `FAUNA_TEST_KUBECONFIG`, which must be able to pull the
+    images.
+    """
     pairs = [each.partition("=")[::2] for each in os.environ.get(IMAGES, "").split(",") if each]
     images = dict(pairs)
     if missing := [target for target in TARGETS if target not in images]:
@@ -108,7 +109,7 @@ def named(folder: Path) -> Cluster:
 
 
 def default_class(api: Api) -> str:
-    """The storage class of claims that name none; raises `Unavailable` when there is none."""
+    """Return the default StorageClass. Raises `Unavailable` if there is none."""
     mark = "storageclass.kubernetes.io/is-default-class"
     for found in api.items("/apis/storage.k8s.io/v1/storageclasses"):
         if found["metadata"].get("annotations", {}).get(mark) == "true":

@@ -1,9 +1,10 @@
-"""How does a cluster of `kind` become ours, where Docker answers?
+"""Creation and removal of a kind cluster.
 
-House rules: the cluster is named for the folder that it is started from, so that two checkouts do
-not share one; what kind is told lies in the folder before the first container is made, so that
-`down` finds what an interrupted `up` left. The trap: kind writes its kubeconfig last, and into the
-caller's own file unless it is told another; that it is here means that the cluster was finished.
+The cluster is named after its folder, so two checkouts never share one. The kind configuration is
+saved before the first container is created, so that `down` can find what an interrupted `up` left
+behind.
+
+Note: kind writes the kubeconfig last, so its presence shows that the cluster is complete.
 """
 
 import hashlib
@@ -14,7 +15,7 @@ from pathlib import Path
 
 from devcluster.api import Api, Json
 from devcluster.cluster import Cluster, Machines, is_ready
-from devcluster.commands import await_that, run
+from devcluster.commands import run, wait_for
 from devcluster.failures import Unavailable
 from devcluster.progress import say, stage
 from devcluster.providers.kind import images as docker_images
@@ -25,13 +26,13 @@ from devcluster.tools import ensure
 
 CREATE_SECONDS_MAX = 1800.0
 ANSWERS_SECONDS_MAX = 300.0
-NODE_IMAGE = "FAUNA_TEST_NODE_IMAGE"  # of another release of Kubernetes, or from a mirror
-TOLD = "kind.json"
+NODE_IMAGE = "FAUNA_TEST_NODE_IMAGE"  # selects another Kubernetes version or a mirror
+CONFIG_FILE = "kind.json"
 LABEL = "io.x-k8s.kind.cluster"  # kind's own
 CONTROL = "control-plane"
 WATCHERS = Path("/proc/sys/fs/inotify/max_user_instances")
-WATCHERS_EACH = 64  # a node takes some thirty, each container more; many systems allow 128 in all
-# As the local cluster is told: tests kill often, and wait for what a node's silence brings about.
+WATCHERS_EACH = 64  # a node uses about 30, plus its containers; a common limit is 128
+# Short restart and node-failure delays, as in the local cluster, because tests inject many faults.
 KUBELET = {
     "kind": "KubeletConfiguration",
     "failCgroupV1": False,
@@ -44,7 +45,7 @@ CONTROLLERS = {
     "controllerManager": {"extraArgs": {"node-monitor-grace-period": "20s"}},
 }
 
-NODE_PORTS = range(30_000, 30_032)  # a database of five takes six; each is a process of Docker
+NODE_PORTS = range(30_000, 30_032)  # five members need six ports; each costs a Docker process
 FEW_PORTS = {
     "kind": "ClusterConfiguration",
     "apiServer": {"extraArgs": {"service-node-port-range": f"{NODE_PORTS[0]}-{NODE_PORTS[-1]}"}},
@@ -52,12 +53,12 @@ FEW_PORTS = {
 
 
 def up(folder: Path, nodes: int) -> Cluster:
-    """Start a cluster, or return the one that was started from this folder, with our images."""
+    """Start or reuse the cluster of `folder`, and load the product's images into it."""
     images = docker_images.ensure_images()
     kind, kubectl, name = ensure(KIND), ensure(KUBECTL), name_of(folder)
     image = os.environ.get(NODE_IMAGE, "")
     wanted = configuration(name, nodes, published=not reaches_containers(), image=image)
-    if told(folder) == wanted and is_whole(folder):
+    if saved_configuration(folder) == wanted and is_complete(folder):
         say(f"the cluster {name} is there already")
         run("docker", "start", *containers(name))
     else:
@@ -67,13 +68,13 @@ def up(folder: Path, nodes: int) -> Cluster:
     view = ("config", "view", "--raw", "-o", "json")
     kubeconfig.write_text(run(kubectl, f"--kubeconfig={kubeconfig}", *view))
     control = KindControl(KindNode(f"{name}-{CONTROL}", images[0].reference))
-    await_that("the API server", control.answers, seconds_max=ANSWERS_SECONDS_MAX)
+    wait_for("the API server", control.answers, seconds_max=ANSWERS_SECONDS_MAX)
     with stage("loading the images into the nodes"):
         references = [image.reference for image in images]
         load = ("load", "docker-image", "--name", name, *references)
         run(kind, *load, seconds_max=CREATE_SECONDS_MAX)
     api = Api.from_file(kubeconfig)
-    await_that(  # kind waits for the control plane only
+    wait_for(  # kind waits for the control plane only
         "all nodes to be ready",
         lambda: all(map(is_ready, api.items("/api/v1/nodes"))),
         seconds_max=ANSWERS_SECONDS_MAX,
@@ -84,7 +85,7 @@ def up(folder: Path, nodes: int) -> Cluster:
         if not node["metadata"]["name"].endswith(CONTROL)
     }
     workers = tuple(sorted(addresses))
-    doors = {
+    port_mappings = {
         (address, port): ("127.0.0.1", published)
         for node, address in addresses.items()
         for port, published in published_ports(run("docker", "port", node)).items()
@@ -99,27 +100,27 @@ def up(folder: Path, nodes: int) -> Cluster:
         capped_storage_class=None,
         node_address=addresses[workers[0]],
         machines=Machines({each: KindNode(each, images[0].reference) for each in workers}, control),
-        doors=doors,
+        port_mappings=port_mappings,
     )
 
 
 def create(kind: Path, folder: Path, wanted: Json) -> None:
-    """Create the cluster of a folder; kind takes away what it could not finish."""
+    """Create the cluster of `folder`. kind cleans up after a failure."""
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / TOLD).write_text(json.dumps(wanted, indent=1))
+    (folder / CONFIG_FILE).write_text(json.dumps(wanted, indent=1))
     (folder / "kubeconfig").unlink(missing_ok=True)  # kind would add to it
     if (hint := watchers_hint(WATCHERS, len(wanted["nodes"]))) is not None:
         say(hint)
     with stage(f"kind create cluster {wanted['name']}"):
         run(
-            *(kind, "create", "cluster", "--config", folder / TOLD, "--wait", "5m"),
+            *(kind, "create", "cluster", "--config", folder / CONFIG_FILE, "--wait", "5m"),
             *("--kubeconfig", folder / "kubeconfig"),
             seconds_max=CREATE_SECONDS_MAX,
         )
 
 
 def watchers_hint(setting: Path, machines: int) -> str | None:
-    """What to do where the kernel lets root watch too few files for that many machines."""
+    """Return advice if the inotify instance limit is too low for that many nodes, or else None."""
     needed = machines * WATCHERS_EACH
     if not setting.exists() or int(setting.read_text()) >= needed:
         return None
@@ -130,10 +131,10 @@ def watchers_hint(setting: Path, machines: int) -> str | None:
 
 
 def configuration(name: str, nodes: int, *, published: bool, image: str = "") -> Json:
-    """What kind is told: a control plane, and that many nodes in as many zones.
+    """Return the kind configuration for a control plane and `nodes` workers, each in its own zone.
 
-    With `published`, NodePorts are few and each of every node has a port of this machine. Without
-    an image, kind takes the one of its release.
+    With `published`, a small range of NodePorts is mapped to ports of this machine. An empty
+    `image` selects kind's default node image.
     """
     workers: list[Json] = [
         {"role": "worker", "labels": {"topology.kubernetes.io/zone": f"zone-{number}"}}
@@ -158,29 +159,31 @@ def configuration(name: str, nodes: int, *, published: bool, image: str = "") ->
 
 
 def reaches_containers() -> bool:
-    """Whether containers have addresses that this machine reaches: not from outside their VM."""
+    """Return whether container addresses are reachable, which they are not when Docker uses a
+    VM.
+    """
     system = run("docker", "info", "--format", "{{.OperatingSystem}}").strip()
     return platform.system() == "Linux" and system != "Docker Desktop"
 
 
 def published_ports(listed: str) -> dict[int, int]:
-    """The ports of this machine by those of a container, from what `docker port` prints."""
+    """Parse the output of `docker port` into a map from container port to host port."""
     pairs = [line.split("/tcp -> 127.0.0.1:") for line in listed.splitlines()]
     return {int(inside): int(outside) for inside, outside in pairs}
 
 
-def told(folder: Path) -> Json | None:
-    """What kind was told for the cluster of a folder; None when there is none."""
+def saved_configuration(folder: Path) -> Json | None:
+    """Return the kind configuration saved in `folder`, or None if there is no cluster."""
     try:
-        found: Json = json.loads((folder / TOLD).read_text())
+        found: Json = json.loads((folder / CONFIG_FILE).read_text())
     except FileNotFoundError:
         return None
     return found
 
 
-def is_whole(folder: Path) -> bool:
-    """Whether the cluster of a folder was finished and still has all its containers."""
-    known = told(folder)
+def is_complete(folder: Path) -> bool:
+    """Return whether the cluster was fully created and still has all its containers."""
+    known = saved_configuration(folder)
     return (
         known is not None
         and (folder / "kubeconfig").exists()
@@ -189,28 +192,31 @@ def is_whole(folder: Path) -> bool:
 
 
 def down(folder: Path) -> None:
-    """Remove the cluster of a folder, finished or not; does nothing when there is none."""
-    known = told(folder)
+    """Remove the cluster of `folder`, even if it is incomplete. Do nothing if there is none."""
+    known = saved_configuration(folder)
     if known is None:
         return
     if not docker_answers():
         raise Unavailable(
-            f"The cluster of {folder} is one of Docker's, which does not answer: start it, then"
+            f"The cluster of {folder} runs in Docker, which does not respond: start it, then"
             " `make down` again."
         )
-    if found := containers(known["name"], f"name=^{known['name']}-"):  # also a test's own
+    # including containers that tests launched
+    if found := containers(known["name"], f"name=^{known['name']}-"):
         with stage(f"removing the cluster {known['name']}"):
             run("docker", "rm", "--force", "--volumes", *found, seconds_max=CREATE_SECONDS_MAX)
-    for file in ("kubeconfig", "kubeconfig.lock", TOLD):
+    for file in ("kubeconfig", "kubeconfig.lock", CONFIG_FILE):
         (folder / file).unlink(missing_ok=True)
 
 
 def containers(name: str, narrowed: str = "") -> list[str]:
-    """The containers of a cluster, running or not: its nodes, or what another filter finds."""
+    """Return the names of a cluster's node containers, or of those matching the filter
+    `narrowed`.
+    """
     listed = ("docker", "ps", "--all", "--filter", narrowed or f"label={LABEL}={name}")
     return run(*listed, "--format", "{{.Names}}").split()
 
 
 def name_of(folder: Path) -> str:
-    """A name of Docker's kind, the same for the same folder."""
+    """Return a cluster name that is derived from the folder's path."""
     return f"fauna-{hashlib.sha256(str(folder.resolve()).encode()).hexdigest()[:6]}"

@@ -1,8 +1,7 @@
-"""Are the two images of the present source in Docker, and if not, how does it build them?
+"""The build of the product's images with Docker, from the Dockerfile's default base images.
 
-As the Dockerfile's header says, on the bases that it names: nothing of the tool cache is needed.
-The trap: newer builders add an attestation to every image, for a platform called unknown, which
-kind cannot load.
+Note: recent builders attach an attestation for the platform "unknown", which kind cannot load, so
+attestations are disabled.
 """
 
 import os
@@ -21,7 +20,7 @@ WORKSHOP = "fauna-local/workshop:with-certificates"
 
 
 def ensure_images() -> tuple[Image, ...]:
-    """Return the images of the present source, building what Docker does not have."""
+    """Return the images for the current source, building any that Docker does not have."""
     wanted = images()
     missing = [
         each for each in wanted if not succeeds("docker", "image", "inspect", each.reference)
@@ -36,9 +35,9 @@ def ensure_images() -> tuple[Image, ...]:
 
 
 def _pip_settings() -> list[str]:
-    """How pip inside reaches the index that pip outside does.
+    """Return the build arguments that let pip in the build reach the host's package index.
 
-    A build of Docker sees no file of the machine, so the authorities come with the workshop.
+    A Docker build cannot mount host files, so a custom CA bundle is added to the build image.
     """
     certificates = pip_certificates()
     if certificates is None:
@@ -51,12 +50,12 @@ def _pip_settings() -> list[str]:
         )
         with stage("docker build: certificates for pip"):
             _build("--tag", WORKSHOP, folder)
-    told = (f"WORKSHOP_IMAGE={WORKSHOP}", f"PIP_CERT={CERTIFICATES_INSIDE}")
-    return [*pip_index(), *(word for each in told for word in ("--build-arg", each))]
+    arguments = (f"WORKSHOP_IMAGE={WORKSHOP}", f"PIP_CERT={CERTIFICATES_INSIDE}")
+    return [*pip_index(), *(word for each in arguments for word in ("--build-arg", each))]
 
 
 def workshop_of(dockerfile: Path) -> str:
-    """The image in which a Dockerfile builds unless it is told another."""
+    """Return the default build image of a Dockerfile."""
     [line] = [
         each
         for each in dockerfile.read_text().splitlines()
@@ -65,9 +64,9 @@ def workshop_of(dockerfile: Path) -> str:
     return line.partition("=")[2]
 
 
-def _build(*words: str | Path) -> None:
+def _build(*options: str | Path) -> None:
     run(
-        *("docker", "build", *words),
+        *("docker", "build", *options),
         environment={**os.environ, **WITHOUT_ATTESTATIONS},
         seconds_max=BUILD_SECONDS_MAX,
     )

@@ -1,1 +1,1 @@
-"""A Kubernetes of our own on one machine: nodes in namespaces, no Docker."""
+"""A Kubernetes cluster of local processes, with each node in its own Linux namespaces."""

@@ -1,9 +1,9 @@
-"""How is a disk made that can be full?
+"""Volumes with a hard size limit, for tests that fill a disk.
 
-A file of exactly the size, an ext4 file system in it, mounted through a loop device inside the
-node's own mounts: it goes with the node. The trap: it must be mounted before a pod that uses it
-starts, and again after the node was off. It does not grow: ext4 grows only for a process with
-CAP_SYS_RESOURCE, which not every machine gives.
+Each is an ext4 image file, loop-mounted in the node's mount namespace.
+
+Note: the volume must be mounted before a pod uses it, and again after the node restarts. It cannot
+be expanded, because resizing ext4 needs CAP_SYS_RESOURCE, which some machines do not grant.
 """
 
 from pathlib import Path
@@ -13,7 +13,7 @@ from devcluster.providers.local.machine import Machine
 
 
 def make_capped(folder: Path, size: int, machine: Machine) -> None:
-    """Make a file system of a size in a file, and mount it inside the node."""
+    """Create a file system of `size` bytes in an image file, and mount it on the node."""
     image = image_of(folder)
     if not image.exists():
         unfinished = image.with_suffix(".tmp")
@@ -25,11 +25,11 @@ def make_capped(folder: Path, size: int, machine: Machine) -> None:
 
 
 def mount_capped(folder: Path, machine: Machine) -> None:
-    """Mount a capped volume inside its node, unless it is."""
+    """Mount a size-limited volume on its node, unless it is already mounted."""
     script = f"mountpoint -q {folder} || mount -o loop {image_of(folder)} {folder}"
     machine.run("sh", "-c", f"{script}; chmod 0777 {folder}; rm -rf {folder}/lost+found")
 
 
 def image_of(folder: Path) -> Path:
-    """The file behind a capped volume."""
+    """Return the image file of a size-limited volume."""
     return folder.with_name(f"{folder.name}.ext4")

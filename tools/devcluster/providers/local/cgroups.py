@@ -1,11 +1,11 @@
-"""Which cgroups does a cluster have, and who is in them?
+"""The cgroups of a local cluster, for cgroup v1 and v2.
 
-Every process of a cluster, from the first instant of its life, is in the cluster's cgroup: that is
-how an interrupted run is found again, with no pid file to trust. House rules: both versions of
-cgroups; nothing outside the cluster's own folders is written, save the controllers that version 2
-wants switched on at the root, which are remembered and switched off again. The traps: a frozen
-process does not die before it is thawed (version 1), and a version 2 group with children has no
-processes of its own, hence the leaf `daemons`.
+Every process of a cluster starts in the cluster's cgroup, so `down` can find all of them without
+relying on PID files. Nothing outside the cluster's cgroups is changed, except that v2 controllers
+are enabled at the root and disabled again afterwards.
+
+Note: in v1, a frozen process cannot be killed until it is thawed. In v2, a cgroup with children
+cannot contain processes, so they go into the leaf `daemons`.
 """
 
 import contextlib
@@ -16,18 +16,18 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 
 ROOT = Path("/sys/fs/cgroup")
-DEATH_SECONDS_MAX = 60.0
+EXIT_SECONDS_MAX = 60.0
 DAEMONS = "daemons"
-TURN_US = 10_000
+PERIOD_US = 10_000
 WANTED = ("cpuset", "cpu", "io", "memory", "pids", "hugetlb")
 
 
 @dataclass(frozen=True, slots=True)
 class Hierarchies:
-    """The mounted cgroup trees; `main` is the one in which processes are found and frozen."""
+    """The mounted cgroup hierarchies. `main` is the one used to find and freeze processes."""
 
     main: Path
     all: tuple[Path, ...]
@@ -35,7 +35,7 @@ class Hierarchies:
 
     @classmethod
     def mounted(cls, mounts: str) -> "Hierarchies":
-        """Read them from the text of /proc/mounts."""
+        """Parse the text of /proc/mounts."""
         found = [line.split()[1:4] for line in mounts.splitlines()]
         first = {Path(at): options for at, kind, options in found if kind == "cgroup"}
         second = [Path(at) for at, kind, _ in found if kind == "cgroup2"]
@@ -45,7 +45,7 @@ class Hierarchies:
         return cls(second[0] if second else ROOT, tuple(second) or (ROOT,), 2)
 
     def home(self, groups: str) -> Path:
-        """Where in the main tree a process is, by the text of its /proc/PID/cgroup."""
+        """Return a process's cgroup in the main hierarchy, given the text of /proc/PID/cgroup."""
         wanted = "freezer" if self.version == 1 else ""
         lines = (line.split(":", 2) for line in groups.splitlines())
         path = next(path for _, controllers, path in lines if wanted in controllers.split(","))
@@ -54,12 +54,12 @@ class Hierarchies:
 
 
 def hierarchies() -> Hierarchies:
-    """The trees of this machine."""
+    """Return this machine's cgroup hierarchies."""
     return Hierarchies.mounted(Path("/proc/mounts").read_text())
 
 
 def make(name: str) -> list[str]:
-    """Make a cgroup in every tree, ready for processes; return controllers newly switched on."""
+    """Create a cgroup in every hierarchy, and return the controllers newly enabled at the root."""
     trees = hierarchies()
     switched_on = _switch_on(trees.main) if trees.version == 2 else []
     for tree in trees.all:
@@ -77,20 +77,20 @@ def make(name: str) -> list[str]:
 
 
 def switch_off(controllers: list[str]) -> None:
-    """Take back what `make` switched on at the root of version 2."""
+    """Disable the root controllers that `make` enabled."""
     for name in controllers:
         with contextlib.suppress(OSError):
             (hierarchies().main / "cgroup.subtree_control").write_text(f"-{name}")
 
 
 def entrance(name: str) -> Path:
-    """The file into which a process writes its pid to be counted to the cluster."""
+    """Return the file to which a process writes its PID to join a cgroup."""
     return hierarchies().main / name / DAEMONS / "cgroup.procs"
 
 
 @contextlib.contextmanager
 def visiting(name: str) -> Iterator[None]:
-    """Be in a cgroup for a while: every command that is started meanwhile is born in it."""
+    """Move this process into a cgroup for the block, so that its children start there."""
     groups = Path("/proc/self/cgroup").read_text()
     make(f"{name}/{DAEMONS}")
     entrance(name).write_text(str(os.getpid()))
@@ -101,42 +101,42 @@ def visiting(name: str) -> Iterator[None]:
 
 
 def processes(name: str) -> list[int]:
-    """The pids in a cgroup and all below it."""
+    """Return the PIDs in a cgroup and its descendants."""
     return [pid for procs in _files(name, "cgroup.procs") for pid in _pids(procs)]
 
 
 def freeze(name: str, *, frozen: bool) -> None:
-    """Stop every process in a cgroup and below between two instructions, or let them go on."""
+    """Suspend or resume every process in a cgroup and its descendants."""
     trees = hierarchies()
     path = trees.main / name
     if trees.version == 1:
         (path / "freezer.state").write_text("FROZEN" if frozen else "THAWED")
         wanted = "FROZEN" if frozen else "THAWED"
-        await_that(
+        wait_for(
             f"{name} {wanted.lower()}",
             lambda: (path / "freezer.state").read_text().strip() == wanted,
-            seconds_max=DEATH_SECONDS_MAX,
+            seconds_max=EXIT_SECONDS_MAX,
         )
     else:
         (path / "cgroup.freeze").write_text("1" if frozen else "0")
         line = f"frozen {int(frozen)}"
-        await_that(
+        wait_for(
             f"{name} {line}",
             lambda: line in (path / "cgroup.events").read_text(),
-            seconds_max=DEATH_SECONDS_MAX,
+            seconds_max=EXIT_SECONDS_MAX,
         )
 
 
-def limit(name: str, processors: float) -> None:
-    """Let a cgroup use so many processors at most, in turns of 10 ms; 0: as many as there are."""
+def limit(name: str, cpus: float) -> None:
+    """Limit a cgroup to `cpus` CPUs, with a period of 10 ms. 0 removes the limit."""
     trees = hierarchies()
-    quota_us = round(TURN_US * processors)
+    quota_us = round(PERIOD_US * cpus)
     if trees.version == 2:
-        (trees.main / name / "cpu.max").write_text(f"{quota_us or 'max'} {TURN_US}")
+        (trees.main / name / "cpu.max").write_text(f"{quota_us or 'max'} {PERIOD_US}")
         return
     for tree in trees.all:
         if (tree / name / "cpu.cfs_quota_us").exists():
-            (tree / name / "cpu.cfs_period_us").write_text(str(TURN_US))
+            (tree / name / "cpu.cfs_period_us").write_text(str(PERIOD_US))
             (tree / name / "cpu.cfs_quota_us").write_text(str(quota_us or -1))
 
 
@@ -156,18 +156,18 @@ def kill_all(name: str) -> None:
                 os.kill(pid, signal.SIGKILL)
         return not left
 
-    await_that(f"the processes of {name} to die", none_left, seconds_max=DEATH_SECONDS_MAX)
+    wait_for(f"the processes of {name} to die", none_left, seconds_max=EXIT_SECONDS_MAX)
 
 
 def remove(name: str) -> None:
-    """Remove a cgroup and all below it, in every tree; processes must be gone."""
+    """Remove a cgroup and its descendants from every hierarchy. They must have no processes."""
     for tree in hierarchies().all:
         if (tree / name).is_dir():
             for folder, _, _ in os.walk(tree / name, topdown=False):
-                await_that(
+                wait_for(
                     f"{folder} to be empty",
                     partial(_removed, Path(folder)),
-                    seconds_max=DEATH_SECONDS_MAX,
+                    seconds_max=EXIT_SECONDS_MAX,
                 )
 
 
@@ -176,13 +176,13 @@ def _removed(folder: Path) -> bool:
         folder.rmdir()
     except FileNotFoundError:
         return True
-    except OSError:  # a process is still being buried
+    except OSError:  # a process is still exiting
         return False
     return True
 
 
 def _switch_on(path: Path) -> list[str]:
-    """Give the children of a version 2 cgroup every controller that it has; return the new ones."""
+    """Enable a v2 cgroup's controllers for its children, and return those newly enabled."""
     available = (path / "cgroup.controllers").read_text().split()
     before = (path / "cgroup.subtree_control").read_text().split()
     fresh = [name for name in WANTED if name in available and name not in before]

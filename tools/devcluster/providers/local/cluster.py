@@ -1,9 +1,10 @@
-"""How does a local cluster come up, and how does it go without a trace?
+"""Startup and complete removal of a local cluster.
 
-House rules: the ledger is written before the first deed; `down` needs nothing but the ledger,
-works after any interruption and may be repeated. The trap: namespaces, mounts and cables go with
-the first process of each machine, so processes are ended first and nothing else is undone by hand
-that goes by itself.
+The ledger is written before the first change to the host. `down` needs only the ledger, works after
+any interruption and can be repeated.
+
+Note: a machine's namespaces, mounts and veth link disappear with its init process, so `down` kills
+the processes first.
 """
 
 import contextlib
@@ -18,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from devcluster.api import Api
-from devcluster.commands import await_that, succeeds
+from devcluster.commands import succeeds, wait_for
 from devcluster.debian import install_missing
 from devcluster.failures import Unavailable
 from devcluster.locks import held
@@ -41,7 +42,7 @@ PROVISIONER = "provisioner"
 
 @dataclass(frozen=True, slots=True)
 class LocalCluster:
-    """A cluster that was started here, from its layout."""
+    """A local cluster, identified by its layout."""
 
     layout: Layout
 
@@ -74,7 +75,7 @@ class LocalCluster:
         each_of(self.nodes, load_all)
 
     def start_provisioner(self) -> None:
-        """Start the program that serves volumes, on the host, unless it runs."""
+        """Start the volume provisioner on the host, unless it is running."""
         machine = self._machine(CONTROL)
         layout = self.layout
         machine.start_outside(
@@ -85,7 +86,7 @@ class LocalCluster:
         )
 
     def ready_nodes(self) -> list[str]:
-        """The names of the nodes that say that they are ready."""
+        """Return the names of the Ready nodes."""
         return [
             node["metadata"]["name"]
             for node in self.api.items("/api/v1/nodes")
@@ -98,10 +99,10 @@ class LocalCluster:
 
 
 def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
-    """Start a cluster whose ledger is in a folder, or return the one that runs there."""
+    """Start a cluster with its ledger in `folder`, or return the one that is already running."""
     if (ledger := Ledger.load(folder)) is not None:
         running = LocalCluster(ledger.layout)
-        if ledger.layout.nodes == nodes and is_whole(running):
+        if ledger.layout.nodes == nodes and is_complete(running):
             say(f"the cluster {ledger.layout.id} is already running")
             running.load(archives)
             return running
@@ -110,7 +111,7 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
     for recipe in (PAUSE, COREDNS, KUBERNETES):
         ensure(recipe)
     with stage(f"starting a cluster of {nodes} nodes"):
-        with held("network"):  # or two clusters choose the same addresses
+        with held("network"):  # so that two clusters cannot choose the same addresses
             ledger = begin(folder, nodes)
         cluster = LocalCluster(ledger.layout)
         with cgroups.visiting(ledger.layout.starter_cgroup):
@@ -119,7 +120,7 @@ def up(folder: Path, nodes: int, archives: Iterable[Path] = ()) -> LocalCluster:
 
 
 def begin(folder: Path, nodes: int) -> Ledger:
-    """Choose names and addresses, write the ledger, make what must not be chosen twice."""
+    """Choose names and addresses, write the ledger, and create the cgroup and the bridge."""
     chosen = secrets.token_hex(3)
     octet = free_octet(network.taken_networks(), first=int(chosen, 16))
     if octet is None:
@@ -161,12 +162,12 @@ def start(cluster: LocalCluster, archives: list[Path]) -> None:
     def start_nodes() -> None:
         first, *others = cluster.nodes
         prepare(first)
-        first.stock(archives)
+        first.preload_images(archives)
         say("the images are unpacked")
 
         def start_other(node: Node) -> None:
             prepare(node)
-            node.copy_stock(first)
+            node.copy_images(first)
             node.start("containerd")
 
         each_of(others, start_other)
@@ -180,7 +181,7 @@ def start(cluster: LocalCluster, archives: list[Path]) -> None:
         for each in [pool.submit(start_control), pool.submit(start_nodes)]:
             each.result()
     each_of(cluster.nodes, lambda node: node.start("kubelet", "proxy"))
-    await_that(
+    wait_for(
         "every node to be ready",
         lambda: len(cluster.ready_nodes()) == layout.nodes,
         seconds_max=READY_SECONDS_MAX,
@@ -189,14 +190,14 @@ def start(cluster: LocalCluster, archives: list[Path]) -> None:
 
 
 def down(folder: Path) -> None:
-    """Take away all that the ledger of a folder knows of; does nothing when there is none."""
+    """Undo everything in the ledger of `folder`. Do nothing if there is no ledger."""
     ledger = Ledger.load(folder)
     if ledger is None:
         say(f"nothing runs from {folder}")
         return
     layout = ledger.layout
     with stage(f"taking down the cluster {layout.id}"):
-        cgroups.kill_all(layout.starter_cgroup)  # first: from here they move into the machines
+        cgroups.kill_all(layout.starter_cgroup)  # first, because these processes start the others
         cgroups.kill_all(layout.cgroup)
         cgroups.remove(layout.cgroup)
         cgroups.switch_off(ledger.controllers_made)
@@ -205,25 +206,25 @@ def down(folder: Path) -> None:
             network.close_firewall(layout)
         shutil.rmtree(layout.folder, ignore_errors=True)
         for path in reversed(ledger.folders_made):
-            with contextlib.suppress(OSError):  # somebody else uses it now
+            with contextlib.suppress(OSError):  # another program uses it now
                 Path(path).rmdir()
         (folder / "ledger.json").unlink()
 
 
-def is_whole(cluster: LocalCluster) -> bool:
-    """Whether every machine of a cluster is on and its API server answers."""
+def is_complete(cluster: LocalCluster) -> bool:
+    """Return whether every machine is running and the API server is ready."""
     machines = [cluster.control.machine, *(node.machine for node in cluster.nodes)]
     return all(machine.is_on for machine in machines) and cluster.control.answers()
 
 
 def folders_needed() -> list[str]:
-    """The folders outside our own that have to exist, parents first."""
+    """Return the host folders that must exist, parents first."""
     paths = [path for path in PRIVATE_FOLDERS if path != "/run"]
     return [str(BASE), *paths]
 
 
 def require_possible() -> None:
-    """Raise `Unavailable` with what to do where a local cluster cannot run."""
+    """Raise `Unavailable` if this machine cannot run a local cluster."""
     if platform.system() != "Linux":
         raise Unavailable(
             "A local cluster needs Linux: start Docker and install kind, or name a cluster by"
@@ -253,7 +254,7 @@ def read_only(path: Path) -> bool:
 
 
 def each_of(nodes: Iterable[Node], act: Callable[[Node], object]) -> None:
-    """Do something on several nodes at once; the first failure is raised."""
+    """Call `act` on several nodes concurrently, and raise the first failure."""
     with ThreadPoolExecutor(STARTS_AT_ONCE) as pool:
         for done in [pool.submit(act, node) for node in nodes]:
             done.result()

@@ -1,9 +1,8 @@
-"""What runs on the control plane's machine?
+"""The control plane of a local cluster: etcd, the Kubernetes daemons and CoreDNS.
 
-etcd, API server, controller manager, scheduler and CoreDNS, on their usual ports, because the
-network is their own. etcd does not sync here: the data of a test's API server need not survive
-the host. The API server writes down what service accounts ask of it, so that a test can say which
-rights the operator used.
+They use their standard ports, because they have their own network namespace. etcd does not fsync.
+The API server writes an audit log for service accounts, from which tests determine the permissions
+that the operator used.
 """
 
 import json
@@ -12,7 +11,7 @@ from http.client import HTTPException
 from pathlib import Path
 
 from devcluster.api import Api, Refused
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.providers.local.layout import API_PORT
 from devcluster.providers.local.machine import Machine
 
@@ -47,7 +46,7 @@ rules:
 
 @dataclass(frozen=True, slots=True)
 class ControlPlane:
-    """The daemons of the control plane, by the names that a test stops and starts them by."""
+    """The control-plane daemons, which tests can stop and start by name."""
 
     machine: Machine
     programs: Path  # the folder with etcd and the Kubernetes programs
@@ -55,7 +54,7 @@ class ControlPlane:
 
     @property
     def daemons(self) -> dict[str, list[str | Path]]:
-        """The command line of each, in the order in which they start."""
+        """The command line of each daemon, in startup order."""
         pki = self.machine.layout.folder / "pki"
         layout = self.machine.layout
         admin = f"--kubeconfig={pki}/admin.conf"
@@ -105,7 +104,7 @@ class ControlPlane:
         }
 
     def start(self, *names: str) -> None:
-        """Start daemons by name, or all of them, each when the one before it answers."""
+        """Start the named daemons, or all of them, and wait for the API server."""
         address = str(self.machine.layout.address(self.machine.name))
         admin = self.machine.layout.folder / "pki/admin.conf"
         corefile = COREFILE.replace("ADDRESS", address).replace("KUBECONFIG", str(admin))
@@ -115,10 +114,10 @@ class ControlPlane:
             if not self.machine.is_running(name):
                 self.machine.start(name, *self.daemons[name])
             if name == "apiserver":
-                await_that("the API server", self.answers, seconds_max=START_SECONDS_MAX)
+                wait_for("the API server", self.answers, seconds_max=START_SECONDS_MAX)
 
     def answers(self) -> bool:
-        """Whether the API server says that it is ready."""
+        """Return whether the API server is ready."""
         pki = self.machine.layout.folder / "pki"
         try:
             return Api.of(json.loads((pki / "admin.conf").read_text())).text("/readyz") == "ok"

@@ -1,8 +1,9 @@
-"""What is everything of one local cluster called, and which addresses has it?
+"""The names and addresses of a local cluster.
 
-Pure: all names and addresses follow from an id, a number and the count of nodes. House rule:
-every name on the machine carries the id, so that two clusters never meet and cleaning up needs
-nothing but the id. The trap: an interface name has at most 15 characters.
+They all derive from the cluster's ID, its network number and its node count. Every name on the
+machine contains the ID, so clusters cannot collide and cleanup needs nothing else.
+
+Note: a network interface name can have at most 15 characters.
 """
 
 from dataclasses import dataclass
@@ -18,7 +19,7 @@ API_PORT = 6443
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The plan of a cluster: `octet` is the second number of its 10.x network."""
+    """The parameters of a cluster. `octet` is the x of its network 10.x.0.0/16."""
 
     id: str
     octet: int
@@ -31,12 +32,12 @@ class Layout:
 
     @property
     def folder(self) -> Path:
-        """Where data of the cluster stands; short, because sockets below it have 108 characters."""
+        """The cluster's data folder. It is short because socket paths are limited to 108 bytes."""
         return BASE / self.id
 
     @property
     def starter_cgroup(self) -> str:
-        """Of the program that starts the cluster, whose commands outlive it when it is killed."""
+        """The cgroup of the startup commands, which can outlive an interrupted `up`."""
         return f"{self.cgroup}/starter"
 
     @property
@@ -50,12 +51,12 @@ class Layout:
 
     @property
     def network(self) -> IPv4Network:
-        """Everything below: machines, pods and services."""
+        """The network that contains all machines, pods and Services."""
         return IPv4Network(f"10.{self.octet}.0.0/16")
 
     @property
     def gateway(self) -> IPv4Address:
-        """This machine, on the bridge."""
+        """The host's address on the bridge."""
         return IPv4Address(f"10.{self.octet}.0.1")
 
     @property
@@ -84,7 +85,7 @@ class Layout:
         return IPv4Network(f"10.{self.octet}.{64 + number_of(node)}.0/24")
 
     def veth(self, machine: str) -> str:
-        """The end of a machine's cable that is plugged into the bridge."""
+        """Return the name of the bridge's end of a machine's veth pair."""
         return f"{self.bridge}-{'c' if machine == CONTROL else number_of(machine)}"
 
 
@@ -98,7 +99,7 @@ def number_of(node: str) -> int:
 
 
 def free_octet(taken: list[IPv4Network], first: int) -> int | None:
-    """The first 10.x network from `first` on that overlaps nothing that is routed here."""
+    """Return the first x, starting at `first`, for which 10.x.0.0/16 is unused, or None."""
     candidates = [OCTETS[(first + step) % len(OCTETS)] for step in range(len(OCTETS))]
     for octet in candidates:
         network = IPv4Network(f"10.{octet}.0.0/16")

@@ -1,7 +1,6 @@
-"""What has to be undone, even when the run that did it was killed?
+"""The record of what `down` must undo, even if `up` was killed.
 
-House rule: written before the deed, never after; replaced by a rename, so that it is whole at any
-instant. Since every name follows from the layout, the ledger is short.
+A change is recorded before it is made, and the file is replaced atomically.
 """
 
 import json
@@ -13,15 +12,15 @@ from devcluster.providers.local.layout import Layout
 
 @dataclass(slots=True)
 class Ledger:
-    """One cluster's entry: its layout and the few things that its names do not tell."""
+    """A cluster's layout, and the changes to the host that cannot be derived from it."""
 
     layout: Layout
     folders_made: list[str] = field(default_factory=list)  # outside the cluster's own folder
     controllers_made: list[str] = field(default_factory=list)  # cgroup version 2, at the root
-    firewall: bool = False  # whether our chain stands in the host's iptables
+    firewall: bool = False  # whether a chain was added to the host's iptables
 
     def save(self, folder: Path) -> None:
-        """Write it so that a reader sees the old one or the new one."""
+        """Write the ledger atomically."""
         folder.mkdir(parents=True, exist_ok=True)
         unfinished = folder / "ledger.json.tmp"
         unfinished.write_text(json.dumps(asdict(self), indent=1))
@@ -29,7 +28,7 @@ class Ledger:
 
     @classmethod
     def load(cls, folder: Path) -> "Ledger | None":
-        """Read it; None when there is no cluster."""
+        """Read the ledger, or return None if there is no cluster."""
         try:
             text = (folder / "ledger.json").read_text()
         except FileNotFoundError:

@@ -1,10 +1,11 @@
-"""What is a machine of a local cluster?
+"""A simulated machine of a local cluster.
 
-A process tree in namespaces of its own (processes, mounts, network), with a cable to the bridge,
-a private /run, and a cgroup. Killing its first process ends everything in it at once, as pulling
-the plug does; the mounts and the network go with it. House rules: nothing is mounted on the host;
-files stand in the cluster's folder. The traps: the pid of a daemon is the child of the `nsenter`
-that brought it in; `ip netns exec` would hide the cgroups.
+A machine is a process tree with its own PID, mount and network namespaces, a veth link to the
+bridge, a private /run and a cgroup. Killing its init process ends everything in it at once, like a
+power failure. Nothing is mounted on the host.
+
+Note: a daemon is a descendant of the `nsenter` that started it. `ip netns exec` is not used because
+it hides the cgroup file systems.
 """
 
 import contextlib
@@ -15,14 +16,14 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from devcluster.commands import await_that, run
+from devcluster.commands import run, wait_for
 from devcluster.providers.local import cgroups
 from devcluster.providers.local.layout import Layout
 
 START_SECONDS_MAX = 60.0
-# The paths that Kubernetes' programs do not let themselves be told; private to each machine.
+# Paths that Kubernetes hard-codes. Each machine gets a private copy.
 PRIVATE_FOLDERS = ("/run", "/var/lib/kubelet", "/var/lib/cni", "/var/log/containers")
-# What a kubelet would set for the whole host; here it writes into a file of its own.
+# Host-wide sysctls that the kubelet sets. A private file is mounted over each.
 SHIELDED_SETTINGS = {
     "vm/overcommit_memory": "1",
     "vm/panic_on_oom": "0",
@@ -31,9 +32,9 @@ SHIELDED_SETTINGS = {
     "kernel/keys/root_maxkeys": "1000000",
     "kernel/keys/root_maxbytes": "25000000",
 }
-# As systemd would: a kubelet that lost its containerd ends, and has to be started again.
+# Restart a daemon as systemd would. The kubelet exits when it loses containerd.
 SUPERVISE = ("sh", "-c", 'while :; do "$@"; sleep 0.5; done', "supervise")
-ENTRANCES = ("nsenter", "sh", "sleep", "unshare")
+WRAPPERS = ("nsenter", "sh", "sleep", "unshare")
 ENTER_CGROUP = 'echo $$ > "$1" && echo $$ > "$2.tmp" && mv "$2.tmp" "$2" && shift 2 && exec "$@"'
 
 
@@ -43,7 +44,7 @@ class Machine:
 
     layout: Layout
     name: str
-    pause: Path  # the first process; must bury orphans
+    pause: Path  # the init process, which reaps orphans
 
     @property
     def folder(self) -> Path:
@@ -55,7 +56,7 @@ class Machine:
 
     @property
     def init(self) -> int:
-        """The pid of the first process, as the host sees it; raises LookupError when it is off."""
+        """The host PID of the init process. Raises LookupError if the machine is off."""
         return self.pid("init")
 
     @property
@@ -66,18 +67,18 @@ class Machine:
             return False
 
     def power_on(self) -> None:
-        """Make the namespaces and the cable; the disk is as it was left, /run is empty."""
+        """Create the namespaces and the network link. Files are kept, except for /run."""
         shutil.rmtree(self.folder / "private/run", ignore_errors=True)
         for path in ("log", "pids", "settings", *(f"private{each}" for each in PRIVATE_FOLDERS)):
             (self.folder / path).mkdir(parents=True, exist_ok=True)
         namespaces = "unshare --mount --propagation slave --net --pid --fork --kill-child"
         self._launch("init", [*namespaces.split(), "--mount-proc", str(self.pause)])
-        await_that(f"{self.name} to be on", lambda: self.is_on, seconds_max=START_SECONDS_MAX)
+        wait_for(f"{self.name} to be on", lambda: self.is_on, seconds_max=START_SECONDS_MAX)
         self._mount()
         self._plug_in()
 
     def power_off(self) -> None:
-        """Kill everything in the machine between two instructions."""
+        """Kill every process of the machine at once."""
         with contextlib.suppress(LookupError, ProcessLookupError):
             os.kill(self.init, signal.SIGKILL)
         cgroups.kill_all(self.cgroup)
@@ -85,22 +86,22 @@ class Machine:
             run("ip", "link", "delete", self.layout.veth(self.name))
 
     def command(self, *command: str | Path) -> list[str]:
-        """The command line that runs a command inside."""
+        """Return the command line that runs `command` inside the machine."""
         return [
             *("nsenter", f"--target={self.init}", "--mount", "--net", "--pid", "--"),
             *(str(word) for word in command),
         ]
 
     def run(self, *command: str | Path) -> str:
-        """Run a command inside to its end and return what it printed."""
+        """Run a command inside the machine and return its output."""
         return run(*self.command(*command))
 
     def start(self, daemon: str, *command: str | Path) -> None:
-        """Start a daemon inside, and again whenever it ends; its output goes to its log."""
+        """Start a daemon inside the machine, and restart it whenever it exits."""
         self._launch(daemon, self.command(*SUPERVISE, *command))
 
     def start_outside(self, daemon: str, *command: str | Path) -> None:
-        """Start a daemon on the host that belongs to this machine all the same."""
+        """Start a daemon in the host's namespaces but in this machine's cgroup."""
         self._launch(daemon, [*SUPERVISE, *(str(word) for word in command)])
 
     def start_on_network(self, daemon: str, *command: str | Path) -> None:
@@ -109,33 +110,33 @@ class Machine:
         self._launch(daemon, [*network, *(str(word) for word in command)])
 
     def pid(self, daemon: str) -> int:
-        """The pid of a running daemon, as the host sees it; raises LookupError when it is not."""
+        """Return the host PID of a daemon. Raises LookupError if it is not running."""
         chain = self._chain(daemon)
-        if not chain or is_entrance(chain[-1]):
+        if not chain or is_wrapper(chain[-1]):
             raise LookupError(f"{daemon} does not run on {self.name}")
         return chain[-1]
 
     def is_running(self, daemon: str) -> bool:
-        """Whether a daemon was started and not stopped since; it may just be starting again."""
+        """Return whether a daemon has been started and not stopped. It may be restarting."""
         return bool(self._chain(daemon))
 
     def stop(self, daemon: str, sent: signal.Signals = signal.SIGKILL) -> None:
-        """End a daemon for good and wait until it is gone; does nothing when it does not run."""
-        for pid in self._chain(daemon):  # those who would start it again are stopped first
+        """Stop a daemon without restarting it, and wait until it has exited."""
+        for pid in self._chain(daemon):  # suspend the supervisor first
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGSTOP if is_entrance(pid) else sent)
+                os.kill(pid, signal.SIGSTOP if is_wrapper(pid) else sent)
         left = self._chain(daemon)
-        for pid in (each for each in left if is_entrance(each)):
+        for pid in (each for each in left if is_wrapper(each)):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        await_that(
+        wait_for(
             f"{daemon} on {self.name} to end",
             lambda: not any(living(pid) for pid in left),
             seconds_max=START_SECONDS_MAX,
         )
 
     def _chain(self, daemon: str) -> list[int]:
-        """The living processes from the one that we started down to the daemon itself."""
+        """Return the running processes from the outermost wrapper down to the daemon."""
         try:
             pid = living(int((self.folder / "pids" / daemon).read_text()))
         except FileNotFoundError:
@@ -143,14 +144,14 @@ class Machine:
         chain: list[int] = []
         while pid is not None:
             chain.append(pid)
-            pid = child_of(pid) if is_entrance(pid) else None
+            pid = child_of(pid) if is_wrapper(pid) else None
         return chain
 
     def log(self, daemon: str) -> Path:
         return self.folder / "log" / f"{daemon}.log"
 
     def _launch(self, daemon: str, command: list[str]) -> None:
-        """Start a process that outlives this program, in the cgroup from its first instant."""
+        """Start a detached process that joins the cgroup before it does anything else."""
         pid_file = self.folder / "pids" / daemon
         pid_file.unlink(missing_ok=True)
         with self.log(daemon).open("ab") as log:
@@ -164,7 +165,7 @@ class Machine:
                 stdout=log,
                 stderr=log,
             )
-        await_that(f"{daemon} to start", pid_file.exists, seconds_max=START_SECONDS_MAX)
+        wait_for(f"{daemon} to start", pid_file.exists, seconds_max=START_SECONDS_MAX)
 
     def _mount(self) -> None:
         script = ["set -e", "mount --make-rshared /"]
@@ -177,10 +178,10 @@ class Machine:
         self.run("sh", "-c", "\n".join(script))
 
     def _plug_in(self) -> None:
-        """Lay the cable to the bridge and tell the machine the way to the pods of all nodes."""
+        """Connect the machine to the bridge and add routes to the pods of all nodes."""
         layout = self.layout
         veth = layout.veth(self.name)
-        ways = [
+        routes = [
             f"ip route add {layout.pods_of(node)} via {layout.address(node)}"
             for node in layout.node_names
             if node != self.name
@@ -191,11 +192,11 @@ class Machine:
             f"ip address add {layout.address(self.name)}/24 dev eth0",
             "ip link set eth0 up",
             f"ip route add {layout.network} via {layout.gateway}",
-            *ways,
+            *routes,
             "echo 1 > /proc/sys/net/ipv4/ip_forward",
         ]
-        await_that(
-            f"the old cable of {self.name} to go",
+        wait_for(
+            f"the old veth link of {self.name} to disappear",
             lambda: not Path("/sys/class/net", veth).exists(),
             seconds_max=START_SECONDS_MAX,
         )
@@ -211,16 +212,16 @@ def child_of(parent: int) -> int | None:
     """The first living child of a process; None when there is none."""
     for stat in Path("/proc").glob("[0-9]*/stat"):
         try:
-            state, above = stat.read_text().rpartition(")")[2].split()[:2]
+            state, parent_pid = stat.read_text().rpartition(")")[2].split()[:2]
         except OSError:  # it ended meanwhile
             continue
-        if int(above) == parent and state not in "ZX":
+        if int(parent_pid) == parent and state not in "ZX":
             return int(stat.parent.name)
     return None
 
 
 def living(pid: int) -> int | None:
-    """The pid, if its process is one of a cluster's and not dead; None otherwise."""
+    """Return `pid` if it is a running process of a local cluster, or else None."""
     try:
         groups = Path(f"/proc/{pid}/cgroup").read_text()
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
@@ -229,9 +230,9 @@ def living(pid: int) -> int | None:
     return pid if "/fauna-local-" in groups and state not in "ZX" else None
 
 
-def is_entrance(pid: int) -> bool:
-    """Whether a process only brings another into the machine, or will start it again."""
+def is_wrapper(pid: int) -> bool:
+    """Return whether a process only enters the machine or supervises a daemon."""
     try:
-        return Path(f"/proc/{pid}/comm").read_text().strip() in ENTRANCES
+        return Path(f"/proc/{pid}/comm").read_text().strip() in WRAPPERS
     except OSError:
         return False

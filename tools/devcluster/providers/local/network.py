@@ -1,9 +1,10 @@
-"""How do the machines of a cluster reach each other, and the host them?
+"""The host network of a local cluster: one bridge, and routes to each node's pods.
 
-One bridge on the host, a cable for each machine, routes to each node's pods. The host forwards
-nothing, so that no setting of it has to change. House rules: never a flush, never a policy; the
-host's iptables are touched only where it filters bridged packets, and then with one chain of our
-own name. The trap: an `iptables` listing may create empty tables; ask the kernel first.
+The host forwards no packets, so none of its settings change. Its iptables are modified only if they
+filter bridged traffic, and then only by adding one chain. No rule is flushed and no policy is
+changed.
+
+Note: listing iptables rules can create empty tables, so check the bridge sysctl first.
 """
 
 import contextlib
@@ -20,7 +21,7 @@ COMMENT = ("-m", "comment", "--comment", "fauna-local: packets of the test clust
 
 
 def taken_networks() -> list[IPv4Network]:
-    """Every IPv4 network that this machine has a route or an address for, the default aside."""
+    """Return every IPv4 network for which the host has an address or a non-default route."""
     routes = json.loads(run("ip", "-4", "-json", "route", "show", "table", "all"))
     networks = [route["dst"] for route in routes if route["dst"] != "default"]
     for link in json.loads(run("ip", "-4", "-json", "address")):
@@ -30,19 +31,19 @@ def taken_networks() -> list[IPv4Network]:
 
 
 def build_bridge(layout: Layout) -> None:
-    """Make the bridge and the host's routes to pods and services over it."""
+    """Create the bridge and the host's routes to the pods and Services."""
     if not Path("/sys/class/net", layout.bridge).exists():
         run("ip", "link", "add", layout.bridge, "type", "bridge")
         run("ip", "address", "add", f"{layout.gateway}/24", "dev", layout.bridge)
     run("ip", "link", "set", layout.bridge, "up")
-    ways = {layout.pods_of(node): node for node in layout.node_names}
-    ways[layout.services] = layout.node_names[0]
-    for network, node in ways.items():
+    routes = {layout.pods_of(node): node for node in layout.node_names}
+    routes[layout.services] = layout.node_names[0]
+    for network, node in routes.items():
         run("ip", "route", "replace", str(network), "via", str(layout.address(node)))
 
 
 def remove_bridge(layout: Layout) -> None:
-    """Remove the bridge; cables and routes go with it."""
+    """Remove the bridge with its veth links and routes."""
     for link in Path("/sys/class/net").glob(f"{layout.bridge}-*"):
         with contextlib.suppress(CommandFailed):  # it may go by itself at this moment
             run("ip", "link", "delete", link.name)
@@ -62,7 +63,7 @@ def chain(layout: Layout) -> str:
 
 
 def open_firewall(layout: Layout) -> None:
-    """Let packets from bridge to bridge pass, whatever the other rules say."""
+    """Allow traffic between the ports of the bridge, ahead of the host's other rules."""
     name = chain(layout)
     between = ("-i", layout.bridge, "-o", layout.bridge, *COMMENT)
     run("iptables", "-w", "-N", name)

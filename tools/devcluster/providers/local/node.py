@@ -1,8 +1,4 @@
-"""What runs on a node's machine?
-
-containerd, kubelet and kube-proxy, told by files in the node's folder. What was learnt the hard
-way stands beside the line that it explains.
-"""
+"""A node of a local cluster: containerd, the kubelet and kube-proxy, with their configuration."""
 
 import json
 import shutil
@@ -13,7 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from devcluster.commands import await_that, run, succeeds
+from devcluster.commands import run, succeeds, wait_for
 from devcluster.paths import REPOSITORY
 from devcluster.providers.local import cgroups
 from devcluster.providers.local.capped import mount_capped
@@ -51,7 +47,7 @@ disabled_plugins = [
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """The daemons of one node, by the names that a test stops and starts them by."""
+    """The daemons of one node, which tests can stop and start by name."""
 
     machine: Machine
     programs: Path  # the folder with kubelet and kube-proxy
@@ -62,7 +58,7 @@ class Node:
 
     @property
     def socket(self) -> Path:
-        """containerd's door, as the host sees it."""
+        """The host path of containerd's socket."""
         return self.machine.folder / "private/run/containerd/containerd.sock"
 
     @property
@@ -72,7 +68,7 @@ class Node:
 
     @property
     def daemons(self) -> dict[str, list[str | Path]]:
-        """The command line of each, in the order in which they start."""
+        """The command line of each daemon, in startup order."""
         layout, folder = self.machine.layout, self.machine.folder
         pki = layout.folder / "pki"
         return {
@@ -99,31 +95,31 @@ class Node:
         self.machine.start_on_network(name, *python, "-m", module, *arguments)
 
     def freeze(self, *, frozen: bool) -> None:
-        """Stop every process of the node between two instructions, or let them go on."""
+        """Suspend or resume every process on the node."""
         cgroups.freeze(self.machine.cgroup, frozen=frozen)
 
-    def limit(self, processors: float) -> None:
-        """Let the node use so many processors at most; 0: as many as there are."""
-        cgroups.limit(self.machine.cgroup, processors)
+    def limit(self, cpus: float) -> None:
+        """Limit the node to `cpus` CPUs. 0 removes the limit."""
+        cgroups.limit(self.machine.cgroup, cpus)
 
     def unplug(self, *, unplugged: bool) -> None:
-        """Take down the node's cable, or bring it up: nothing passes in either direction."""
+        """Disconnect the node from the network, or reconnect it."""
         veth = self.machine.layout.veth(self.name)
         run("ip", "link", "set", veth, "down" if unplugged else "up")
 
     def power_off(self) -> None:
-        """Pull the plug: everything on the node ends between two instructions."""
+        """Kill every process on the node at once."""
         self.machine.power_off()
 
     def power_on(self) -> None:
-        """Start the node again on the disks that it had."""
+        """Start the node again with its existing disks."""
         self.machine.power_on()
         for image in self.volumes.glob("*.ext4"):
             mount_capped(image.with_suffix(""), self.machine)
         self.start()
 
     def stop(self, daemon: str) -> None:
-        """Kill containerd or kubelet, whose containers go on, or what was launched."""
+        """Kill containerd, the kubelet or a launched module. Containers keep running."""
         self.machine.stop(daemon)
 
     def prepare(self) -> None:
@@ -142,42 +138,40 @@ class Node:
         (folder / "proxy.json").write_text(json.dumps(self._proxy()))
 
     def start(self, *names: str) -> None:
-        """Start daemons by name, or all of them, each when the one before it answers."""
+        """Start the named daemons, or all of them, and wait for containerd."""
         for name in names or self.daemons:
             if not self.machine.is_running(name):
                 self.machine.start(name, *self.daemons[name])
             if name == "containerd":
-                await_that(
-                    f"containerd on {self.name}", self.answers, seconds_max=START_SECONDS_MAX
-                )
+                wait_for(f"containerd on {self.name}", self.answers, seconds_max=START_SECONDS_MAX)
 
     def answers(self) -> bool:
         """Whether containerd answers."""
         return self.socket.exists() and succeeds("ctr", "-a", self.socket, "version")
 
     def load(self, archive: Path) -> None:
-        """Put the image of a docker-archive into this node's containerd, unless it is there."""
+        """Import the image in a docker-archive into containerd, unless it is already there."""
         if reference_in(archive) not in self._ctr("images", "ls", "-q").split():
             self._ctr(
                 *("images", "import", "--snapshotter", snapshotter(self.machine.folder), archive)
             )
 
-    def stock(self, archives: list[Path]) -> None:
-        """Load images and end with containerd off, so that its folder may be copied."""
+    def preload_images(self, archives: list[Path]) -> None:
+        """Import images and then stop containerd, so that its folder can be copied."""
         self.start("containerd")
         for archive in archives:
             self.load(archive)
         self.machine.stop("containerd", signal.SIGTERM)
 
-    def copy_stock(self, stocked: "Node") -> None:
-        """Take over the images of another node whose containerd is off.
+    def copy_images(self, source: "Node") -> None:
+        """Copy the images of another node, whose containerd must be stopped.
 
-        Layers and blobs are never written again, so they are linked, which takes a second for
-        what an import unpacks in half a minute; the databases are written and are copied.
+        Layers and blobs are immutable, so they are hard-linked, which is much faster than an
+        import. containerd's databases are mutable and are copied.
         """
-        run("cp", "-a", "--link", stocked.machine.folder / "containerd", self.machine.folder)
+        run("cp", "-a", "--link", source.machine.folder / "containerd", self.machine.folder)
         for database in (self.machine.folder / "containerd").rglob("*.db"):
-            original = stocked.machine.folder / database.relative_to(self.machine.folder)
+            original = source.machine.folder / database.relative_to(self.machine.folder)
             database.unlink()
             shutil.copy(original, database)
 
@@ -201,7 +195,7 @@ class Node:
             "tlsCertFile": f"{pki}/{self.name}.crt",
             "tlsPrivateKeyFile": f"{pki}/{self.name}.key",
             "cgroupDriver": "cgroupfs",
-            "cgroupRoot": f"/{self.machine.cgroup}",  # or one kubelet removes another's pods
+            "cgroupRoot": f"/{self.machine.cgroup}",  # or one kubelet would delete another's pods
             "failCgroupV1": False,
             "failSwapOn": False,
             "clusterDNS": [str(layout.address(CONTROL))],
@@ -236,7 +230,7 @@ class Node:
             "mode": "iptables",
             "healthzBindAddress": "127.0.0.1:10256",
             "metricsBindAddress": "127.0.0.1:10249",
-            "conntrack": {  # the host's settings are not ours to change
+            "conntrack": {  # leave the host's conntrack settings unchanged
                 "maxPerCore": 0,
                 "min": 0,
                 "tcpEstablishedTimeout": "0s",
@@ -247,10 +241,10 @@ class Node:
 
 
 def network(folder: Path, pods: IPv4Network) -> dict[str, object]:
-    """The pods' network: a routed cable for each, so that answers always pass the node's tables.
+    """Return the CNI configuration, which gives each pod a routed point-to-point link.
 
-    With a bridge, the answer of a Service's pod on the same node would go around them. No address
-    is hidden behind the node's: a test sees who speaks.
+    With a bridge, replies from a Service's pod on the same node would bypass the node's iptables.
+    There is no masquerading, so tests see real source addresses.
     """
     addresses = {
         "type": "host-local",
@@ -279,7 +273,7 @@ def reference_in(archive: Path) -> str:
 
 
 def snapshotter(folder: Path) -> str:
-    """overlayfs, save where the folder itself stands on one: overlays do not stack there."""
+    """Return "overlayfs", or "native" if the folder is itself on an overlay file system."""
     mounts = [line.split()[1:3] for line in Path("/proc/mounts").read_text().splitlines()]
     beneath = [(at, kind) for at, kind in mounts if folder.is_relative_to(at)]
     _, kind = max(beneath, key=lambda each: len(each[0]))

@@ -1,7 +1,7 @@
-"""Who proves to whom who they are?
+"""The certificates and kubeconfigs of a local cluster.
 
-One authority for a cluster, valid for a month, made with Debian's openssl so that this runs
-before anything is installed. Kubeconfigs are JSON, which is YAML too and needs no library.
+Each cluster has one CA, valid for 30 days. The `openssl` command creates the certificates and the
+kubeconfigs are JSON, so this module needs no library.
 """
 
 import base64
@@ -19,7 +19,7 @@ SERVICE = "kubernetes.default.svc.cluster.local"
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A certificate to be issued: its file, its subject, the names that it is valid for."""
+    """A certificate to issue: its file name, subject and subject alternative names."""
 
     name: str
     subject: str
@@ -27,7 +27,7 @@ class Identity:
 
 
 def identities(layout: Layout) -> tuple[Identity, ...]:
-    """Everybody who needs a certificate."""
+    """Return the identities that need a certificate."""
     first_service = layout.services.network_address + 1
     addresses = ("127.0.0.1", str(layout.address(CONTROL)), str(first_service))
     parts = SERVICE.split(".")
@@ -48,7 +48,7 @@ def identities(layout: Layout) -> tuple[Identity, ...]:
 
 
 def issue_all(layout: Layout) -> None:
-    """Make the authority, every certificate, and a kubeconfig for whoever needs one."""
+    """Create the CA, the certificates and the kubeconfigs."""
     folder = layout.folder / "pki"
     folder.mkdir(parents=True, exist_ok=True)
     _openssl(
@@ -65,7 +65,7 @@ def issue_all(layout: Layout) -> None:
 
 
 def kubeconfig(layout: Layout, name: str) -> str:
-    """A kubeconfig with everything inside, for one certificate."""
+    """Return a self-contained kubeconfig for the certificate `name`."""
     folder = layout.folder / "pki"
 
     def inside(file: str) -> str:

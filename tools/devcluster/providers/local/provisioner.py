@@ -1,17 +1,15 @@
-"""Who gives a claim its volume, and a larger one later?
+"""The volume provisioner of a local cluster, which runs as a process on the host.
 
-`python -m devcluster.providers.local.provisioner FOLDER` runs beside a cluster. For a claim
-that the
-scheduler has given a node, it makes a directory of mode 0777 *on that node* and a `local` volume
-bound to the node, as the disks of a cloud would be. Two storage classes:
+When the scheduler has selected a node for a PVC, the provisioner creates a directory on that node
+and a `local` PersistentVolume for it. There are two storage classes:
 
-- `fauna-local`, the default: a directory, which grows by being told so.
-- `fauna-local-capped`: an ext4 file system of exactly the size, mounted through a loop device: a
-  disk that can be full.
+- `fauna-local`, the default, is a plain directory. Expansion only updates its reported capacity.
+- `fauna-local-capped` is a loop-mounted ext4 file system of exactly the requested size.
 
-House rule: level-triggered; each pass looks at everything and does what is missing, so that it may
-be killed at any instant. The trap: kubelets bind-mount a volume when a pod starts, so a capped one
-must be mounted inside the node's own mounts before that.
+The provisioner is level-triggered, so it can be killed at any time.
+
+Note: the kubelet bind-mounts a volume when its pod starts, so a size-limited volume must already be
+mounted in the node's mount namespace.
 """
 
 import contextlib
@@ -32,7 +30,7 @@ from devcluster.providers.local.machine import Machine
 DRIVER = "fauna.dev/local"
 CLASS = "fauna-local"
 CAPPED_CLASS = "fauna-local-capped"
-LOOK_AGAIN_SECONDS = 3  # a released volume is seen no later than this; claims are seen at once
+RESYNC_SECONDS = 3  # for released volumes; PVC changes are watched
 CLAIMS = "/api/v1/persistentvolumeclaims"
 VOLUMES = "/api/v1/persistentvolumes"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
@@ -41,7 +39,7 @@ BINARY = {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 
 def storage_class(name: str) -> Json:
-    """The class by which a claim asks for a volume of ours."""
+    """Return the manifest of one of the two storage classes."""
     return {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
@@ -60,13 +58,15 @@ def storage_class(name: str) -> Json:
 
 @dataclass(frozen=True, slots=True)
 class Provisioner:
-    """One pass looks at all claims and volumes of a cluster and does what is missing."""
+    """A reconciler of all PVCs and volumes in a cluster."""
 
     layout: Layout
     api: Api
 
-    def pass_once(self) -> str | None:
-        """Do what is missing; return None if there was something, else the version looked at."""
+    def reconcile(self) -> str | None:
+        """Reconcile once. Return None after a change, or else the resource version to watch
+        from.
+        """
         claims = self.api.get(CLAIMS)
         volumes = {
             each["metadata"]["name"]: each
@@ -79,13 +79,13 @@ class Provisioner:
         return None if any(done) else str(claims["metadata"]["resourceVersion"])
 
     def _serve(self, claim: Json, volume: Json | None) -> bool:
-        """Bring one claim one step further; tell whether there was one."""
+        """Take the next step for one PVC, and return whether there was one."""
         node = claim["metadata"].get("annotations", {}).get(SELECTED_NODE)
         if volume is None:
             if node and "volumeName" not in claim["spec"]:
                 self._make(claim, node)
                 return True
-        elif bytes_of(asked(claim)) > bytes_of(given(volume)):
+        elif bytes_of(requested_size(claim)) > bytes_of(capacity(volume)):
             self._grow(claim, volume)
             return True
         elif claim["status"].get("phase") == "Bound":
@@ -98,23 +98,23 @@ class Provisioner:
         folder.mkdir(parents=True, exist_ok=True)
         folder.chmod(0o777)
         if capped:
-            make_capped(folder, bytes_of(asked(claim)), self._machine(node))
-        with contextlib.suppress(Refused):  # made by the pass before, not yet in its list
+            make_capped(folder, bytes_of(requested_size(claim)), self._machine(node))
+        with contextlib.suppress(Refused):  # already created by the previous reconcile
             self.api.create(VOLUMES, persistent_volume(claim, name, node, folder))
-        say(f"made {name} on {node} for {claim['metadata']['name']}")
+        log(f"made {name} on {node} for {claim['metadata']['name']}")
 
     def _grow(self, claim: Json, volume: Json) -> None:
-        name, size = volume["metadata"]["name"], asked(claim)
+        name, size = volume["metadata"]["name"], requested_size(claim)
         self.api.merge(f"{VOLUMES}/{name}", {"spec": {"capacity": {"storage": size}}})
-        say(f"grew {name} to {size}")
+        log(f"grew {name} to {size}")
 
     def _report(self, claim: Json, volume: Json) -> bool:
-        """Tell the claim what its volume has, if it does not know."""
-        if bytes_of(claim["status"]["capacity"]["storage"]) >= bytes_of(given(volume)):
+        """Update the PVC's status with its volume's capacity, if that has grown."""
+        if bytes_of(claim["status"]["capacity"]["storage"]) >= bytes_of(capacity(volume)):
             return False
         at = claim["metadata"]
         path = f"/api/v1/namespaces/{at['namespace']}/persistentvolumeclaims/{at['name']}/status"
-        status = {"capacity": {"storage": given(volume)}, "conditions": []}
+        status = {"capacity": {"storage": capacity(volume)}, "conditions": []}
         self.api.merge(path, {"status": status})
         return True
 
@@ -131,7 +131,7 @@ class Provisioner:
         image_of(folder).unlink(missing_ok=True)
         with contextlib.suppress(Refused):
             self.api.delete(f"{VOLUMES}/{volume['metadata']['name']}")
-        say(f"removed {volume['metadata']['name']} from {node}")
+        log(f"removed {volume['metadata']['name']} from {node}")
         return True
 
     def _machine(self, node: str) -> Machine:
@@ -151,7 +151,7 @@ def persistent_volume(claim: Json, name: str, node: str, folder: Path) -> Json:
             "annotations": {"pv.kubernetes.io/provisioned-by": DRIVER},
         },
         "spec": {
-            "capacity": {"storage": asked(claim)},
+            "capacity": {"storage": requested_size(claim)},
             "accessModes": claim["spec"]["accessModes"],
             "storageClassName": claim["spec"]["storageClassName"],
             "persistentVolumeReclaimPolicy": "Delete",
@@ -177,11 +177,11 @@ def class_of(claim: Json) -> str | None:
     return name
 
 
-def asked(claim: Json) -> str:
+def requested_size(claim: Json) -> str:
     return str(claim["spec"]["resources"]["requests"]["storage"])
 
 
-def given(volume: Json) -> str:
+def capacity(volume: Json) -> str:
     return str(volume["spec"]["capacity"]["storage"])
 
 
@@ -196,21 +196,21 @@ def bytes_of(quantity: str) -> int:
     return int(float(number) * scale)
 
 
-def say(text: str) -> None:
+def log(text: str) -> None:
     print(f"{time.strftime('%H:%M:%S')} {text}", flush=True)
 
 
 def main(layout: Layout) -> None:
-    """Run passes until killed; a failed pass is said and tried again."""
+    """Reconcile until killed, logging and retrying failures."""
     api = Api.from_file(layout.folder / "pki/admin.conf")
     provisioner = Provisioner(layout, api)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     while True:
         try:
-            if version := provisioner.pass_once():
-                api.await_change(CLAIMS, version, LOOK_AGAIN_SECONDS)
+            if version := provisioner.reconcile():
+                api.await_change(CLAIMS, version, RESYNC_SECONDS)
         except (OSError, HTTPException, Refused, CommandFailed, LookupError) as failed:
-            say(f"this pass failed, the next will see: {failed}")
+            log(f"reconcile failed and will be retried: {failed}")
             time.sleep(1)
 
 
