@@ -1,11 +1,14 @@
-"""A backup under load: `python -m bench.backup [--mib 300] [--rounds 3] [--bandwidth-mib-s 0]`.
+"""Benchmark of the effect of a running backup on write throughput.
 
-Three members with so many MiB of documents of 1 KiB; 16 clients write to the leader all the time.
-The leader's throughput is measured without a backup and with one, in turns, and the median of the
-ratios is what a backup costs; so is that of the leader's processor time a write, which a busy
-machine disturbs less. Printed besides: how long a backup took, its size in the store, and
-the most memory that it took. All processes share this machine's processors; the backup runs at the
-lowest priority, as a stand-in for a node of its own.
+    make bench NAME=backup ARGS="[--mib 300] [--rounds 3] [--bandwidth-mib-s 0]"
+
+A three-member cluster is filled with 1 KiB documents, and 16 clients write to the leader. Each
+round measures throughput without and then with a backup, and the result is the median ratio. The
+ratio of the leader's CPU time per write is also reported, because it is less sensitive to other
+load on the machine. The output includes the duration, stored size and peak memory of the backups.
+
+All processes share this machine's CPUs. The backup runs at idle priority to approximate running on
+a separate node.
 """
 
 import argparse
@@ -28,7 +31,7 @@ DOCUMENT_BYTES = 1024
 BATCH = 500
 CLIENTS = 16
 SECONDS = 8.0
-PEAK = """
+MEASURE_PEAK_MEMORY = """
 import json, os, resource, subprocess, sys
 os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
 done = subprocess.run(sys.argv[1:], stdout=subprocess.PIPE, check=True)
@@ -38,102 +41,106 @@ print(json.dumps({"peak_mib": peak // 1024, **json.loads(done.stdout)}))
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--mib", type=int, default=300)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--bandwidth-mib-s", type=float, default=0)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--mib", type=int, default=300, help="size of the data set in MiB")
+    parser.add_argument("--rounds", type=int, default=3, help="number of backups to measure")
+    parser.add_argument(
+        "--bandwidth-mib-s", type=float, default=0, help="bandwidth limit of the backup; 0 is none"
+    )
     options = parser.parse_args()
     with cluster(3) as members, tempfile.TemporaryDirectory() as folder:
         fill(members, options.mib)
         ratios: list[float] = []
-        costs: list[float] = []
+        cpu_ratios: list[float] = []
         backups: list[dict[str, Any]] = []
         for number in range(options.rounds):
-            alone, alone_us = measure(members)
-            words = [
+            baseline, baseline_us = measure(members)
+            args = [
                 *("--backup-id", f"b{number}", "--store", f"file://{folder}/backups"),
                 *("--bandwidth-mib-s", str(options.bandwidth_mib_s)),
             ]
-            running = Backup(members, words)
-            beside, beside_us = measure(members)
-            backups.append(running.wait())
-            ratios.append(beside.per_second / alone.per_second)
-            costs.append(beside_us / alone_us)
-            print(f"alone {alone}\nbeside {beside}\n{json.dumps(backups[-1])}")
+            backup = Backup(members, args)
+            with_backup, with_backup_us = measure(members)
+            backups.append(backup.wait())
+            ratios.append(with_backup.per_second / baseline.per_second)
+            cpu_ratios.append(with_backup_us / baseline_us)
+            print(f"baseline {baseline}\nwith backup {with_backup}\n{json.dumps(backups[-1])}")
         result = {
             "mib": options.mib,
             "bandwidth_mib_s": options.bandwidth_mib_s,
             "ratio_median": round(statistics.median(ratios), 3),
             "ratios": [round(ratio, 3) for ratio in ratios],
-            "leader_cpu_per_write": [round(cost, 3) for cost in costs],
+            "leader_cpu_per_write": [round(cpu_ratio, 3) for cpu_ratio in cpu_ratios],
             "backup_s": [round(each["seconds"], 1) for each in backups],
             "peak_mib": max(each["peak_mib"] for each in backups),
         }
         print(json.dumps(result))
 
 
-def measure(members: Cluster) -> tuple[load.Figures, float]:
-    """Write to the leader for a while; return the figures, and its processor time (µs) a write."""
+def measure(members: Cluster) -> tuple[load.LoadResult, float]:
+    """Run the write load on the leader and return the result and its CPU time per write in µs."""
     leader = members.leader()
     before = cpu_s(leader)
-    places = [(leader.place.host, leader.place.client_port)]
-    figures = load.run(places, CLIENTS, writes, SECONDS)
-    answered = figures.per_second * (SECONDS + load.WARM_S)
-    return figures, (cpu_s(leader) - before) * 1e6 / answered
+    addresses = [(leader.place.host, leader.place.client_port)]
+    result = load.run(addresses, CLIENTS, writes, SECONDS)
+    requests = result.per_second * (SECONDS + load.WARMUP_S)
+    return result, (cpu_s(leader) - before) * 1e6 / requests
 
 
 def fill(members: Cluster, mib: int) -> None:
-    """Create documents that compress to about half, in one collection with an index."""
+    """Create `mib` MiB of documents, compressible to about half, in a collection with one index."""
     leader = members.leader()
     definition = '{name: "Bench", indexes: {byN: {terms: [{field: "n"}]}}}'
     assert leader.query(f"Collection.create({definition})").status == 200
 
     def create(batch: int) -> None:
         nonlocal leader
-        chance = random.Random(batch)
-        texts = [chance.randbytes(DOCUMENT_BYTES // 2).hex() for _ in range(BATCH)]
+        rng = random.Random(batch)
+        texts = [rng.randbytes(DOCUMENT_BYTES // 2).hex() for _ in range(BATCH)]
         body = {
             "query": "texts.forEach(text => Bench.create({ n: 1, text: text }))",
             "arguments": {"texts": texts},
         }
-        sent = json.dumps(body).encode()
-        while leader.post(sent, timeout_s=60).status != 200:
-            print("again: leadership moved")
+        payload = json.dumps(body).encode()
+        while leader.post(payload, timeout_s=60).status != 200:
+            print("the write failed; retrying at the current leader")
             leader = members.leader()
 
-    with ThreadPoolExecutor(2) as threads:  # one is evaluated while the other is committed
+    with ThreadPoolExecutor(2) as threads:  # one batch is evaluated while the other commits
         list(threads.map(create, range(mib * 1024 * 1024 // (BATCH * DOCUMENT_BYTES))))
     members.wait_until_all_agree()
 
 
 class Backup:
-    """A backup that runs, and how long it took."""
+    """A `faunadb backup` process that runs in the background and is timed."""
 
-    def __init__(self, members: Cluster, words: list[str]) -> None:
+    def __init__(self, members: Cluster, args: list[str]) -> None:
         command = [
-            *(*TIED, PROGRAM[0], "-c", PEAK, *PROGRAM, "backup"),
+            *(*TIED, PROGRAM[0], "-c", MEASURE_PEAK_MEMORY, *PROGRAM, "backup"),
             *(
                 "--members",
                 ",".join(f"{m.place.host}:{m.place.admin_port}" for m in members.members),
             ),
             *("--tls-dir", str(members.folder / "tls" / "backup")),
-            *("--cluster-id", members.cluster_id, *words),
+            *("--cluster-id", members.cluster_id, *args),
         ]
-        self._began_s = time.monotonic()
-        self._took_s = 0.0
+        self._start_s = time.monotonic()
+        self._elapsed_s = 0.0
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        self._said = ""
+        self._output = ""
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
 
     def wait(self) -> dict[str, Any]:
         self._thread.join()
         assert self._process.returncode == 0
-        return {"seconds": self._took_s, **json.loads(self._said)}
+        return {"seconds": self._elapsed_s, **json.loads(self._output)}
 
     def _run(self) -> None:
-        self._said, _ = self._process.communicate()
-        self._took_s = time.monotonic() - self._began_s
+        self._output, _ = self._process.communicate()
+        self._elapsed_s = time.monotonic() - self._start_s
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""What this machine can do at the moment, so that figures of two runs can be compared."""
+"""Calibration of the machine's current disk and CPU speed, so that runs can be compared.
+
+Benchmarks store these measurements in their result files under keys that start with `yardstick`.
+"""
 
 import os
 import statistics
@@ -13,46 +16,46 @@ WRITTEN_MIB = 512
 
 
 def measure(folder: Path) -> dict[str, Any]:
-    """Return µs of an fdatasync of 4 KiB in `folder`, ns of a Python loop, and the load."""
+    """Measure a 4 KiB fdatasync in `folder`, a Python loop iteration, and the load average."""
     return {
-        "fdatasync_us": round(statistics.median(syncs_us(folder))),
+        "fdatasync_us": round(statistics.median(fdatasync_times_us(folder))),
         "loop_ns": round(loop_ns(), 1),
         "processors": os.cpu_count(),
         "load_average_1_min": round(os.getloadavg()[0], 2),
     }
 
 
-def syncs_us(folder: Path) -> list[float]:
-    """Time writes over blocks that exist, each with its fdatasync."""
+def fdatasync_times_us(folder: Path) -> list[float]:
+    """Time 4 KiB overwrites of allocated blocks, each followed by an fdatasync."""
     times, block = [], bytes(4096)
     with tempfile.NamedTemporaryFile(dir=folder) as file:
         descriptor = file.fileno()
         os.pwrite(descriptor, bytes(4096 * SYNCS_COUNT), 0)
         os.fsync(descriptor)
         for number in range(SYNCS_COUNT):
-            began_s = time.perf_counter()
+            start_s = time.perf_counter()
             os.pwrite(descriptor, block, number * 4096)
             os.fdatasync(descriptor)
-            times.append((time.perf_counter() - began_s) * 1e6)
+            times.append((time.perf_counter() - start_s) * 1e6)
     return times
 
 
 def written_bytes_per_s(folder: Path) -> float:
-    """Time one large new file, written from its beginning to its end and then synced."""
+    """Measure the throughput of writing one large new file sequentially and syncing it."""
     block = os.urandom(1024 * 1024)
     with tempfile.NamedTemporaryFile(dir=folder) as file:
-        began_s = time.perf_counter()
+        start_s = time.perf_counter()
         written = sum(os.write(file.fileno(), block) for _ in range(WRITTEN_MIB))
         os.fdatasync(file.fileno())
-        return written / (time.perf_counter() - began_s)
+        return written / (time.perf_counter() - start_s)
 
 
 def loop_ns() -> float:
-    """Return the best of five of one turn of an empty Python loop."""
+    """Return the time of one iteration of an empty Python loop, as the best of five runs."""
     best = float("inf")
     for _ in range(5):
-        began_s = time.perf_counter()
+        start_s = time.perf_counter()
         for _ in range(LOOP_COUNT):
             pass
-        best = min(best, time.perf_counter() - began_s)
+        best = min(best, time.perf_counter() - start_s)
     return best * 1e9 / LOOP_COUNT

@@ -1,12 +1,13 @@
-"""Processor time of a write, of several programs in turn: `python -m bench.cpu_per_write [TREE …]`.
+"""Benchmark of the CPU time per write, for comparing checkouts of this repository.
 
-Operations a second move by a factor of three when others use the machine; processor time moves
-little. So a change is judged by it: TREE is another checkout of this repository, and without one
-only this is measured. Every round starts three members of each program and lets clients write the
-documents of `versus_etcd` (256 bytes, one index) to all of them. What the members would have used
-in the same time without clients is not taken off.
+    make bench NAME=cpu_per_write ARGS="[TREE ...]"
 
-`TMPDIR=/dev/shm` keeps foreign work on the disk out of it.
+Throughput varies by a factor of three on a shared machine, but CPU time varies little, so use this
+benchmark to evaluate a change. Each TREE is another checkout to compare with this one. Every round
+starts a three-member cluster from each checkout, and clients send all members the writes of
+`versus_etcd` (256 bytes, one index). The CPU time that idle members would use is not subtracted.
+
+Set `TMPDIR=/dev/shm` to exclude the effect of other disk activity.
 """
 
 import argparse
@@ -24,7 +25,9 @@ from support.process.cluster import Cluster, MemberProcess, cluster
 ROOT = Path(__file__).parent.parent
 DOCUMENTS_COUNT = 200
 TEXT = "v" * 256
-MADE = 'Collection.create({name: "Bench", indexes: {byKey: {terms: [{field: ".key"}]}}})'
+CREATE_COLLECTION = (
+    'Collection.create({name: "Bench", indexes: {byKey: {terms: [{field: ".key"}]}}})'
+)
 
 
 def writes() -> Iterator[bytes]:
@@ -39,70 +42,76 @@ def reads() -> Iterator[bytes]:
         yield load.request(["Bench.byId(", value, ")!.text"])
 
 
-WORK = {"write": writes, "read": reads}
+WORKLOADS = {"write": writes, "read": reads}
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("trees", nargs="*", type=Path, help="other checkouts")
-    parser.add_argument("--work", choices=WORK, default="write")
-    parser.add_argument("--clients", type=int, nargs="*", default=[64])
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=3.0)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("trees", nargs="*", type=Path, help="other checkouts to compare")
+    parser.add_argument("--work", choices=WORKLOADS, default="write")
+    parser.add_argument(
+        "--clients", type=int, nargs="*", default=[64], help="client counts to measure"
+    )
+    parser.add_argument("--rounds", type=int, default=3, help="runs per checkout")
+    parser.add_argument("--seconds", type=float, default=3.0, help="duration of each measurement")
     options = parser.parse_args()
     trees = [*(tree.resolve() for tree in options.trees), ROOT]
-    found: dict[tuple[str, int], list[Mapping[str, float]]] = {}
+    results: dict[tuple[str, int], list[Mapping[str, float]]] = {}
     for round_ in range(options.rounds):
         for tree in trees if round_ % 2 == 0 else trees[::-1]:
-            places = {"PYTHONPATH": str(tree / "database")}
-            with cluster(3, environments=dict.fromkeys((1, 2, 3), places)) as members:
+            environment = {"PYTHONPATH": str(tree / "database")}
+            with cluster(3, environments=dict.fromkeys((1, 2, 3), environment)) as members:
                 prepare(members)
                 for clients in options.clients:
                     spent = measure(members, options.work, clients, options.seconds)
-                    found.setdefault((tree.name, clients), []).append(spent)
+                    results.setdefault((tree.name, clients), []).append(spent)
                     print(
                         tree.name, clients, *(f"{k} {v:.0f}" for k, v in spent.items()), flush=True
                     )
-    for (name, clients), runs in found.items():
+    for (name, clients), runs in results.items():
         medians = {key: statistics.median(run[key] for run in runs) for key in runs[0]}
         print("median:", name, clients, *(f"{key} {value:.0f}" for key, value in medians.items()))
 
 
 def prepare(members: Cluster) -> None:
     leader = members.leader()
-    assert leader.query(MADE).status == 200
-    for number in range(1, DOCUMENTS_COUNT + 1):  # at once they would need a worker
+    assert leader.query(CREATE_COLLECTION).status == 200
+    for number in range(1, DOCUMENTS_COUNT + 1):  # one large query would be handed to a worker
         assert leader.query(f"Bench.create({{id: {number}, text: '{TEXT}'}}).id").status == 200
     members.wait_until_all_agree()
 
 
 def measure(members: Cluster, work: str, clients: int, seconds: float) -> dict[str, float]:
-    """Return µs of processor time for each answer: leader, both followers, all, and of it the
-    part that the kernel spent."""
+    """Run a workload and return the throughput, p99 latency and CPU time per request in µs.
+
+    CPU time is reported in total, for the leader, for both followers, and for the kernel.
+    """
     leader = members.leader()
-    places = [(m.place.host, m.place.client_port) for m in members.members]
+    addresses = [(m.place.host, m.place.client_port) for m in members.members]
     before = {m.place.id: cpu_s(m) for m in members.members}
-    figures = load.run(places, clients, WORK[work], seconds)
+    result = load.run(addresses, clients, WORKLOADS[work], seconds)
     after = {m.place.id: cpu_s(m) for m in members.members}
-    answers = figures.per_second * (seconds + load.WARM_S)
+    requests = result.per_second * (seconds + load.WARMUP_S)
     spent = {
-        n: [(b - a) * 1e6 / answers for a, b in zip(before[n], after[n], strict=True)]
+        n: [(b - a) * 1e6 / requests for a, b in zip(before[n], after[n], strict=True)]
         for n in after
     }
-    own = sum(spent[leader.place.id])
+    leader_us = sum(spent[leader.place.id])
     total = sum(itertools.chain.from_iterable(spent.values()))
     return {
         "all_us": total,
-        "leader_us": own,
-        "followers_us": total - own,
+        "leader_us": leader_us,
+        "followers_us": total - leader_us,
         "kernel_us": sum(system for _, system in spent.values()),
-        "per_second": figures.per_second,
-        "p99_ms": figures.p99_ms,
+        "per_second": result.per_second,
+        "p99_ms": result.p99_ms,
     }
 
 
 def cpu_s(member: MemberProcess) -> tuple[float, float]:
-    """Return the processor time that a member has used: its own and the kernel's for it."""
+    """Return the user and system CPU time of a member so far."""
     fields = Path(f"/proc/{member.pid}/stat").read_text().rpartition(")")[2].split()
     tick_s = 1 / os.sysconf("SC_CLK_TCK")
     return int(fields[11]) * tick_s, int(fields[12]) * tick_s

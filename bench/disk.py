@@ -1,13 +1,15 @@
-"""How fast the disk part is here: `python bench/disk.py [directory]`; one line for each figure.
+"""Microbenchmarks of the WAL, the LMDB state, snapshots and startup.
 
-The yardstick of the machine comes first, because every other figure depends on it. The directory
-must be on the file system that will hold the data; tmpfs would measure nothing.
+    make bench NAME=disk ARGS="[DIRECTORY]"
+
+The fdatasync latency of the machine is printed first, because every other result depends on it.
+DIRECTORY must be on the file system that will hold the data. Results on tmpfs are meaningless.
 """
 
+import argparse
 import os
 import shutil
 import statistics
-import sys
 import tempfile
 import threading
 import time
@@ -16,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from faunadb.disk.boot_id import this_boot
+from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import create_identity
@@ -53,78 +55,78 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
         files,
         LmdbEngines(files.root),
         None,
-        boot=this_boot(None),
+        boot=current_boot(None),
         describe=describe,
-        draw=os.urandom,
+        random_bytes=os.urandom,
         pause=lambda: time.sleep(0.002),
     )
     assert directory is not None
     return directory
 
 
-def yardstick(root: Path) -> None:
-    """Print what one 4 KiB fdatasync over written space costs."""
-    fd = os.open(root / "yardstick", os.O_RDWR | os.O_CREAT)
+def calibrate(root: Path) -> None:
+    """Print the latency of a 4 KiB overwrite followed by fdatasync."""
+    fd = os.open(root / "calibration", os.O_RDWR | os.O_CREAT)
     os.pwrite(fd, bytes(16 << 20), 0)
     os.fdatasync(fd)
-    took: list[float] = []
+    times_s: list[float] = []
     for number in range(500):
         start = time.perf_counter()
         os.pwrite(fd, bytes(4096), number * 4096)
         os.fdatasync(fd)
-        took.append(time.perf_counter() - start)
+        times_s.append(time.perf_counter() - start)
     os.close(fd)
-    print(f"yardstick: fdatasync of 4 KiB     {statistics.median(took) * 1e6:10.0f} us (median)")
+    print(f"calibration: fdatasync of 4 KiB   {statistics.median(times_s) * 1e6:10.0f} us (median)")
 
 
-def entry(index: int) -> Write:
-    made = Entry.make(Term(1), Index(index), EntryKind.DATA, VALUE)
-    return Write(Token(Term(1), index), None, None, (made,))
+def entry_write(index: int) -> Write:
+    log_entry = Entry.make(Term(1), Index(index), EntryKind.DATA, VALUE)
+    return Write(Token(Term(1), index), None, None, (log_entry,))
 
 
-def log_alone(directory: DataDirectory) -> int:
-    """Print what a frame of one small entry costs, written and synced one after the other."""
-    took: list[float] = []
+def measure_wal_serial(directory: DataDirectory) -> int:
+    """Print the cost of writing and syncing one entry at a time. Return the last index."""
+    times_s: list[float] = []
     for index in range(1, SYNCS + 1):
         start = time.perf_counter()
-        directory.wal.write([entry(index)])
+        directory.wal.write([entry_write(index)])
         directory.wal.sync()
-        took.append(time.perf_counter() - start)
-    print(f"log: one frame, one fsync         {statistics.median(took) * 1e6:10.0f} us (median)")
-    print(f"log: frames                       {SYNCS / sum(took):10.0f} /s")
+        times_s.append(time.perf_counter() - start)
+    print(f"log: one frame, one fsync         {statistics.median(times_s) * 1e6:10.0f} us (median)")
+    print(f"log: frames                       {SYNCS / sum(times_s):10.0f} /s")
     return SYNCS
 
 
-def log_batched(directory: DataDirectory, first: int) -> None:
-    """Print how many entries a busy disk takes, with 512 in flight."""
+def measure_wal_batched(directory: DataDirectory, first: int) -> None:
+    """Print the WAL throughput with 512 entries in flight."""
     done = threading.Semaphore(512)
 
     def persisted(tokens: Sequence[Token]) -> None:
         done.release(len(tokens))
 
-    log = WalThread(directory.wal, lambda callback: callback(), persisted, _end)
+    log = WalThread(directory.wal, lambda callback: callback(), persisted, _exit_on_error)
     start = time.perf_counter()
     for index in range(first, first + WRITES):
         done.acquire()
-        log.submit(entry(index))
+        log.submit(entry_write(index))
     log.close()
     rate = WRITES / (time.perf_counter() - start)
     print(f"log: entries of 256 B, 512 waiting{rate:10.0f} /s")
 
 
-def _end(problem: BaseException) -> None:
-    print(f"log failed: {problem}")
+def _exit_on_error(error: BaseException) -> None:
+    print(f"log failed: {error}")
     os._exit(1)
 
 
-def state(directory: DataDirectory) -> None:
-    """Print puts, gets, and what a copy costs."""
+def measure_state(directory: DataDirectory) -> None:
+    """Print the speed of puts, gets, scans and snapshots."""
     engine = directory.engine
     pairs = [(b"k%012d" % (i * 7919 % 1_000_003), VALUE) for i in range(PAIRS)]
     start = time.perf_counter()
-    for at in range(0, PAIRS, 100):
+    for offset in range(0, PAIRS, 100):
         with engine.write() as writer:
-            writer.put_many(pairs[at : at + 100])
+            writer.put_many(pairs[offset : offset + 100])
     print(f"state: puts in batches of 100     {PAIRS / (time.perf_counter() - start):10.0f} /s")
     start = time.perf_counter()
     for key, _ in pairs[:50_000]:
@@ -135,10 +137,10 @@ def state(directory: DataDirectory) -> None:
     with engine.read() as reader:
         count = sum(1 for _ in reader.scan(b"", None))
     print(f"state: pairs scanned              {count / (time.perf_counter() - start):10.0f} /s")
-    at_entry = EntryId(Term(1), Index(1))
+    entry_id = EntryId(Term(1), Index(1))
     peers = Configuration(voters=(Peer(MemberId(1), "a", bytes(16)),))
     with engine.write() as writer:
-        block = msgspec.msgpack.encode(Description(at_entry, peers, at_entry))
+        block = msgspec.msgpack.encode(Description(entry_id, peers, entry_id))
         writer.put_many([(STATE_KEY, block)])
     start = time.perf_counter()
     engine.force_sync()
@@ -149,13 +151,13 @@ def state(directory: DataDirectory) -> None:
     rate = size / (time.perf_counter() - start) / 1e6
     print(f"snapshot: copy of {size / 1e6:5.0f} MB         {rate:10.0f} MB/s")
     start = time.perf_counter()
-    taken = directory.snapshots.take(engine)
-    assert taken is not None
-    print(f"snapshot: copy, sync, walk, digest{time.perf_counter() - start:10.3f} s")
+    snapshot = directory.snapshots.take(engine)
+    assert snapshot is not None
+    print(f"snapshot: copy, sync, check, hash {time.perf_counter() - start:10.3f} s")
 
 
-def main(root: Path) -> None:
-    yardstick(root)
+def run(root: Path) -> None:
+    calibrate(root)
     files = DirectoryFiles(root)
     create_identity(
         files,
@@ -164,17 +166,17 @@ def main(root: Path) -> None:
         incarnation=1,
         incarnation_salt=bytes(16),
         created_us=0,
-        draw=os.urandom,
+        random_bytes=os.urandom,
     )
     directory = open_directory(files)
-    directory.wal.prepare_spare()
-    log_batched(directory, log_alone(directory) + 1)
-    state(directory)
+    directory.wal.preallocate_segment()
+    measure_wal_batched(directory, measure_wal_serial(directory) + 1)
+    measure_state(directory)
     directory.close()
     start = time.perf_counter()
     directory = open_directory(files)
     print(f"start: after kill -9              {time.perf_counter() - start:10.3f} s")
-    directory.disown_state()
+    directory.invalidate_state()
     directory.close()
     start = time.perf_counter()
     directory = open_directory(files)
@@ -182,11 +184,17 @@ def main(root: Path) -> None:
     directory.close()
 
 
-if __name__ == "__main__":
-    where = Path(
-        tempfile.mkdtemp(prefix="faunadb-bench-", dir=sys.argv[1] if sys.argv[1:] else ".")
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
+    parser.add_argument("directory", nargs="?", default=".", help="where to put temporary data")
+    root = Path(tempfile.mkdtemp(prefix="faunadb-bench-", dir=parser.parse_args().directory))
     try:
-        main(where)
+        run(root)
     finally:
-        shutil.rmtree(where)
+        shutil.rmtree(root)
+
+
+if __name__ == "__main__":
+    main()

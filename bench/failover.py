@@ -1,12 +1,15 @@
-"""How long nobody may write when the leader is lost: `python -m bench.failover [--kills 50]`.
+"""Benchmark of write unavailability after a leader crash or a leadership transfer.
 
-Three members under load from clients that retry (`fauna_client`). The leader is killed with -9
-again and again: seconds from the kill to the next acknowledged write that began after it. Then it
-hands leadership over as often: the longest gap between two acknowledged writes around each
-transfer, and how many requests failed after the client's own retries. The result goes to
-`bench/results/<date>-failover.json`, with the machine's yardstick before and after.
+    make bench NAME=failover ARGS="[--kills 50] [--transfers 50]"
 
-Trap: members, clients and whatever else runs share the processors; the yardstick says how busy.
+Clients that retry (`fauna_client`) write to a three-member cluster. The leader is repeatedly killed
+with SIGKILL, and each sample is the time from the kill until a write that started after it is
+acknowledged. Leadership is then repeatedly transferred, and each sample is the longest gap between
+two acknowledged writes. Requests that fail despite the client's retries are recorded. The result is
+saved to `bench/results/<date>-failover.json`.
+
+Note: members and clients share the CPUs with everything else on the machine. The calibration in the
+result file shows how busy it was.
 """
 
 import argparse
@@ -31,16 +34,16 @@ from support.process.cluster import SECRET, Cluster, cluster, wait_until
 ROOT = Path(__file__).parent.parent
 RESULTS = Path(__file__).parent / "results"
 CLIENTS = 8
-BEFORE_S = 0.5  # of undisturbed load before each loss
-AFTER_S = 1.0  # in which the gap of a transfer is looked for
-TIMEOUT_S = 20.0  # of a query, retries included
+BEFORE_S = 0.5  # steady load before each kill or transfer
+AFTER_S = 1.0  # how long after a transfer to search for the gap
+TIMEOUT_S = 20.0  # per query, including retries
 
 
 @dataclass
 class Load:
-    """Writes by several clients: when each acknowledged one began and ended, and what failed."""
+    """A write load that records the start and end time of each acknowledged write, and errors."""
 
-    done: list[tuple[float, float]] = field(default_factory=list)
+    acknowledged: list[tuple[float, float]] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
     stop: threading.Event = field(default_factory=threading.Event)
 
@@ -50,39 +53,41 @@ class Load:
         )
         with client:
             while not self.stop.is_set():
-                began_s = time.monotonic()
+                start_s = time.monotonic()
                 try:
                     client.query("Bench.create({n: 1}).n")
-                except Exception as problem:  # noqa: BLE001 - counted and shown
-                    self.failed.append(f"{type(problem).__name__}: {problem}")
+                except Exception as error:  # noqa: BLE001 - reported in the result
+                    self.failed.append(f"{type(error).__name__}: {error}")
                 else:
-                    self.done.append((began_s, time.monotonic()))
+                    self.acknowledged.append((start_s, time.monotonic()))
 
-    def first_after(self, moment_s: float) -> float | None:
-        """Return when the first write that began after a moment was acknowledged."""
-        ends = [end for began, end in self.done[-2000:] if began > moment_s]
+    def first_after(self, time_s: float) -> float | None:
+        """Return the earliest acknowledgement of a write that started after `time_s`, if any."""
+        ends = [end for start, end in self.acknowledged[-2000:] if start > time_s]
         return min(ends, default=None)
 
     def gap_s(self, since_s: float, until_s: float) -> float:
-        """Return the longest time between two acknowledged writes."""
-        ends = sorted(end for _, end in self.done if since_s <= end <= until_s)
+        """Return the longest interval between two acknowledgements in the given time range."""
+        ends = sorted(end for _, end in self.acknowledged if since_s <= end <= until_s)
         return max((b - a for a, b in itertools.pairwise(ends)), default=until_s - since_s)
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--kills", type=int, default=50)
     parser.add_argument("--transfers", type=int, default=50)
     options = parser.parse_args()
-    temporary = Path(tempfile.gettempdir())
+    temp_dir = Path(tempfile.gettempdir())
     result: dict[str, Any] = {
         "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
         "clients": CLIENTS,
-        "yardstick_before": calibrate.measure(temporary),
+        "yardstick_before": calibrate.measure(temp_dir),
     }
     with cluster(3) as members:
         assert members.leader().query('Collection.create({name: "Bench"})').status == 200
-        with loaded(members) as load:
+        with background_load(members) as load:
             result["kill_s"] = summary([kill(members, load) for _ in range(options.kills)])
             result["failed_at_kills"] = load.failed[:]
             load.failed.clear()
@@ -90,14 +95,14 @@ def main() -> None:
                 [transfer(members, load) for _ in range(options.transfers)]
             )
             result["failed_at_transfers"] = load.failed[:]
-            result["writes"] = len(load.done)
-    result["yardstick_after"] = calibrate.measure(temporary)
-    keep(result)
+            result["writes"] = len(load.acknowledged)
+    result["yardstick_after"] = calibrate.measure(temp_dir)
+    save_result(result)
 
 
 @contextmanager
-def loaded(members: Cluster) -> Iterator[Load]:
-    """Keep clients writing through all members."""
+def background_load(members: Cluster) -> Iterator[Load]:
+    """Run clients that write through all members for the duration of the block."""
     load = Load()
     endpoints = [member.place.endpoint for member in members.members]
     threads = [threading.Thread(target=load.run, args=(endpoints,)) for _ in range(CLIENTS)]
@@ -112,28 +117,30 @@ def loaded(members: Cluster) -> Iterator[Load]:
 
 
 def kill(members: Cluster, load: Load) -> float:
-    """Kill the leader; return the seconds to the next acknowledged write; bring it back."""
+    """Kill and restart the leader. Return the seconds from the kill to the next acknowledgement."""
     leader = members.leader()
     time.sleep(BEFORE_S)
     killed_s = time.monotonic()
     leader.kill()
-    found = wait_until(lambda: load.first_after(killed_s), "a write is acknowledged")
+    acknowledged_s = wait_until(lambda: load.first_after(killed_s), "a write is acknowledged")
     leader.start()
     members.wait_until_all_agree()
-    took_s = found - killed_s
-    print(f"kill -9 of member {leader.place.id}: {took_s:.3f} s", flush=True)
-    return took_s
+    elapsed_s = acknowledged_s - killed_s
+    print(f"kill -9 of member {leader.place.id}: {elapsed_s:.3f} s", flush=True)
+    return elapsed_s
 
 
 def transfer(members: Cluster, load: Load) -> float:
-    """Hand leadership over; return the longest gap around it."""
+    """Transfer leadership and return the longest gap between acknowledgements, in seconds."""
     leader = members.leader()
     time.sleep(BEFORE_S)
-    began_s = time.monotonic()
-    answer = leader.admin("/cluster/transfer", {})
+    start_s = time.monotonic()
+    response = leader.admin("/cluster/transfer", {})
     time.sleep(AFTER_S)
-    gap_s = load.gap_s(began_s - BEFORE_S / 2, began_s + AFTER_S)
-    print(f"transfer from member {leader.place.id}: {answer.status}, gap {gap_s:.3f} s", flush=True)
+    gap_s = load.gap_s(start_s - BEFORE_S / 2, start_s + AFTER_S)
+    print(
+        f"transfer from member {leader.place.id}: {response.status}, gap {gap_s:.3f} s", flush=True
+    )
     return gap_s
 
 
@@ -149,7 +156,7 @@ def summary(seconds: list[float]) -> dict[str, Any]:
     }
 
 
-def keep(result: dict[str, Any]) -> None:
+def save_result(result: dict[str, Any]) -> None:
     RESULTS.mkdir(exist_ok=True)
     path = RESULTS / f"{result['date'].replace(':', '')[:15]}-failover.json"
     path.write_text(json.dumps(result, indent=1) + "\n")

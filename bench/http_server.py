@@ -1,9 +1,9 @@
-"""Requests a second of the client port alone: a database that answers at once, loopback.
+"""Benchmark of the HTTP server alone, over loopback, with a stub database.
 
-    python bench/http_server.py [--connections 64] [--seconds 3] [--pipeline 1]
+    make bench NAME=http_server ARGS="[--connections 64] [--seconds 3] [--pipeline 1]"
 
-The load comes from a process of its own over raw sockets, so that on two cores the figure is the
-server's. Prints one JSON line per protocol.
+The load is generated in a separate process over raw sockets, so that on two cores the server is the
+bottleneck. The output is one line of JSON per protocol.
 """
 
 import argparse
@@ -23,12 +23,12 @@ import uvloop
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.ports import PingScope
-from faunadb.api.transport.server import Front
-from faunadb.model.codec import Answer
+from faunadb.api.transport.server import HttpServer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Query, Reply
 
 BODY = b'{"query":{"fql":["Person.byId(",{"value":"101"},")"]},"arguments":{}}'
-ANSWER = Answer(200, b'{"@int":"42"}', "", 1_700_000_000_000_000, 1)
+RESPONSE = QueryResponse(200, b'{"@int":"42"}', "", 1_700_000_000_000_000, 1)
 HEAD = (
     b"POST /query/1 HTTP/1.1\r\nhost: localhost:8443\r\nauthorization: Bearer secret\r\n"
     b"accept-encoding: gzip\r\ncontent-type: application/json;charset=utf-8\r\n"
@@ -37,18 +37,18 @@ HEAD = (
 )
 
 
-class NoDatabase:
-    def submit(self, query: Query, reply: Reply) -> None:  # noqa: ARG002 - a port
-        reply(ANSWER)
+class StubDatabase:
+    def submit(self, query: Query, reply: Reply) -> None:  # noqa: ARG002 - required by the interface
+        reply(RESPONSE)
 
     def ping(self, scope: PingScope) -> bool:
         return scope != "all"
 
 
 async def serve(port: "multiprocessing.Queue[int]") -> None:
-    database: Any = NoDatabase()  # of the port no more than is asked for
-    front = Front(database, Authenticator("secret"))
-    port.put(await front.start("127.0.0.1", 0))
+    database: Any = StubDatabase()  # implements only the methods that the benchmark reaches
+    server = HttpServer(database, Authenticator("secret"))
+    port.put(await server.start("127.0.0.1", 0))
     await asyncio.Event().wait()
 
 
@@ -58,43 +58,43 @@ def run_server(port: "multiprocessing.Queue[int]") -> None:
 
 
 class Http1Load(asyncio.Protocol):
-    """Keeps `pipeline` requests under way on one connection."""
+    """Keeps `pipeline` requests in flight on one HTTP/1.1 connection."""
 
-    answered = 0
+    responses = 0
 
     def __init__(self, pipeline: int) -> None:
         self._request = HEAD % len(BODY) + BODY
         self._pipeline = pipeline
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast(asyncio.Transport, transport)  # uvloop's are none by inheritance
+        transport = cast(asyncio.Transport, transport)  # uvloop's is not a subclass
         self._transport = transport
         transport.write(self._request * self._pipeline)
 
     def data_received(self, data: bytes) -> None:
         count = data.count(b"HTTP/1.1 200")
-        self.answered += count
+        self.responses += count
         self._transport.write(self._request * count)
 
 
 class Http2Load(asyncio.Protocol):
-    """Keeps `pipeline` streams under way on one connection."""
+    """Keeps `pipeline` streams in flight on one HTTP/2 connection."""
 
-    answered = 0
+    responses = 0
 
     def __init__(self, pipeline: int) -> None:
         self._h2 = h2.connection.H2Connection(h2.config.H2Configuration(client_side=True))
         self._pipeline = pipeline
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast(asyncio.Transport, transport)  # uvloop's are none by inheritance
+        transport = cast(asyncio.Transport, transport)  # uvloop's is not a subclass
         self._transport = transport
         self._h2.initiate_connection()
         for _ in range(self._pipeline):
-            self._ask()
+            self._send_request()
         transport.write(self._h2.data_to_send())
 
-    def _ask(self) -> None:
+    def _send_request(self) -> None:
         stream = self._h2.get_next_available_stream_id()
         headers = [
             (":method", "POST"),
@@ -114,13 +114,13 @@ class Http2Load(asyncio.Protocol):
                     event.flow_controlled_length or 0, event.stream_id or 0
                 )
             elif isinstance(event, h2.events.StreamEnded):
-                self.answered += 1
-                self._ask()
+                self.responses += 1
+                self._send_request()
         self._transport.write(self._h2.data_to_send())
 
 
 def cpu_s(pid: int) -> float:
-    """Return the processor time that a process has used."""
+    """Return the CPU time that a process has used."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -128,25 +128,27 @@ def cpu_s(pid: int) -> float:
 async def load(
     kind: type[Http1Load | Http2Load], port: int, pid: int, options: argparse.Namespace
 ) -> tuple[float, float]:
-    """Return requests a second, and the server's processor time for each in µs."""
+    """Return the requests per second and the server's CPU time per request in µs."""
     loop = asyncio.get_running_loop()
     clients = []
     for _ in range(options.connections):
         _, client = await loop.create_connection(lambda: kind(options.pipeline), "127.0.0.1", port)
         clients.append(client)
     await asyncio.sleep(0.5)
-    before, began, used_s = sum(c.answered for c in clients), time.monotonic(), cpu_s(pid)
+    before, start_s, cpu_before_s = sum(c.responses for c in clients), time.monotonic(), cpu_s(pid)
     await asyncio.sleep(options.seconds)
-    answered = sum(c.answered for c in clients) - before
-    spent_us = (cpu_s(pid) - used_s) * 1e6 / max(1, answered)
-    return answered / (time.monotonic() - began), spent_us
+    responses = sum(c.responses for c in clients) - before
+    cpu_us = (cpu_s(pid) - cpu_before_s) * 1e6 / max(1, responses)
+    return responses / (time.monotonic() - start_s), cpu_us
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--connections", type=int, default=64)
-    parser.add_argument("--seconds", type=float, default=3.0)
-    parser.add_argument("--pipeline", type=int, default=1)
+    parser.add_argument("--seconds", type=float, default=3.0, help="duration per protocol")
+    parser.add_argument("--pipeline", type=int, default=1, help="requests in flight per connection")
     options = parser.parse_args()
     spawn = multiprocessing.get_context("spawn")
     ports: multiprocessing.Queue[int] = spawn.Queue()
@@ -157,13 +159,13 @@ def main() -> None:
         for name, kind in (("http1", Http1Load), ("h2c", Http2Load)):
             with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
                 assert server.pid is not None
-                figure, cpu_us = runner.run(load(kind, port, server.pid, options))
+                per_second, cpu_us = runner.run(load(kind, port, server.pid, options))
             line = {
-                "bench": "front",
+                "bench": "http_server",
                 "protocol": name,
                 "connections": options.connections,
                 "pipeline": options.pipeline,
-                "requests_per_s": round(figure),
+                "requests_per_s": round(per_second),
                 "server_cpu_us_per_request": round(cpu_us, 1),
             }
             sys.stdout.write(json.dumps(line) + "\n")

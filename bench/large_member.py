@@ -1,20 +1,27 @@
-"""A member with much data: `python -m bench.large_member [--mib 1024] [--seconds 6]`.
+"""Benchmark of a cluster with a large data set: memory, restarts, slow disks and adding a member.
 
-Three members with so many MiB of documents of 1 KiB. Measured: anonymous memory; seconds from the
-start of a process to its first answer, after a clean stop and after kill -9; throughput with one
-follower whose syncs take 50 ms longer; by how much the state's file grows more beside a query that
-reads every document; and a fourth member that joins under load, from the call that adds it:
+    make bench NAME=large_member ARGS="[--mib 1024] [--seconds 6]"
+
+A three-member cluster is filled with 1 KiB documents. The benchmark measures:
+
+- the anonymous memory of each member
+- the time from process start to the first response, after a clean stop and after SIGKILL
+- the throughput while the fsyncs of one follower take 50 ms longer
+- the additional growth of the LMDB file while a query reads every document
+- the time for a fourth member to join under load
+
+The join is timed from the request that adds the member to each of these stages:
 
     received    the leader's snapshot is on its disk, verified and synced
-    installed   it runs on a state of that snapshot; MB/s are of the snapshot's bytes
-    joined      it has applied what was committed when it was added; MB/s are of the leader's state
-    caught up   it has applied what was committed a moment ago
+    installed   it runs on the state of that snapshot (MB/s refers to the snapshot size)
+    joined      it has applied the commit index at the time it was added (MB/s: leader's state)
+    caught up   it has applied the commit index of the previous poll
 
-The leader's p99 is of all answers before, of all until `installed`, and of all until `joined`.
-The result goes to `bench/results/<date>-large-member.json`.
+The leader's p99 latency is reported for the time before the join, until `installed` and until
+`joined`. The result is saved to `bench/results/<date>-large-member.json`.
 
-Trap: members and load share the processors and one disk, where who joins writes every byte twice;
-the yardsticks say what the machine could do.
+Note: members and clients share the CPUs and one disk, and a joining member writes every byte twice.
+The calibration in the result file shows what the machine was capable of.
 """
 
 import argparse
@@ -33,7 +40,7 @@ from typing import Any
 import uvloop
 from bench import calibrate, load
 from bench.backup import fill
-from bench.throughput import answers, writes
+from bench.throughput import query_succeeds, writes
 
 from kind_test_helpers.bad_disk import BadDisk, compile_shim, slow
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
@@ -41,25 +48,27 @@ from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 ROOT = Path(__file__).parent.parent
 RESULTS = Path(__file__).parent / "results"
 CLIENTS = 16
-SLOW_S = 0.05  # of each sync of the slow member
-BEFORE_S = 6.0  # of load before a member is added
-LOOK_EVERY_S = 0.1  # each look costs a TLS handshake, on the processors that are measured
-HANG_S = 600.0
+SLOW_S = 0.05  # added to each fsync of the slow member
+BEFORE_S = 6.0  # load before the new member is added
+POLL_INTERVAL_S = 0.1  # each poll costs a TLS handshake on the CPUs being measured
+TIMEOUT_S = 600.0
 SLOW, NEW = 3, 4
 MB = 1_000_000
 READ_ALL = "Bench.where(document => document.n == -1).count()"
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--mib", type=int, default=1024)
-    parser.add_argument("--seconds", type=float, default=6.0)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--mib", type=int, default=1024, help="size of the data set in MiB")
+    parser.add_argument("--seconds", type=float, default=6.0, help="duration of each measurement")
     options = parser.parse_args()
-    temporary = Path(tempfile.gettempdir())
+    temp_dir = Path(tempfile.gettempdir())
     result: dict[str, Any] = {
         "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
         "mib": options.mib,
-        "yardstick_before": calibrate.measure(temporary),
+        "yardstick_before": calibrate.measure(temp_dir),
     }
     with tempfile.TemporaryDirectory() as folder:
         disk = BadDisk(compile_shim(Path(folder)), Path(folder) / "order")
@@ -67,84 +76,88 @@ def main() -> None:
             members = Cluster(all_four.members[:3], all_four.folder, all_four.cluster_id)
             all_four[NEW].kill()
             members.form()
-            began_s = time.monotonic()
+            start_s = time.monotonic()
             fill(members, options.mib)
-            result["filled_mb_per_s"] = round(options.mib * 2**20 / MB / _since(began_s), 1)
-            measured(result, members, disk, options.seconds)
-            result["growth_by_long_query"] = long_query(members, options.seconds)
-            result["disk_mb_per_s"] = round(calibrate.written_bytes_per_s(temporary) / MB)
-            result |= joined(members, all_four[NEW])
+            result["filled_mb_per_s"] = round(options.mib * 2**20 / MB / _since(start_s), 1)
+            measure_steady_state(result, members, disk, options.seconds)
+            result["growth_by_long_query"] = measure_long_query(members, options.seconds)
+            result["disk_mb_per_s"] = round(calibrate.written_bytes_per_s(temp_dir) / MB)
+            result |= measure_join(members, all_four[NEW])
             result["anonymous_mib_after"] = [anonymous_mib(m) for m in all_four.members]
-    result["yardstick_after"] = calibrate.measure(temporary)
-    keep(result)
+    result["yardstick_after"] = calibrate.measure(temp_dir)
+    save_result(result)
 
 
-def measured(result: dict[str, Any], members: Cluster, disk: BadDisk, seconds: float) -> None:
-    """Memory, restarts and one slow member."""
+def measure_steady_state(
+    result: dict[str, Any], members: Cluster, disk: BadDisk, seconds: float
+) -> None:
+    """Add memory usage, restart times and the effect of one slow member to `result`."""
     follower = next(m for m in members.followers() if m.place.id != SLOW)
     result["state_mb"] = round(state_bytes(follower) / MB)
     result["anonymous_mib"] = [anonymous_mib(member) for member in members.members]
     result["restart_s"] = {"clean": [], "killed": []}
     for _ in range(3):
-        for how, number in (("clean", signal.SIGTERM), ("killed", signal.SIGKILL)):
-            took_s = restart_s(follower, number)
-            result["restart_s"][how].append(round(took_s, 2))
+        for kind, signal_number in (("clean", signal.SIGTERM), ("killed", signal.SIGKILL)):
+            elapsed_s = restart_s(follower, signal_number)
+            result["restart_s"][kind].append(round(elapsed_s, 2))
             members.wait_until_all_agree()
     print(json.dumps(result), flush=True)
     if members[SLOW].leads():
         members[SLOW].admin("/cluster/transfer", {})
-        wait_until(lambda: not members[SLOW].leads(), "another one leads")
+        wait_until(lambda: not members[SLOW].leads(), "another member is the leader")
     ratios = []
     for _ in range(3):
-        alone = run(members, seconds)
+        baseline = run(members, seconds)
         with disk.obeys(slow(SLOW_S)):
-            beside = run(members, seconds)
-        ratios.append(round(beside.per_second / alone.per_second, 3))
-        print(f"alone {alone}\nwith a slow member {beside}", flush=True)
+            with_slow_member = run(members, seconds)
+        ratios.append(round(with_slow_member.per_second / baseline.per_second, 3))
+        print(f"baseline {baseline}\nwith a slow member {with_slow_member}", flush=True)
     result["slow_member_ratio"] = statistics.median(ratios)
     result["slow_member_ratios"] = ratios
 
 
-def long_query(members: Cluster, seconds: float) -> dict[str, float]:
-    """Write beside a query that reads every document; return what the file grew more by it."""
+def measure_long_query(members: Cluster, seconds: float) -> dict[str, float]:
+    """Write during a full scan. Return its duration and the extra file growth as a fraction."""
     leader = members.leader()
-    alone_bytes, alone_writes = grown(members, seconds)
-    headers = {"x-query-timeout-ms": str(int(HANG_S * 1000))}
-    began_s = time.monotonic()
+    baseline_bytes, baseline_writes = measure_growth(members, seconds)
+    headers = {"x-query-timeout-ms": str(int(TIMEOUT_S * 1000))}
+    start_s = time.monotonic()
     with ThreadPoolExecutor(1) as thread:
-        reading = thread.submit(leader.query, READ_ALL, HANG_S, headers)
+        reading = thread.submit(leader.query, READ_ALL, TIMEOUT_S, headers)
         size_bytes = state_bytes(leader)
-        windows = [grown(members, seconds)]
+        windows = [measure_growth(members, seconds)]
         while not reading.done():
-            windows.append(grown(members, seconds))
+            windows.append(measure_growth(members, seconds))
     assert reading.result().status == 200, reading.result().body
-    writes_made = sum(made for _, made in windows)
-    more_bytes = sum(more for more, _ in windows) - alone_bytes * writes_made / alone_writes
-    return {"query_s": round(_since(began_s), 1), "part": round(more_bytes / size_bytes, 3)}
+    total_writes = sum(count for _, count in windows)
+    extra_bytes = (
+        sum(growth for growth, _ in windows) - baseline_bytes * total_writes / baseline_writes
+    )
+    return {"query_s": round(_since(start_s), 1), "part": round(extra_bytes / size_bytes, 3)}
 
 
-def grown(members: Cluster, seconds: float) -> tuple[int, float]:
-    """Write for a while; return by how many bytes the leader's file grew, and the writes."""
+def measure_growth(members: Cluster, seconds: float) -> tuple[int, float]:
+    """Run the write load. Return the growth of the leader's file in bytes and the write count."""
     before = state_bytes(members.leader())
     per_second = run(members, seconds).per_second
-    return state_bytes(members.leader()) - before, per_second * (seconds + load.WARM_S)
+    return state_bytes(members.leader()) - before, per_second * (seconds + load.WARMUP_S)
 
 
-def joined(members: Cluster, fresh: MemberProcess) -> dict[str, Any]:
-    """Add a member under load; return how fast, and what it cost the leader's p99."""
-    fresh.start()
-    wait_until(fresh.status, "the new member answers")
+def measure_join(members: Cluster, new_member: MemberProcess) -> dict[str, Any]:
+    """Add a member under load. Return the timings and the effect on the leader's p99 latency."""
+    new_member.start()
+    wait_until(new_member.status, "the new member responds")
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(Joining(members.leader(), fresh).under_load())
+        return runner.run(JoinMeasurement(members.leader(), new_member).under_load())
 
 
-class Joining:
-    """One member is added beside a load without a gap, of which every answer counts."""
+class JoinMeasurement:
+    """Adds one member under continuous load and records the latency of every request."""
 
-    def __init__(self, leader: MemberProcess, fresh: MemberProcess) -> None:
-        self._leader, self._fresh = leader, fresh
-        self._times: list[float] = []  # of all clients, in the order of the answers
-        self._began_s = 0.0
+    def __init__(self, leader: MemberProcess, new_member: MemberProcess) -> None:
+        self._leader, self._new_member = leader, new_member
+        self._times: list[float] = []  # latencies of all clients, in order of completion
+        self._start_s = 0.0
         self._status: dict[str, Any] = {}
         self._peaks_mib = {"leader": 0, "new": 0}
 
@@ -158,7 +171,7 @@ class Joining:
             client.times = self._times
             clients.append(client)
         try:
-            await asyncio.sleep(load.WARM_S)
+            await asyncio.sleep(load.WARMUP_S)
             self._times.clear()
             await asyncio.sleep(BEFORE_S)
             figures = await asyncio.to_thread(self._watch)
@@ -171,9 +184,9 @@ class Joining:
         before, size = self._times[:], state_bytes(self._leader)
         commit = self._add()
         received_s = self._until(lambda status: status["snapshot"] or status["applied"])
-        assert self._status["snapshot"], "so few data are sent as a log: raise --mib"
+        assert self._status["snapshot"], "the data was too small to need a snapshot; increase --mib"
         index = self._status["snapshot"]["index"]
-        (data,) = self._fresh.data_dir.glob(f"snap-{index}-*/data.mdb")
+        (data,) = self._new_member.data_dir.glob(f"snap-{index}-*/data.mdb")
         snapshot_mb = data.stat().st_size / MB
         installed_s, installing = self._until_applied(index), self._times[:]
         joined_s, joining = self._until_applied(commit), self._times[:]
@@ -198,61 +211,65 @@ class Joining:
         }
 
     def _add(self) -> int:
-        """Start the clock and add the member; return what was committed then."""
-        status, place = self._leader.status(), self._fresh.place
+        """Start the timer, add the member and return the leader's commit index at that time."""
+        status, place = self._leader.status(), self._new_member.place
         body = {
             "op": "add_learner",
             "member": {"id": place.id, "name": place.name},
             "if": status["configuration"]["id"],
         }
         self._times.clear()
-        self._began_s = time.monotonic()
-        answer = self._leader.admin("/cluster/membership", body)
-        assert answer.status == 200, answer.body
+        self._start_s = time.monotonic()
+        response = self._leader.admin("/cluster/membership", body)
+        assert response.status == 200, response.body
         return int(status["commit"])
 
     def _until_caught_up(self) -> float:
-        """Wait until the member has what was committed one look earlier."""
+        """Wait until the member has applied the leader's commit index of the previous poll."""
         commits = [self._leader.status()["commit"]]
 
-        def has_it(status: dict[str, Any]) -> bool:
+        def is_caught_up(status: dict[str, Any]) -> bool:
             commits.append(self._leader.status()["commit"])
             return bool(status["applied"] >= commits[-2])
 
-        return self._until(has_it)
+        return self._until(is_caught_up)
 
     def _until_applied(self, index: int) -> float:
         return self._until(lambda status: status["applied"] >= index)
 
-    def _until(self, holds: Callable[[dict[str, Any]], object]) -> float:
-        """Wait for something in the new member's status; return the seconds since it was added."""
-        while not (self._status and holds(self._status)):
-            assert _since(self._began_s) < HANG_S, self._status
-            time.sleep(LOOK_EVERY_S)
-            self._status = self._fresh.status()
-            for name, member in (("leader", self._leader), ("new", self._fresh)):
+    def _until(self, condition: Callable[[dict[str, Any]], object]) -> float:
+        """Poll until the new member's status meets `condition`. Return the seconds since `_add`."""
+        while not (self._status and condition(self._status)):
+            assert _since(self._start_s) < TIMEOUT_S, self._status
+            time.sleep(POLL_INTERVAL_S)
+            self._status = self._new_member.status()
+            for name, member in (("leader", self._leader), ("new", self._new_member)):
                 self._peaks_mib[name] = max(self._peaks_mib[name], anonymous_mib(member))
-        return round(_since(self._began_s), 2)
+        return round(_since(self._start_s), 2)
 
 
 def p99_ms(times_s: list[float]) -> float:
     return round(sorted(times_s)[len(times_s) * 99 // 100] * 1e3, 2)
 
 
-def run(members: Cluster, seconds: float) -> load.Figures:
-    """Write to the leader."""
+def run(members: Cluster, seconds: float) -> load.LoadResult:
+    """Run the write load on the leader."""
     place = members.leader().place
     return load.run([(place.host, place.client_port)], CLIENTS, writes, seconds)
 
 
-def restart_s(member: MemberProcess, number: int) -> float:
-    """End a member; return the seconds from its start to its first answer."""
-    member.signal(number)
-    member.exit_code(HANG_S)
-    began_s = time.monotonic()
+def restart_s(member: MemberProcess, signal_number: int) -> float:
+    """Stop a member with a signal and return the seconds from its start to its first response."""
+    member.signal(signal_number)
+    member.exit_code(TIMEOUT_S)
+    start_s = time.monotonic()
     member.start()
-    wait_until(lambda: answers(member, "Bench.all().first()!.n"), "it serves", HANG_S)
-    return _since(began_s)
+    wait_until(
+        lambda: query_succeeds(member, "Bench.all().first()!.n"),
+        "the member serves reads",
+        TIMEOUT_S,
+    )
+    return _since(start_s)
 
 
 def state_bytes(member: MemberProcess) -> int:
@@ -260,16 +277,16 @@ def state_bytes(member: MemberProcess) -> int:
 
 
 def anonymous_mib(member: MemberProcess) -> int:
-    """Return the memory that is not a page of a file."""
+    """Return the resident memory of a member that is not backed by a file."""
     text = Path(f"/proc/{member.pid}/status").read_text()
     return int(text.partition("RssAnon:")[2].split()[0]) // 1024
 
 
-def _since(began_s: float) -> float:
-    return time.monotonic() - began_s
+def _since(start_s: float) -> float:
+    return time.monotonic() - start_s
 
 
-def keep(result: dict[str, Any]) -> None:
+def save_result(result: dict[str, Any]) -> None:
     RESULTS.mkdir(exist_ok=True)
     path = RESULTS / f"{result['date'].replace(':', '')[:15]}-large-member.json"
     path.write_text(json.dumps(result, indent=1) + "\n")

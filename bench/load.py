@@ -1,4 +1,7 @@
-"""Many clients from one process: raw HTTP/1.1 over kept connections, one query at a time each."""
+"""Closed-loop load generator that runs many clients in one process.
+
+Each client sends raw HTTP/1.1 over a persistent connection, with one query in flight.
+"""
 
 import asyncio
 import itertools
@@ -11,14 +14,14 @@ from typing import cast
 
 import uvloop
 
-WARM_S = 1.0
+WARMUP_S = 1.0
 LENGTH = re.compile(rb"\r\ncontent-length: (\d+)", re.IGNORECASE)
 HEAD_END = b"\r\n\r\n"
 
 
 @dataclass(frozen=True)
-class Figures:
-    """What one run came to; latencies in ms."""
+class LoadResult:
+    """Successful requests per second, latency percentiles and the number of failed requests."""
 
     per_second: float
     p50_ms: float
@@ -27,7 +30,7 @@ class Figures:
 
 
 def request(template: list[object]) -> bytes:
-    """Return the bytes of one query."""
+    """Return the HTTP request for a query template."""
     body = json.dumps({"query": {"fql": template}}, separators=(",", ":")).encode()
     head = (
         "POST /query/1 HTTP/1.1\r\nhost: bench\r\nauthorization: Bearer secret\r\n"
@@ -37,18 +40,18 @@ def request(template: list[object]) -> bytes:
 
 
 class Client(asyncio.Protocol):
-    """Asks the next query as soon as the last is answered."""
+    """Sends the next query as soon as the previous response arrives."""
 
     def __init__(self, requests: Iterator[bytes]) -> None:
         self._requests, self._buffer = requests, b""
-        self._began_s = 0.0
+        self._start_s = 0.0
         self.times: list[float] = []
         self.failed = 0
         self.stopped = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        self._ask()
+        self._send_request()
 
     def data_received(self, data: bytes) -> None:
         self._buffer += data
@@ -58,55 +61,55 @@ class Client(asyncio.Protocol):
         length = LENGTH.search(self._buffer, 0, head + 2)
         if length is None or len(self._buffer) < head + 4 + int(length[1]):
             return
-        self.times.append(time.perf_counter() - self._began_s)
+        self.times.append(time.perf_counter() - self._start_s)
         self.failed += not self._buffer.startswith(b"HTTP/1.1 200")
         self._buffer = b""
         if not self.stopped:
-            self._ask()
+            self._send_request()
 
-    def _ask(self) -> None:
-        self._began_s = time.perf_counter()
+    def _send_request(self) -> None:
+        self._start_s = time.perf_counter()
         self.transport.write(next(self._requests))
 
 
 def run(
-    places: Sequence[tuple[str, int]],
+    addresses: Sequence[tuple[str, int]],
     clients_count: int,
     requests: Callable[[], Iterator[bytes]],
     seconds: float,
-) -> Figures:
-    """Keep `clients_count` queries under way, spread over `places`."""
+) -> LoadResult:
+    """Run `clients_count` clients, spread over the (host, port) `addresses`, after a warm-up."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_run(places, clients_count, requests, seconds))
+        return runner.run(_run(addresses, clients_count, requests, seconds))
 
 
 async def _run(
-    places: Sequence[tuple[str, int]],
+    addresses: Sequence[tuple[str, int]],
     clients_count: int,
     requests: Callable[[], Iterator[bytes]],
     seconds: float,
-) -> Figures:
+) -> LoadResult:
     loop = asyncio.get_running_loop()
     clients = []
-    for _, (host, port) in zip(range(clients_count), itertools.cycle(places), strict=False):
+    for _, (host, port) in zip(range(clients_count), itertools.cycle(addresses), strict=False):
         _, client = await loop.create_connection(lambda: Client(requests()), host, port)
         clients.append(client)
-    await asyncio.sleep(WARM_S)
+    await asyncio.sleep(WARMUP_S)
     for client in clients:
         client.times.clear()
         client.failed = 0
-    began_s = time.perf_counter()
+    start_s = time.perf_counter()
     await asyncio.sleep(seconds)
-    took_s = time.perf_counter() - began_s
+    elapsed_s = time.perf_counter() - start_s
     times = sorted(itertools.chain.from_iterable(client.times for client in clients))
     failed = sum(client.failed for client in clients)
     for client in clients:
         client.stopped = True
-    await asyncio.sleep(0.5)  # what is under way ends
+    await asyncio.sleep(0.5)  # let requests in flight finish
     for client in clients:
         client.transport.close()
-    return Figures(
-        round((len(times) - failed) / took_s, 1),
+    return LoadResult(
+        round((len(times) - failed) / elapsed_s, 1),
         round(times[len(times) // 2] * 1e3, 2),
         round(times[int(len(times) * 0.99)] * 1e3, 2),
         failed,

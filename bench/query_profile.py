@@ -1,12 +1,12 @@
-"""Where a query's processor time goes, without sockets: `python -m bench.query_profile
-[--profile]`.
+"""Low-noise benchmark and profiler of the CPU time per query, without sockets.
 
-Three members in one process and one thread, in turn: the HTTP front, frames, consensus, the log's
-frames and LMDB are the product's; there is no TLS, no fdatasync and no other thread. The figure is
-the *least* that a slice of the run needed for each query, because whoever else uses the machine can
-only make it larger. It tells a change of a few percent, which figures of real members do not.
+    make bench NAME=query_profile ARGS="[--tree TREE] [--profile]"
 
-`--tree` measures another checkout, `--profile` prints the functions that take longest.
+Three members run round-robin in one thread. The HTTP parser, peer framing, Raft, WAL encoding and
+LMDB are the production code, but there is no TLS, no fdatasync and no other thread. The run is
+divided into slices, and the result is the minimum CPU time per query of any slice, because other
+load on the machine can only increase it. This detects changes of a few percent, which benchmarks
+with real processes cannot.
 """
 
 import argparse
@@ -29,14 +29,14 @@ ROOT = Path(__file__).parent.parent
 TREE = Path(sys.argv[sys.argv.index("--tree") + 1]).resolve() if "--tree" in sys.argv else ROOT
 sys.path[:0] = [str(TREE / "tests"), str(TREE / "database")]
 
-from faunadb.api.auth.header import Authenticator  # noqa: E402 - the paths come first
+from faunadb.api.auth.header import Authenticator  # noqa: E402 - --tree sets the path
 from faunadb.api.auth.jwks import KeySets  # noqa: E402
 from faunadb.api.limits import Limits  # noqa: E402
 from faunadb.api.routes import Routes  # noqa: E402
 from faunadb.api.streams import Streams  # noqa: E402
 from faunadb.api.transport.http1 import Http1  # noqa: E402
-from faunadb.api.transport.server import Front  # noqa: E402, F401 - the front's own imports
-from faunadb.api.transport.server_state import Hub  # noqa: E402
+from faunadb.api.transport.server import HttpServer  # noqa: E402, F401 - import as the server does
+from faunadb.api.transport.server_state import ServerState  # noqa: E402
 from faunadb.disk.lmdb_engine import LmdbEngine  # noqa: E402
 from faunadb.disk.wal.format import Append, FrameFlag, FrameKind, encode_data, encode_frame  # noqa: E402
 from faunadb.net import frames  # noqa: E402
@@ -49,7 +49,9 @@ from support.node.cluster import Cluster, Host  # noqa: E402
 DOCUMENTS_COUNT = 1000
 SHOWN_MAX = 90
 TEXT = "v" * 256
-MADE = 'Collection.create({name: "Bench", indexes: {byKey: {terms: [{field: ".key"}]}}})'
+CREATE_COLLECTION = (
+    'Collection.create({name: "Bench", indexes: {byKey: {terms: [{field: ".key"}]}}})'
+)
 
 
 def request(template: list[object]) -> bytes:
@@ -73,21 +75,21 @@ def reads() -> Iterator[bytes]:
         yield request(["Bench.byId(", value, ")!.text"])
 
 
-WORK = {"write": writes, "read": reads}
+WORKLOADS = {"write": writes, "read": reads}
 
 
 class Client:
-    """One connection; asks again once it was answered. Stands in for asyncio's transport."""
+    """A closed-loop client on one connection. It stands in for the asyncio transport."""
 
-    def __init__(self, hub: Hub) -> None:
+    def __init__(self, server_state: ServerState) -> None:
         transport: Any = self
-        self.http = Http1(hub, transport, lambda _: None)
-        self.answers = 0
+        self.http = Http1(server_state, transport, lambda _: None)
+        self.responses = 0
         self.idle = True
 
     def write(self, data: bytes) -> None:
         assert data.startswith(b"HTTP/1.1 200"), data
-        self.answers += 1
+        self.responses += 1
         self.idle = True
 
     def is_closing(self) -> bool:
@@ -97,15 +99,15 @@ class Client:
         return 0
 
 
-class Door:
-    """The database as the front sees it."""
+class DatabaseAdapter:
+    """The part of the database interface that the HTTP routes need for queries."""
 
     def __init__(self, host: Host) -> None:
         self.submit = host.member.submit
 
 
 class Links:
-    """The frames of one member to the others, as `net.channel` joins them."""
+    """In-memory peer connections of one member, which batch frames as `net.channel` does."""
 
     def __init__(self, host: Host, cluster: Cluster) -> None:
         self.host, self.cluster = host, cluster
@@ -114,7 +116,7 @@ class Links:
         self.readers: dict[int, frames.FrameReader] = {}
         sender: Any = host
         sender.send, sender.send_node = self.send, self.send_node
-        host.member._perform._peers = self  # noqa: SLF001
+        host.member._effects._peers = self  # noqa: SLF001
         host.member._peers = self  # noqa: SLF001
 
     def set_peers(self, configuration: Any) -> None:
@@ -122,10 +124,10 @@ class Links:
 
     def send(self, to: int, message: Any) -> None:
         body = encode_message(message)
-        self.out.setdefault(to, []).append(frames.encode_frame(frames.Kind.MESSAGE, body))
+        self.out.setdefault(to, []).append(frames.encode_frame(frames.FrameType.MESSAGE, body))
 
     def send_node(self, to: int, kind: int, body: bytes) -> bool:
-        block = frames.encode_frame(frames.Kind.NODE, bytes((kind,)) + body)
+        block = frames.encode_frame(frames.FrameType.NODE, bytes((kind,)) + body)
         self.out.setdefault(to, []).append(block)
         return True
 
@@ -143,26 +145,26 @@ class Links:
                 reader = self.readers[sender] = frames.FrameReader()
                 reader.body_bytes_max = frames.FRAME_BYTES_MAX
             for frame in reader.feed(block):
-                if frame.kind is frames.Kind.MESSAGE:
+                if frame.kind is frames.FrameType.MESSAGE:
                     member.received(self.cluster.nonce(sender), decode_message(frame.body))
                 else:
                     member.received_node_message(MemberId(sender), frame.body[0], frame.body[1:])
 
 
-class Log:
-    """Encodes frames as the WAL's thread does; durable in the next turn."""
+class FakeLog:
+    """Encodes frames as the WAL thread does and reports them as durable in the next step."""
 
     def __init__(self, host: Host) -> None:
         self.waiting: list[Write] = []
         self.hard_state = HardState()
         self.written = 0
         member: Any = host.member
-        member._perform._log = member._log = self  # noqa: SLF001
+        member._effects._log = member._log = self  # noqa: SLF001
 
     def submit(self, write: Any) -> None:
         self.waiting.append(write)
 
-    def cut(self, through: int) -> None:
+    def compact(self, through: int) -> None:
         pass
 
     def oldest_sync_age_s(self) -> float:
@@ -180,31 +182,37 @@ class Log:
         host.member.persisted(batch[-1].token)
 
 
-class Samples:
-    """Where the processor is, asked every millisecond of its time; cProfile makes calls dear."""
+class Sampler:
+    """Sampling profiler that fires every millisecond of CPU time.
+
+    cProfile is not used because its overhead exaggerates the cost of function calls.
+    """
 
     def __init__(self) -> None:
-        self.inside: Counter[str] = Counter()  # the function itself
-        self.under: Counter[str] = Counter()  # it or what it calls
+        self.self_counts: Counter[str] = Counter()  # samples in the function itself
+        self.total_counts: Counter[str] = Counter()  # samples in the function or its callees
         self.total = 0
-        self.on = False
+        self.enabled = False
         signal.signal(signal.SIGPROF, self._sample)
         signal.setitimer(signal.ITIMER_PROF, 0.001, 0.001)
 
     def _sample(self, _number: int, frame: FrameType | None) -> None:
-        if not self.on or frame is None:
+        if not self.enabled or frame is None:
             return
         self.total += 1
-        self.inside[_name(frame)] += 1
+        self.self_counts[_name(frame)] += 1
         seen = set()
         while frame is not None:
             seen.add(_name(frame))
             frame = frame.f_back
-        self.under.update(seen)
+        self.total_counts.update(seen)
 
     def show(self) -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
-        for title, counts in (("itself", self.inside), ("with calls", self.under)):
+        for title, counts in (
+            ("self time", self.self_counts),
+            ("including callees", self.total_counts),
+        ):
             print(title)
             for name, count in counts.most_common(SHOWN_MAX):
                 print(f"{100 * count / self.total:6.1f} %  {name}")
@@ -216,51 +224,57 @@ def _name(frame: FrameType) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--tree", type=Path, help="another checkout")
-    parser.add_argument("--work", choices=WORK, default="write")
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--tree", type=Path, help="measure this checkout instead")
+    parser.add_argument("--work", choices=WORKLOADS, default="write")
     parser.add_argument("--clients", type=int, default=64)
-    parser.add_argument("--slices", type=int, default=80)
-    parser.add_argument("--turns", type=int, default=10, help="of each slice")
-    parser.add_argument("--profile", action="store_true")
-    parser.add_argument("--only", choices=("leader", "followers"), help="profile these")
+    parser.add_argument("--slices", type=int, default=80, help="number of slices to measure")
+    parser.add_argument("--steps", type=int, default=10, help="event-loop iterations per slice")
+    parser.add_argument("--profile", action="store_true", help="print the most expensive functions")
+    parser.add_argument(
+        "--only", choices=("leader", "followers"), help="profile only these members"
+    )
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
         asyncio.run(run(options, Path(folder)))
 
 
 class Bench:
-    """Three members with their clients; `turn` lets one of them do what is there to do."""
+    """Three members and their clients. `step` runs one event-loop iteration of one member."""
 
     def __init__(self, folder: Path, clients: int, requests: Iterator[bytes]) -> None:
-        def made(member: int) -> LmdbEngine:
+        def make_engine(member: int) -> LmdbEngine:
             (folder / str(member)).mkdir()
             return LmdbEngine(folder, str(member))
 
-        self.cluster = cluster = Cluster(3, make_kv=made)
+        self.cluster = cluster = Cluster(3, make_kv=make_engine)
         self.leader = cluster.elect()
-        self.leader.data(MADE)
+        self.leader.data(CREATE_COLLECTION)
         for n in range(1, DOCUMENTS_COUNT + 1):
             self.leader.data(f"Bench.create({{id: {n}, text: 'v'}}).id")
         cluster.tick(10)
         self.hosts = [self.leader, *cluster.others(self.leader)]
         self.links = {host.id: Links(host, cluster) for host in self.hosts}
-        self.logs = {host.id: Log(host) for host in self.hosts}
-        hubs = [hub_of(host) for host in self.hosts]
+        self.logs = {host.id: FakeLog(host) for host in self.hosts}
+        server_states = [make_server_state(host) for host in self.hosts]
         self.clients: dict[int, list[Client]] = {host.id: [] for host in self.hosts}
-        for _, (host, hub) in zip(
-            range(clients), itertools.cycle(zip(self.hosts, hubs, strict=True)), strict=False
+        for _, (host, server_state) in zip(
+            range(clients),
+            itertools.cycle(zip(self.hosts, server_states, strict=True)),
+            strict=False,
         ):
-            self.clients[host.id].append(Client(hub))
+            self.clients[host.id].append(Client(server_state))
         self.requests = requests
         self.spent_s = {host.id: 0.0 for host in self.hosts}
 
     @property
-    def answers(self) -> int:
-        return sum(client.answers for group in self.clients.values() for client in group)
+    def responses(self) -> int:
+        return sum(client.responses for group in self.clients.values() for client in group)
 
-    def turn(self, host: Host, *, ticks: bool) -> None:
-        began_s = time.process_time()
+    def step(self, host: Host, *, ticks: bool) -> None:
+        start_s = time.process_time()
         if ticks:
             host.member.tick()
         for client in self.clients[host.id]:
@@ -269,55 +283,58 @@ class Bench:
                 client.http.feed(next(self.requests))
         self.links[host.id].deliver()
         self.logs[host.id].sync(host)
-        host.member.end_of_turn()
+        host.member.flush_batch()
         self.links[host.id].flush(self.links)
-        self.spent_s[host.id] += time.process_time() - began_s
+        self.spent_s[host.id] += time.process_time() - start_s
 
 
-def hub_of(host: Host) -> Hub:
-    door: Any = Door(host)  # of the port no more than is asked for
+def make_server_state(host: Host) -> ServerState:
+    database: Any = DatabaseAdapter(host)  # implements only the methods that the benchmark reaches
     limits = Limits()
-    return Hub(
-        Routes(door, Authenticator("secret"), Streams(door, limits), KeySets(time.monotonic)),
+    return ServerState(
+        Routes(
+            database, Authenticator("secret"), Streams(database, limits), KeySets(time.monotonic)
+        ),
         limits,
         time.monotonic,
     )
 
 
 async def run(options: argparse.Namespace, folder: Path) -> None:
-    asked = WORK[options.work]()
-    pool = [next(asked) for _ in range(20_000)]
+    requests = WORKLOADS[options.work]()
+    pool = [next(requests) for _ in range(20_000)]
     bench = Bench(folder, options.clients, itertools.cycle(pool))
-    samples = Samples() if options.profile else None
+    sampler = Sampler() if options.profile else None
     gc.collect()
     gc.freeze()
     gc.set_threshold(50_000, 20, 50)
-    slices = [measure(bench, samples, options) for _ in range(options.slices)]
-    best, middle = min(slices), sorted(slices)[len(slices) // 2]
+    slices = [measure(bench, sampler, options) for _ in range(options.slices)]
+    best, median = min(slices), sorted(slices)[len(slices) // 2]
     print(
         f"{options.work}, {options.clients} clients: {best[0]:.1f} µs, the leader {best[1]:.1f}; "
-        f"median {middle[0]:.1f} and {middle[1]:.1f}; {best[2] / options.turns:.1f} answers a turn"
+        f"median {median[0]:.1f} and {median[1]:.1f}; "
+        f"{best[2] / options.steps:.1f} responses per step"
     )
-    if samples is not None:
-        samples.show()
+    if sampler is not None:
+        sampler.show()
 
 
 def measure(
-    bench: Bench, samples: Samples | None, options: argparse.Namespace
+    bench: Bench, sampler: Sampler | None, options: argparse.Namespace
 ) -> tuple[float, float, int]:
-    """Run one slice; return µs for each answer, those of the leader, and the answers."""
-    before, answered = dict(bench.spent_s), bench.answers
-    ticks_every = 2 if options.clients > 8 else 14  # turns: about what real members have
-    for n in range(options.turns):
+    """Run one slice. Return the total and the leader's µs per response, and the response count."""
+    before, responses_before = dict(bench.spent_s), bench.responses
+    ticks_every = 2 if options.clients > 8 else 14  # steps per tick, as on real members
+    for n in range(options.steps):
         bench.cluster.now_s += TICK_S / ticks_every
         for host in bench.hosts:
-            leads = host is bench.leader
-            if samples is not None:
-                samples.on = options.only is None or (options.only == "leader") == leads
-            bench.turn(host, ticks=n % ticks_every == 0)
-    answers = max(1, bench.answers - answered)
-    took = {n: (spent_s - before[n]) * 1e6 / answers for n, spent_s in bench.spent_s.items()}
-    return sum(took.values()), took[bench.leader.id], answers
+            is_leader = host is bench.leader
+            if sampler is not None:
+                sampler.enabled = options.only is None or (options.only == "leader") == is_leader
+            bench.step(host, ticks=n % ticks_every == 0)
+    responses = max(1, bench.responses - responses_before)
+    cpu_us = {n: (spent_s - before[n]) * 1e6 / responses for n, spent_s in bench.spent_s.items()}
+    return sum(cpu_us.values()), cpu_us[bench.leader.id], responses
 
 
 if __name__ == "__main__":

@@ -1,10 +1,12 @@
-"""How long a start with much data takes: `python -m bench.restart TREE [--mib 1024]`.
+"""Benchmark of startup time with a large data set, for comparing two checkouts.
 
-One member is filled with documents of 1 KiB. When it has no snapshot left to take it is stopped and
-started again and again, as this checkout and as another one in turn (A B B A). Seconds are from the
-start of the process to its first answer.
+    make bench NAME=restart ARGS="TREE [--mib 1024]"
 
-Trap: only the first start reads the log from the disk; the others find it in the page cache.
+A single member is filled with 1 KiB documents. Once it has no snapshot pending, it is restarted
+repeatedly, alternating between the other checkout and this one (A B B A). Each sample is the time
+from process start to the first response.
+
+Note: only the first start reads the log from disk. Later starts find it in the page cache.
 """
 
 import argparse
@@ -15,41 +17,45 @@ import time
 from pathlib import Path
 
 from bench.backup import fill
-from bench.large_member import HANG_S, MB, restart_s
+from bench.large_member import MB, TIMEOUT_S, restart_s
 
 from faunadb.disk.snapshots import TAKING
 from support.process.cluster import MemberProcess, cluster, wait_until
 
 ROOT = Path(__file__).parent.parent
 ROUNDS = 3
-DUE_S = 3.0  # in which a snapshot that is due has begun
+SNAPSHOT_START_S = 3.0  # a snapshot that is due starts within this time
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("tree", type=Path, help="another checkout")
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("tree", type=Path, help="the checkout to compare with")
     parser.add_argument("--mib", type=int, default=1024)
     options = parser.parse_args()
     trees = {"this": ROOT / "database", "other": options.tree.resolve() / "database"}
     for tree in trees.values():
-        compileall.compile_dir(tree, quiet=1)  # as in the image
-    took_s: dict[str, list[float]] = {name: [] for name in trees}
+        compileall.compile_dir(tree, quiet=1)  # the container image also ships bytecode
+    elapsed_s: dict[str, list[float]] = {name: [] for name in trees}
     with cluster(1) as members:
         member = members[1]
         fill(members, options.mib)
-        settle(member)
+        wait_for_snapshot(member)
         first_s = round(restart_s(member, signal.SIGTERM), 2)
-        settle(member)
+        wait_for_snapshot(member)
         for name in ("other", "this", "this", "other") * ROUNDS:
             member.environment = {"PYTHONPATH": str(trees[name])}
-            took_s[name].append(round(restart_s(member, signal.SIGTERM), 2))
+            elapsed_s[name].append(round(restart_s(member, signal.SIGTERM), 2))
         log_mb = member.status()["disk"]["log_bytes"] // MB
-    print(json.dumps({"log_mb": log_mb, "first_of_this": first_s, **took_s}))
+    print(json.dumps({"log_mb": log_mb, "first_of_this": first_s, **elapsed_s}))
 
 
-def settle(member: MemberProcess) -> None:
-    time.sleep(DUE_S)
-    wait_until(lambda: not (member.data_dir / TAKING).exists(), "its snapshot is taken", HANG_S)
+def wait_for_snapshot(member: MemberProcess) -> None:
+    time.sleep(SNAPSHOT_START_S)
+    wait_until(
+        lambda: not (member.data_dir / TAKING).exists(), "the snapshot is complete", TIMEOUT_S
+    )
 
 
 if __name__ == "__main__":

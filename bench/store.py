@@ -1,14 +1,14 @@
-"""How long does the store take for one write? Evaluation's half, the machine's half, on LMDB.
+"""Microbenchmark of the store on LMDB: preparing a write, applying it, and an index lookup.
 
-    python -m bench.store [transactions]
+    make bench NAME=store ARGS="[TRANSACTIONS]"
 
-One transaction creates a document of about 256 bytes in a collection with one index of a term
-and a value. Goals on the machine of reference: buffer and seal 40 µs, apply 15 µs an entry in
-batches of 64. Figures are processor time, the best of five rounds; the yardstick is a loop of
-this machine.
+Each transaction creates a document of about 256 bytes in a collection with one index that has a
+term and a value. The targets on the reference machine are 40 µs to buffer and seal a transaction,
+and 15 µs per entry to apply batches of 64. Results are CPU time, as the best of five rounds. A
+simple loop is timed for calibration.
 """
 
-import sys
+import argparse
 import tempfile
 import time
 from collections.abc import Callable
@@ -19,7 +19,7 @@ from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.model.codec import Transaction, encode_payload
 from faunadb.model.schema import CollectionDefinition, Document, Schema, SystemCollection
 from faunadb.model.values import Fields, Value
-from faunadb.state_machine import DATA, Machine
+from faunadb.state_machine import DATA, StateMachine
 from faunadb.store.effects import seal
 from faunadb.store.index_entries import Compute
 from faunadb.store.keyspace.ids import IdSource
@@ -44,27 +44,33 @@ class Entry:
 
 
 class Bench:
-    """A member's state in LMDB, and the leader's overlay over it."""
+    """The LMDB state of a member and the leader's overlay of unapplied writes."""
 
     def __init__(self, root: Path, name: str) -> None:
         (root / name).mkdir()
         self.engine = LmdbEngine(root, name)
-        self.machine = Machine(self.engine)
+        self.machine = StateMachine(self.engine)
         self.overlay = Overlay(self.machine.record)
         self.ids, self.schemas = IdSource(1), SchemaCache()
         self.ts = 1_800_000_000_000_000
         self.log: list[Entry] = []
-        self.write(lambda view: view.put_definition(SystemCollection.COLLECTION, 1024, DEFINITION))
+        self.write(
+            lambda view: view.catalog.put_definition(SystemCollection.COLLECTION, 1024, DEFINITION)
+        )
         self.apply()
 
     def write(self, program: Callable[[QueryView], object]) -> None:
-        """Evaluate at the tip, seal, take into the overlay; one turn of a leader."""
+        """Evaluate `program` at the tip, seal its writes and append them, as a leader does."""
         self.ts += 10
         with self.engine.read() as reader:
             tip = self.overlay.over(reader)
             schema = self.schemas.at(tip, 0, self.ts)
             view = QueryView(
-                tip, schema, snapshot_ts=self.ts, draw_id=self.ids.draw, computer=_no_fields
+                tip,
+                schema,
+                snapshot_ts=self.ts,
+                generate_id=self.ids.generate,
+                computer=_no_computed_fields,
             )
             program(view)
             effects = view.effects(self.overlay.last, 1)
@@ -75,14 +81,14 @@ class Bench:
         self.log.append(Entry(1, index, DATA, memoryview(encode_payload(payload))))
 
     def apply(self) -> float:
-        """Apply what is appended in batches; return the seconds that it took."""
-        began = time.process_time()
+        """Apply the appended entries in batches and return the CPU time in seconds."""
+        start_s = time.process_time()
         done = self.machine.record.applied[1]
         for start in range(done, len(self.log), BATCH):
             self.machine.apply(self.log[start : start + BATCH])
-        taken = time.process_time() - began
+        elapsed_s = time.process_time() - start_s
         self.overlay.prune(self.machine.record.applied[1])
-        return taken
+        return elapsed_s
 
     def create(self, number: int) -> Callable[[QueryView], None]:
         fields: Fields = {"name": f"name{number}", "age": number, "text": "t" * 190, "on": True}
@@ -93,28 +99,32 @@ class Bench:
         return program
 
 
-def _no_fields(_: Schema) -> Compute:
-    return _nothing
+def _no_computed_fields(_: Schema) -> Compute:
+    return _fail_to_compute
 
 
-def _nothing(coll: CollectionDefinition, name: str, document: Document, now_us: int) -> Value:
+def _fail_to_compute(
+    coll: CollectionDefinition, name: str, document: Document, now_us: int
+) -> Value:
     raise AssertionError(f"{coll.name} has no computed field {name}: {document.id} at {now_us}")
 
 
-def yardstick_us() -> float:
-    """Return what a thousand additions take on this machine."""
-    began, total = time.process_time(), 0
+def calibration_us() -> float:
+    """Return the CPU time of 1,000 additions on this machine."""
+    start_s, total = time.process_time(), 0
     for number in range(1_000_000):
         total += number
-    return (time.process_time() - began) * 1e3
+    return (time.process_time() - start_s) * 1e3
 
 
-def one_round(bench: Bench, count: int) -> tuple[float, float, float, float]:
-    """Return µs for buffer and seal, for a whole turn, for apply, for a read by index."""
-    began = time.process_time()
+def run_round(bench: Bench, count: int) -> tuple[float, float, float, float]:
+    """Return the µs per transaction for buffer and seal, the leader's write path, apply and
+    read.
+    """
+    start_s = time.process_time()
     for number in range(count):
         bench.write(bench.create(number))
-    turn = time.process_time() - began
+    write_path = time.process_time() - start_s
     apply = bench.apply()
 
     with bench.engine.read() as reader:
@@ -126,44 +136,49 @@ def one_round(bench: Bench, count: int) -> tuple[float, float, float, float]:
                 reader,
                 schema,
                 snapshot_ts=bench.ts,
-                draw_id=bench.ids.draw,
-                computer=_no_fields,
+                generate_id=bench.ids.generate,
+                computer=_no_computed_fields,
             )
             program = bench.create(number)
-            began = time.process_time()
+            start_s = time.process_time()
             program(view)
             seal(view.effects((1, 1), 1), bench.ts)
-            spent += time.process_time() - began
+            spent += time.process_time() - start_s
         view = QueryView(
             reader,
             schema,
             snapshot_ts=bench.ts,
-            draw_id=bench.ids.draw,
-            computer=_no_fields,
+            generate_id=bench.ids.generate,
+            computer=_no_computed_fields,
         )
-        began = time.process_time()
+        start_s = time.process_time()
         for number in range(count):
             for entry in view.scan_index(coll.indexes[0], 1024, [f"name{number}"]):
                 view.get(1024, entry.id)
                 break
-        read = time.process_time() - began
-    return spent / count * 1e6, turn / count * 1e6, apply / count * 1e6, read / count * 1e6
+        read = time.process_time() - start_s
+    return spent / count * 1e6, write_path / count * 1e6, apply / count * 1e6, read / count * 1e6
 
 
-def main(count: int) -> None:
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("transactions", type=int, nargs="?", default=3000, help="per round")
+    count = parser.parse_args().transactions
     with tempfile.TemporaryDirectory() as root:
         bench = Bench(Path(root), "state")
-        rounds = [one_round(bench, count) for _ in range(ROUNDS)]
+        rounds = [run_round(bench, count) for _ in range(ROUNDS)]
     names = (
         "buffer and seal",
-        "a leader's turn in the store",
-        "apply, an entry",
-        "index, document",
+        "leader's write path",
+        "apply, per entry",
+        "index lookup and get",
     )
-    print(f"{'a thousand additions':32}{yardstick_us():8.1f} µs")
-    for place, name in enumerate(names):
-        print(f"{name:32}{min(some[place] for some in rounds):8.1f} µs")
+    print(f"{'calibration: 1,000 additions':32}{calibration_us():8.1f} µs")
+    for column, name in enumerate(names):
+        print(f"{name:32}{min(timings[column] for timings in rounds):8.1f} µs")
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]) if len(sys.argv) > 1 else 3000)
+    main()

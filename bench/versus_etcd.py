@@ -1,11 +1,16 @@
-"""Durable writes and linearizable reads a second, beside etcd 3.6: `python -m bench.versus_etcd`.
+"""Comparison with etcd 3.6: throughput and latency of durable writes and linearizable reads.
 
-One Go program (`bench/loadgen`) drives both systems with the same connections, keys, sizes and
-clock. Three members of each stand on the same file system, etcd with its default fsync. Only one
-system runs at a time; runs alternate A B B A, and the figure of each is the median of its runs.
-A write is 256 bytes: a put there, a document with one index through FQL here. Reads are
-linearizable in both. `half` is writes at half the rate that the system just reached with as many
-clients: there its p99 says something. The result goes to `bench/results/<date>-etcd.json`.
+    make bench NAME=versus_etcd ARGS="[--seconds 4] [--clients 1 64 512] [--rounds 5]"
+
+One Go program (`bench/loadgen`) drives both systems with the same connections, keys, value sizes
+and timing. Each system runs three members on the same file system, and etcd uses its default fsync
+settings. Only one system runs at a time, in the order A B B A, and each result is the median of its
+runs.
+
+A write stores 256 bytes: a put in etcd, and a document with one index, through FQL, in this
+database. Reads are linearizable in both. The workload `half` writes at half of the peak rate that
+the system just reached with the same number of clients, where p99 latency is meaningful. The result
+is saved to `bench/results/<date>-etcd.json`.
 """
 
 import argparse
@@ -23,7 +28,7 @@ from typing import Any
 
 import httpx
 from bench import calibrate
-from bench.cpu_per_write import MADE
+from bench.cpu_per_write import CREATE_COLLECTION
 
 from devcluster.tool_versions import GO, KUBERNETES_FROM_SOURCE
 from devcluster.tools import ensure
@@ -31,13 +36,13 @@ from support.process.cluster import TIED, Cluster, Place, cluster, find_places, 
 
 ROOT = Path(__file__).parent.parent
 RESULTS = Path(__file__).parent / "results"
-HERE = Path(__file__).parent
-SETTLE_S_MAX = 60.0
+BENCH_DIR = Path(__file__).parent
+SETUP_TIMEOUT_S = 60.0
 
 
 @contextmanager
 def etcd() -> Iterator[list[str]]:
-    """Run three members of etcd; give their client addresses, the leader's first."""
+    """Run a three-member etcd cluster and yield its client addresses, the leader's first."""
     program = ensure(KUBERNETES_FROM_SOURCE).with_name("etcd")  # 3.6; conda-forge has only 3.4
     places = find_places(3)
     peers = ",".join(f"m{p.id}=http://{p.host}:{p.peer_port}" for p in places)
@@ -45,7 +50,7 @@ def etcd() -> Iterator[list[str]]:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-etcd-")))
         for p in places:
             client = f"http://{p.host}:{p.client_port}"
-            words = {
+            args = {
                 "--name": f"m{p.id}",
                 "--data-dir": folder / f"data-{p.id}",
                 "--listen-client-urls": client,
@@ -58,43 +63,43 @@ def etcd() -> Iterator[list[str]]:
             command = [
                 *TIED,
                 str(program),
-                *(f"{key}={word}" for key, word in words.items()),
+                *(f"{key}={value}" for key, value in args.items()),
             ]
             log = stack.enter_context((folder / f"{p.id}.log").open("wb"))
             member = stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
             stack.callback(member.kill)
         for p in places:
-            wait_until(partial(is_taken, p), "etcd listens")
-        leader = wait_until(lambda: next(filter(leads_etcd, places), None), "etcd has a leader")
+            wait_until(partial(is_listening, p), "etcd listens")
+        leader = wait_until(lambda: next(filter(is_etcd_leader, places), None), "etcd has a leader")
         yield addresses(places, leader)
 
 
-def leads_etcd(place: Place) -> bool:
+def is_etcd_leader(place: Place) -> bool:
     metrics = httpx.get(
-        f"http://{place.host}:{place.client_port}/metrics", timeout=SETTLE_S_MAX, trust_env=False
+        f"http://{place.host}:{place.client_port}/metrics", timeout=SETUP_TIMEOUT_S, trust_env=False
     )
     return "etcd_server_is_leader 1" in metrics.text.splitlines()
 
 
 def addresses(places: Sequence[Place], leader: Place) -> list[str]:
-    """Return the leader first: a single client asks there, and a follower would cost it a hop."""
+    """Return the client addresses, the leader's first, so that a single client avoids a hop."""
     return [f"{p.host}:{p.client_port}" for p in sorted(places, key=lambda p: p != leader)]
 
 
-def is_taken(place: Place) -> bool:
+def is_listening(place: Place) -> bool:
     return not is_free(place.host, place.client_port)
 
 
 @contextmanager
 def faunadb() -> Iterator[list[str]]:
-    """Run three members of ours; give their client addresses, the leader's first."""
+    """Run a three-member cluster of this database and yield its addresses, the leader's first."""
     with cluster(3) as members:
-        yield prepared(members)
+        yield prepare_cluster(members)
 
 
-def prepared(members: Cluster) -> list[str]:
-    """Make the collection that the load generator asks; return the addresses for it."""
-    assert members.leader().query(MADE).status == 200
+def prepare_cluster(members: Cluster) -> list[str]:
+    """Create the collection that the load generator uses and return the client addresses."""
+    assert members.leader().query(CREATE_COLLECTION).status == 200
     members.wait_until_all_agree()
     return addresses([member.place for member in members.members], members.leader().place)
 
@@ -103,16 +108,20 @@ SYSTEMS: dict[str, Callable[[], Any]] = {"etcd": etcd, "faunadb": faunadb}
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=4.0)
-    parser.add_argument("--clients", type=int, nargs="*", default=[1, 64, 512])
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--seconds", type=float, default=4.0, help="duration of each measurement")
+    parser.add_argument(
+        "--clients", type=int, nargs="*", default=[1, 64, 512], help="client counts to measure"
+    )
     parser.add_argument("--rounds", type=int, default=5, help="runs of each system")
     options = parser.parse_args()
-    loadgen = build()
+    loadgen = build_loadgen()
     with tempfile.TemporaryDirectory() as folder:
         before = calibrate.measure(Path(folder))
-    order = [name for n in range(options.rounds) for name in in_turn(n)]
-    runs = [found for name in order for found in measure(name, loadgen, options)]
+    order = [name for n in range(options.rounds) for name in system_order(n)]
+    runs = [run for name in order for run in measure(name, loadgen, options)]
     result: dict[str, Any] = {
         "date": dt.datetime.now(dt.UTC).isoformat(timespec="seconds"),
         "yardstick": before,
@@ -126,38 +135,38 @@ def main() -> None:
     print(f"written to {path.relative_to(ROOT)}")
 
 
-def in_turn(round_: int) -> Sequence[str]:
-    """Return A B, then B A, then A B …"""
+def system_order(round_: int) -> Sequence[str]:
+    """Return the systems in the order A B for even rounds and B A for odd rounds."""
     names = list(SYSTEMS)
     return names if round_ % 2 == 0 else names[::-1]
 
 
-def build() -> Path:
-    """Compile the load generator, once for each state of its sources."""
+def build_loadgen() -> Path:
+    """Compile the load generator if its sources have changed, and return its path."""
     target = ROOT / ".run" / "loadgen"
-    sources = [HERE / "loadgen" / name for name in ("main.go", "go.mod", "go.sum")]
+    sources = [BENCH_DIR / "loadgen" / name for name in ("main.go", "go.mod", "go.sum")]
     if not target.exists() or any(s.stat().st_mtime > target.stat().st_mtime for s in sources):
         target.parent.mkdir(exist_ok=True)
         command = [str(ensure(GO)), "build", "-trimpath", "-o", str(target), "."]
-        subprocess.run(command, cwd=HERE / "loadgen", check=True)
+        subprocess.run(command, cwd=BENCH_DIR / "loadgen", check=True)
     return target
 
 
 def measure(name: str, loadgen: Path, options: argparse.Namespace) -> Iterator[dict[str, Any]]:
-    """Start one system, fill it, and measure every kind of work on it."""
-    with SYSTEMS[name]() as places:
-        words = [str(loadgen), "-system", name, "-endpoints", ",".join(places)]
-        subprocess.run([*words, "-work", "prepare"], check=True, timeout=SETTLE_S_MAX)
+    """Start one system, fill it, and yield the result of every workload."""
+    with SYSTEMS[name]() as endpoints:
+        args = [str(loadgen), "-system", name, "-endpoints", ",".join(endpoints)]
+        subprocess.run([*args, "-work", "prepare"], check=True, timeout=SETUP_TIMEOUT_S)
 
         def run(work: str, clients: int, rate: float = 0.0) -> dict[str, Any]:
-            asked = [f"-work={work}", f"-clients={clients}", f"-rate={rate}"]
-            asked.append(f"-seconds={options.seconds}")
-            said = subprocess.run([*words, *asked], check=True, capture_output=True, text=True)
-            found: dict[str, Any] = json.loads(said.stdout)
+            flags = [f"-work={work}", f"-clients={clients}", f"-rate={rate}"]
+            flags.append(f"-seconds={options.seconds}")
+            process = subprocess.run([*args, *flags], check=True, capture_output=True, text=True)
+            result: dict[str, Any] = json.loads(process.stdout)
             if rate:
-                found["work"] = "half"
-            print("  ".join(f"{key} {value}" for key, value in found.items()), flush=True)
-            return found
+                result["work"] = "half"
+            print("  ".join(f"{key} {value}" for key, value in result.items()), flush=True)
+            return result
 
         for clients in options.clients:
             peak = run("write", clients)
@@ -168,20 +177,20 @@ def measure(name: str, loadgen: Path, options: argparse.Namespace) -> Iterator[d
 
 
 def summary(runs: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return the medians of both systems and their ratio, for each kind of work."""
-    found = []
+    """Print and return the medians of both systems and their ratio for each workload."""
+    lines = []
     for work, clients in sorted({(run["work"], run["clients"]) for run in runs}):
         line: dict[str, Any] = {"work": work, "clients": clients}
         for name in SYSTEMS:
-            of = [
+            matching = [
                 r for r in runs if (r["work"], r["clients"], r["system"]) == (work, clients, name)
             ]
-            line[name] = round(statistics.median(run["per_second"] for run in of))
-            line[f"{name}_p99_ms"] = round(statistics.median(run["p99_ms"] for run in of), 1)
+            line[name] = round(statistics.median(run["per_second"] for run in matching))
+            line[f"{name}_p99_ms"] = round(statistics.median(run["p99_ms"] for run in matching), 1)
         line["ratio"] = round(line["faunadb"] / line["etcd"], 2) if line["etcd"] else None
         print("  ".join(f"{key} {value}" for key, value in line.items()))
-        found.append(line)
-    return found
+        lines.append(line)
+    return lines
 
 
 if __name__ == "__main__":

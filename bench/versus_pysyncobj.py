@@ -1,9 +1,11 @@
-"""Writes a second beside PySyncObj, Raft in Python too: `python -m bench.versus_pysyncobj`.
+"""Comparison of write throughput with PySyncObj, another Raft implementation in Python.
 
-Three processes of each in turn. PySyncObj is a library: its clients are callbacks inside the
-leader's process, without a network between, and its journal is a mapped file that nothing syncs
-before the answer. Ours are clients over HTTP, and every write is on two disks. The extra
-`bench` of the package has to be installed.
+    make bench NAME=versus_pysyncobj ARGS="[--seconds 4] [--rounds 3]"
+
+Each system runs as three processes, one system at a time. The two do different amounts of work.
+PySyncObj is a library: its clients are callbacks in the leader's process, and its journal is a
+memory-mapped file that is not synced before a write is acknowledged. This database serves clients
+over HTTP and syncs every write to two disks. Requires the package's `bench` extra.
 """
 
 import argparse
@@ -23,44 +25,50 @@ from support.k8s.apiserver import free_ports
 from support.process.cluster import TIED, cluster
 
 CLIENTS = (1, 64, 512)
-WARM_S = 1.0
-TICK_S = 0.002  # by default it sends entries ten times a second, which would flatter us
+WARMUP_S = 1.0
+TICK_S = 0.002  # PySyncObj's default of ten batches per second would be unfair to it
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--seconds", type=float, default=4.0)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--serve", nargs="+", help=argparse.SUPPRESS)  # journal, own and others
+    # journal path, own address, peer addresses
+    parser.add_argument("--serve", nargs="+", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.serve:
-        journal, own, *others = options.serve
-        serve(journal, own, others, options.seconds)
+        journal, own_address, *others = options.serve
+        serve(journal, own_address, others, options.seconds)
         return
     for number in range(options.rounds):
-        measured = {"pysyncobj": theirs(options.seconds), "faunadb": ours(options.seconds)}
-        print(json.dumps({"round": number + 1, **measured}), flush=True)
+        results = {
+            "pysyncobj": measure_pysyncobj(options.seconds),
+            "faunadb": measure_faunadb(options.seconds),
+        }
+        print(json.dumps({"round": number + 1, **results}), flush=True)
 
 
-def ours(seconds: float) -> list[float]:
-    """Return writes a second for each count of clients, all at the leader."""
+def measure_faunadb(seconds: float) -> list[float]:
+    """Return the writes per second for each client count, with all clients at the leader."""
     with cluster(3) as members:
         prepare(members)
         leader = members.leader()
-        place = [(leader.place.host, leader.place.client_port)]
-        return [load.run(place, count, writes, seconds).per_second for count in CLIENTS]
+        addresses = [(leader.place.host, leader.place.client_port)]
+        return [load.run(addresses, count, writes, seconds).per_second for count in CLIENTS]
 
 
-def theirs(seconds: float) -> list[float]:
-    """The same of PySyncObj; the process that leads measures and says it."""
-    addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]  # it takes no other address
+def measure_pysyncobj(seconds: float) -> list[float]:
+    """Return the writes per second for each client count, as printed by the leader process."""
+    addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]  # PySyncObj accepts no other host
     with ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-pysyncobj-"))
         running = []
-        for number, own in enumerate(addresses):
-            others = [address for address in addresses if address != own]
-            words = [f"--seconds={seconds}", "--serve", f"{folder}/{number}", own, *others]
-            command = [*TIED, sys.executable, "-m", "bench.versus_pysyncobj", *words]
+        for number, own_address in enumerate(addresses):
+            others = [address for address in addresses if address != own_address]
+            args = [f"--seconds={seconds}", "--serve", f"{folder}/{number}", own_address, *others]
+            command = [*TIED, sys.executable, "-m", "bench.versus_pysyncobj", *args]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
             stack.callback(process.kill)
             running.append(process)
@@ -68,48 +76,48 @@ def theirs(seconds: float) -> list[float]:
             for process in running:
                 assert process.poll() in (None, 0)
                 if process.poll() == 0 and process.stdout is not None:
-                    found: list[float] = json.loads(process.stdout.read())
-                    return found
+                    rates: list[float] = json.loads(process.stdout.read())
+                    return rates
             time.sleep(0.1)
 
 
-def serve(journal: str, own: str, others: list[str], seconds: float) -> None:
-    """Be a member; return when this one led and has measured."""
-    from pysyncobj import SyncObj, SyncObjConf  # noqa: PLC0415 - only here
+def serve(journal: str, own_address: str, others: list[str], seconds: float) -> None:
+    """Run one PySyncObj member. If it becomes the leader, measure, print the result and return."""
+    from pysyncobj import SyncObj, SyncObjConf  # noqa: PLC0415 - optional dependency
     from pysyncobj.batteries import ReplDict  # noqa: PLC0415
 
     state = ReplDict()
     conf = SyncObjConf(journalFile=journal, autoTickPeriod=TICK_S, appendEntriesPeriod=TICK_S)
-    member: Any = SyncObj(own, others, consumers=[state], conf=conf)
-    while not (member.isReady() and member._isLeader()):  # noqa: SLF001 - there is no other way
+    member: Any = SyncObj(own_address, others, consumers=[state], conf=conf)
+    while not (member.isReady() and member._isLeader()):  # noqa: SLF001 - no public equivalent
         time.sleep(0.1)
     print(json.dumps([Load(state, count).run(seconds) for count in CLIENTS]))
 
 
 class Load:
-    """Keeps so many writes under way."""
+    """Keeps `clients` writes in flight."""
 
     def __init__(self, state: Any, clients: int) -> None:
         self._state, self._clients = state, clients
-        self._answered = 0
+        self._completed = 0
         self._stopped = threading.Event()
 
     def run(self, seconds: float) -> float:
-        """Return how many writes a second were answered."""
+        """Return the number of completed writes per second."""
         for _ in range(self._clients):
-            self._ask()
-        time.sleep(WARM_S)
-        before, began_s = self._answered, time.monotonic()
+            self._send_request()
+        time.sleep(WARMUP_S)
+        before, start_s = self._completed, time.monotonic()
         time.sleep(seconds)
-        per_s = (self._answered - before) / (time.monotonic() - began_s)
+        per_s = (self._completed - before) / (time.monotonic() - start_s)
         self._stopped.set()
-        time.sleep(0.5)  # what is under way ends
+        time.sleep(0.5)  # let writes in flight finish
         return round(per_s, 1)
 
-    def _ask(self, _: object = None, failed: int = 0) -> None:
-        self._answered += not failed
+    def _send_request(self, _: object = None, failed: int = 0) -> None:
+        self._completed += not failed
         if not self._stopped.is_set():
-            self._state.set(self._answered, TEXT, callback=self._ask)
+            self._state.set(self._completed, TEXT, callback=self._send_request)
 
 
 if __name__ == "__main__":

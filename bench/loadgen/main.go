@@ -1,8 +1,9 @@
-// One load generator for two systems: the same clients, keys, sizes and clock for both.
+// Command loadgen is the load generator of bench/versus_etcd.py. It drives either etcd or this
+// database with the same clients, keys, value sizes and timing.
 //
-// Each client has a connection of its own and one request under way. `write` stores 256 bytes under
-// a fresh key and answers when that is durable; `read` is a linearizable read of one of the keys
-// that `prepare` stored. One line of JSON on standard output is the result.
+// Each client has its own connection and one request in flight. The workload "write" durably stores
+// 256 bytes under a random key. The workload "read" is a linearizable read of one of the keys that
+// "prepare" stored. The result is printed as one line of JSON.
 package main
 
 import (
@@ -27,12 +28,12 @@ import (
 )
 
 const (
-	valueBytes   = 256
-	preparedKeys = 1000
-	requestLimit = 20 * time.Second
+	valueBytes     = 256
+	preparedKeys   = 1000
+	requestTimeout = 20 * time.Second
 )
 
-// connection is one client of one system.
+// connection is a client connection to the system under test.
 type connection interface {
 	write(key int64) error
 	read(key int64) error
@@ -53,20 +54,20 @@ func main() {
 	system := flag.String("system", "faunadb", "faunadb | etcd")
 	endpoints := flag.String("endpoints", "", "host:port,host:port,…")
 	work := flag.String("work", "write", "prepare | write | read")
-	clients := flag.Int("clients", 1, "connections, each with one request under way")
-	seconds := flag.Float64("seconds", 5, "measured time")
-	warm := flag.Float64("warm", 1, "seconds before the measured time")
-	rate := flag.Float64("rate", 0, "requests per second in all; 0 is as fast as answers come")
+	clients := flag.Int("clients", 1, "connections, each with one request in flight")
+	seconds := flag.Float64("seconds", 5, "duration of the measurement")
+	warm := flag.Float64("warm", 1, "warm-up seconds before the measurement")
+	rate := flag.Float64("rate", 0, "total requests per second; 0 is unlimited")
 	flag.Parse()
-	places := strings.Split(*endpoints, ",")
+	addresses := strings.Split(*endpoints, ",")
 	connections := make([]connection, *clients)
 	for n := range connections {
-		made, err := open(*system, places[n%len(places)])
+		conn, err := open(*system, addresses[n%len(addresses)])
 		if err != nil {
-			fmt.Fprintf(os.Stderr, "%s at %s: %v\n", *system, places[n%len(places)], err)
+			fmt.Fprintf(os.Stderr, "%s at %s: %v\n", *system, addresses[n%len(addresses)], err)
 			os.Exit(1)
 		}
-		connections[n] = made
+		connections[n] = conn
 	}
 	if *work == "prepare" {
 		prepare(connections[0])
@@ -77,11 +78,11 @@ func main() {
 	_ = json.NewEncoder(os.Stdout).Encode(out)
 }
 
-func open(system, place string) (connection, error) {
+func open(system, address string) (connection, error) {
 	if system == "etcd" {
-		return openEtcd(place)
+		return openEtcd(address)
 	}
-	return openFauna(place)
+	return openFauna(address)
 }
 
 func prepare(c connection) {
@@ -96,23 +97,23 @@ func prepare(c connection) {
 func run(connections []connection, work string, warm, seconds, rate float64) result {
 	var failed atomic.Int64
 	var group sync.WaitGroup
-	began := time.Now()
-	from := began.Add(time.Duration(warm * float64(time.Second)))
+	start := time.Now()
+	from := start.Add(time.Duration(warm * float64(time.Second)))
 	until := from.Add(time.Duration(seconds * float64(time.Second)))
-	taken := make([][]time.Duration, len(connections))
+	latencies := make([][]time.Duration, len(connections))
 	for n, c := range connections {
 		group.Add(1)
 		go func() {
 			defer group.Done()
 			defer c.close()
-			random := rand.New(rand.NewSource(int64(n) + began.UnixNano()))
-			pause := time.Duration(0)
+			random := rand.New(rand.NewSource(int64(n) + start.UnixNano()))
+			interval := time.Duration(0)
 			if rate > 0 {
-				pause = time.Duration(float64(len(connections)) / rate * float64(time.Second))
+				interval = time.Duration(float64(len(connections)) / rate * float64(time.Second))
 			}
-			next := began.Add(time.Duration(random.Float64() * float64(pause)))
+			next := start.Add(time.Duration(random.Float64() * float64(interval)))
 			for {
-				if rate > 0 { // latency counts from when it was due, not from when it was sent
+				if rate > 0 { // measure from the scheduled time, to avoid coordinated omission
 					time.Sleep(time.Until(next))
 				} else {
 					next = time.Now()
@@ -120,34 +121,34 @@ func run(connections []connection, work string, warm, seconds, rate float64) res
 				if next.After(until) {
 					return
 				}
-				err := ask(c, work, random)
+				err := sendRequest(c, work, random)
 				ended := time.Now()
 				if ended.After(from) && ended.Before(until) {
 					if err != nil {
 						failed.Add(1)
 					} else {
-						taken[n] = append(taken[n], ended.Sub(next))
+						latencies[n] = append(latencies[n], ended.Sub(next))
 					}
 				}
-				next = next.Add(pause)
+				next = next.Add(interval)
 			}
 		}()
 	}
 	group.Wait()
-	return summary(taken, failed.Load(), seconds)
+	return summary(latencies, failed.Load(), seconds)
 }
 
-func ask(c connection, work string, random *rand.Rand) error {
+func sendRequest(c connection, work string, random *rand.Rand) error {
 	if work == "write" {
 		return c.write(preparedKeys + random.Int63n(1_000_000_000))
 	}
 	return c.read(random.Int63n(preparedKeys))
 }
 
-func summary(taken [][]time.Duration, failed int64, seconds float64) result {
+func summary(latencies [][]time.Duration, failed int64, seconds float64) result {
 	var all []time.Duration
-	for _, of := range taken {
-		all = append(all, of...)
+	for _, perClient := range latencies {
+		all = append(all, perClient...)
 	}
 	sort.Slice(all, func(a, b int) bool { return all[a] < all[b] })
 	out := result{Failed: failed, PerSecond: float64(len(all)) / seconds}
@@ -162,10 +163,10 @@ var value = strings.Repeat("v", valueBytes)
 
 type etcd struct{ client *clientv3.Client }
 
-func openEtcd(place string) (connection, error) {
+func openEtcd(address string) (connection, error) {
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{"http://" + place},
-		DialTimeout: requestLimit,
+		Endpoints:   []string{"http://" + address},
+		DialTimeout: requestTimeout,
 		Logger:      zap.NewNop(),
 	})
 	if err != nil {
@@ -175,39 +176,39 @@ func openEtcd(place string) (connection, error) {
 }
 
 func (e etcd) write(key int64) error {
-	ctx, cancel := context.WithTimeout(context.Background(), requestLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	_, err := e.client.Put(ctx, fmt.Sprintf("key-%d", key), value)
 	return err
 }
 
 func (e etcd) read(key int64) error {
-	ctx, cancel := context.WithTimeout(context.Background(), requestLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	answer, err := e.client.Get(ctx, fmt.Sprintf("key-%d", key))
-	if err == nil && len(answer.Kvs) != 1 {
-		return fmt.Errorf("key %d is not there", key)
+	response, err := e.client.Get(ctx, fmt.Sprintf("key-%d", key))
+	if err == nil && len(response.Kvs) != 1 {
+		return fmt.Errorf("key %d not found", key)
 	}
 	return err
 }
 
 func (e etcd) close() { _ = e.client.Close() }
 
-// fauna speaks HTTP/1.1 over one kept connection.
+// fauna is a minimal HTTP/1.1 client on one persistent connection.
 type fauna struct {
-	socket net.Conn
-	reader *bufio.Reader
-	body   bytes.Buffer
-	head   bytes.Buffer
-	place  string
+	socket  net.Conn
+	reader  *bufio.Reader
+	body    bytes.Buffer
+	head    bytes.Buffer
+	address string
 }
 
-func openFauna(place string) (connection, error) {
-	socket, err := net.DialTimeout("tcp", place, requestLimit)
+func openFauna(address string) (connection, error) {
+	socket, err := net.DialTimeout("tcp", address, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	return &fauna{socket: socket, reader: bufio.NewReader(socket), place: place}, nil
+	return &fauna{socket: socket, reader: bufio.NewReader(socket), address: address}, nil
 }
 
 func (f *fauna) write(key int64) error {
@@ -228,9 +229,9 @@ func (f *fauna) read(key int64) error {
 
 func (f *fauna) exchange() error {
 	f.head.Reset()
-	fmt.Fprintf(&f.head, "POST /query/1 HTTP/1.1\r\nhost: %s\r\nauthorization: Bearer secret\r\nx-format: tagged\r\ncontent-length: %d\r\n\r\n", f.place, f.body.Len())
+	fmt.Fprintf(&f.head, "POST /query/1 HTTP/1.1\r\nhost: %s\r\nauthorization: Bearer secret\r\nx-format: tagged\r\ncontent-length: %d\r\n\r\n", f.address, f.body.Len())
 	f.head.Write(f.body.Bytes())
-	_ = f.socket.SetDeadline(time.Now().Add(requestLimit))
+	_ = f.socket.SetDeadline(time.Now().Add(requestTimeout))
 	if _, err := f.socket.Write(f.head.Bytes()); err != nil {
 		return err
 	}

@@ -1,7 +1,7 @@
-"""What decodes foreign bytes, and inputs that were found by fuzzing it.
+"""Coverage-guided fuzzing of every decoder of untrusted bytes, and the corpus that it produced.
 
-    PYTHONPATH=tests python -m fuzz.decoders --seconds 60 [WORD ...]     needs atheris (extra
-    `fuzz`)
+Run it with `make fuzz-guided`, which installs atheris (the `fuzz` extra).
 
-Trap: nothing is imported here: `guided` must instrument what it imports.
+Note: this module must import nothing, because `guided` can only instrument modules that have not
+been imported yet.
 """

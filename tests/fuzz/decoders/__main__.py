@@ -1,10 +1,11 @@
-"""Feed every decoder for a while, guided by coverage, and keep the inputs that led somewhere new.
+"""Command that fuzzes each decoder with libFuzzer for a fixed time.
 
-    PYTHONPATH=tests python -m fuzz.decoders --seconds 60 [--keep] [WORD ...]
+    make fuzz-guided [SECONDS_EACH=60] [KEEP=1] [ONLY="FILTER ..."]
 
-Of what a run found, the smallest inputs that together take every turn of the product's own code
-are kept (`--keep`), up to a few kilobytes a decoder. An input that raises what the decoder does
-not promise ends the run with exit code 1 and is shown.
+With `KEEP=1` (`--keep`), the corpus of each decoder is replaced by the smallest inputs that
+together cover every branch that the run reached in the database's code, up to 5 KB per decoder. If
+an input raises an exception that its decoder does not declare, the command prints the input and
+exits with code 1.
 """
 
 import argparse
@@ -18,41 +19,48 @@ from types import CodeType, FrameType
 from typing import Any
 
 from fuzz.decoders.catalogue import DECODERS, Decoder
-from fuzz.decoders.corpus import keep, kept
+from fuzz.decoders.corpus import load_corpus, save_corpus
 
 INPUT_BYTES_MAX = 1024
-KEPT_OF_EACH_BYTES_MAX = 5_000
-SLOW_S = 10  # an input that takes longer is a finding, too
+DECODER_CORPUS_BYTES_MAX = 5_000
+INPUT_TIMEOUT_S = 10  # a slower input counts as a failure
 MEMORY_MIB = 2048
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="decoders", description="Fuzz every decoder.")
-    parser.add_argument("words", nargs="*", help="only decoders whose name contains one")
-    parser.add_argument("--seconds", type=int, default=60, help="for each decoder")
+    parser.add_argument(
+        "filters", nargs="*", help="fuzz only decoders whose name contains one of these"
+    )
+    parser.add_argument("--seconds", type=int, default=60, help="fuzzing time per decoder")
     parser.add_argument("--keep", action="store_true", help="update tests/fuzz/decoders/corpus")
-    asked = parser.parse_args()
+    args = parser.parse_args()
     failed = []
     for decoder in DECODERS:
-        if not asked.words or any(word in decoder.name for word in asked.words):
+        if not args.filters or any(part in decoder.name for part in args.filters):
             with tempfile.TemporaryDirectory(prefix="fuzz-") as folder:
-                if not _feed(decoder, Path(folder), asked.seconds):
+                if not _fuzz(decoder, Path(folder), args.seconds):
                     failed.append(decoder.name)
-                if asked.keep:
-                    keep(decoder.name, _worth_keeping(decoder, Path(folder) / "inputs"))
+                if args.keep:
+                    save_corpus(decoder.name, _minimize_corpus(decoder, Path(folder) / "inputs"))
     if failed:
-        sys.exit(f"fuzz: {', '.join(failed)}")
+        sys.exit(f"fuzzing found failures in: {', '.join(failed)}")
 
 
-def _feed(decoder: Decoder, folder: Path, seconds: int) -> bool:
+def _fuzz(decoder: Decoder, folder: Path, seconds: int) -> bool:
+    """Fuzz one decoder in a subprocess and return whether it ran without a failure."""
     inputs = folder / "inputs"
     inputs.mkdir()
-    for number, block in enumerate([*decoder.good, *kept(decoder.name)]):
+    for number, block in enumerate([*decoder.valid_inputs, *load_corpus(decoder.name)]):
         (inputs / f"seed-{number:04d}").write_bytes(block)
-    done = subprocess.run(
+    process = subprocess.run(
         [
             *(sys.executable, "-m", "fuzz.decoders.guided", str(inputs), decoder.name),
-            *(f"-max_total_time={seconds}", f"-max_len={INPUT_BYTES_MAX}", f"-timeout={SLOW_S}"),
+            *(
+                f"-max_total_time={seconds}",
+                f"-max_len={INPUT_BYTES_MAX}",
+                f"-timeout={INPUT_TIMEOUT_S}",
+            ),
             *(f"-rss_limit_mb={MEMORY_MIB}", f"-artifact_prefix={folder}/", "-print_final_stats=1"),
         ],
         env={**os.environ, "PYTHONDONTWRITEBYTECODE": "1"},
@@ -61,54 +69,54 @@ def _feed(decoder: Decoder, folder: Path, seconds: int) -> bool:
         errors="replace",
         check=False,
     )
-    said = done.stdout + done.stderr
-    units = re.findall(r"number_of_executed_units: (\d+)", said)
-    covered = re.findall(r"cov: (\d+)", said)
+    output = process.stdout + process.stderr
+    executions = re.findall(r"number_of_executed_units: (\d+)", output)
+    covered = re.findall(r"cov: (\d+)", output)
     print(
-        f"{decoder.name}: {int(units[-1]) if units else 0:,} inputs in {seconds} s, "
-        f"coverage {covered[-1] if covered else '?'}, {len(list(inputs.iterdir()))} inputs lead on",
+        f"{decoder.name}: {int(executions[-1]) if executions else 0:,} inputs in {seconds} s, "
+        f"coverage {covered[-1] if covered else '?'}, {len(list(inputs.iterdir()))} corpus inputs",
         flush=True,
     )
-    if done.returncode:
-        for found in folder.glob("*-*"):
-            print(f"  {found.name.partition('-')[0]}: {found.read_bytes()!r}")
-        print(said[-3000:], flush=True)
-    return done.returncode == 0
+    if process.returncode:
+        for artifact in folder.glob("*-*"):
+            print(f"  {artifact.name.partition('-')[0]}: {artifact.read_bytes()!r}")
+        print(output[-3000:], flush=True)
+    return process.returncode == 0
 
 
-def _worth_keeping(decoder: Decoder, inputs: Path) -> list[bytes]:
-    """Return few small inputs that take every turn which any of them takes."""
-    seen, found, size = set[tuple[CodeType, int, int]](), list[bytes](), 0
+def _minimize_corpus(decoder: Decoder, inputs: Path) -> list[bytes]:
+    """Select small inputs that together cover the edges of all `inputs`, within the size limit."""
+    covered, selected, size = set[tuple[CodeType, int, int]](), list[bytes](), 0
     for block in sorted((path.read_bytes() for path in inputs.iterdir()), key=len):
-        turns = _turns(decoder, block)
-        if not turns <= seen and size + len(block) * 4 // 3 <= KEPT_OF_EACH_BYTES_MAX:
-            seen |= turns
-            found.append(block)
+        edges = _covered_edges(decoder, block)
+        if not edges <= covered and size + len(block) * 4 // 3 <= DECODER_CORPUS_BYTES_MAX:
+            covered |= edges
+            selected.append(block)
             size += len(block) * 4 // 3
-    return found
+    return selected
 
 
-def _turns(decoder: Decoder, block: bytes) -> set[tuple[CodeType, int, int]]:
-    """Return the pairs of lines of the product that follow each other."""
-    turns = set[tuple[CodeType, int, int]]()
+def _covered_edges(decoder: Decoder, block: bytes) -> set[tuple[CodeType, int, int]]:
+    """Return the (code, previous line, line) transitions that decoding `block` executes."""
+    edges = set[tuple[CodeType, int, int]]()
     last = dict[FrameType, int]()
 
-    def look(frame: FrameType, event: str, _: Any) -> Any:
+    def trace(frame: FrameType, event: str, _: Any) -> Any:
         if "/database/" not in frame.f_code.co_filename:
             return None
         if event == "line":
-            turns.add((frame.f_code, last.get(frame, 0), frame.f_lineno))
+            edges.add((frame.f_code, last.get(frame, 0), frame.f_lineno))
             last[frame] = frame.f_lineno
-        return look
+        return trace
 
-    sys.settrace(look)
+    sys.settrace(trace)
     try:
         decoder.decode(block)
-    except Exception:  # noqa: BLE001 what it may raise is the business of the fuzzer
+    except Exception:  # noqa: BLE001 - the fuzzer has already checked the exception type
         pass
     finally:
         sys.settrace(None)
-    return turns
+    return edges
 
 
 if __name__ == "__main__":

@@ -1,10 +1,12 @@
-"""Every decoder of foreign bytes: what it takes, and what it may raise.
+"""Catalogue of the decoders of untrusted bytes, with valid inputs and the errors each may raise.
 
-What lies behind a checksum is also a decoder of its own, without it: changed bytes would never get
-there. The two front protocols have sockets in the way and are in `faunadb/api/test_front.py`,
-random JSON in `faunadb/fql/wire`.
+A format that is protected by a checksum appears twice: once as it is, and once behind a wrapper
+that computes a valid checksum. Without the wrapper, mutated input would never get past the
+checksum. The HTTP/1 and HTTP/2 parsers need sockets and are fuzzed in
+`tests/unit/faunadb/api/transport/test_server.py`. Random JSON request bodies are covered in
+`tests/unit/faunadb/fql/wire`.
 
-Trap: a decoder must leave nothing behind that makes the next input another matter.
+Note: a decoder must not keep state between inputs, or failures are not reproducible.
 """
 
 import hashlib
@@ -18,13 +20,13 @@ from functools import partial
 import msgspec
 import zstandard
 
-from fauna_client import responses as client_answers
+from fauna_client import responses as client_responses
 from faunadb.api.feeds import feed_query, stream_query
 from faunadb.api.headers import Options
 from faunadb.backup import archive_format, manifest
 from faunadb.backup.manifest import Part
 from faunadb.backup.parts import PartWriter, read_part
-from faunadb.disk.marker_files import seal, unseal
+from faunadb.disk.marker_files import decode_marker, encode_marker
 from faunadb.disk.snapshots import Manifest, decode_manifest, encode_manifest
 from faunadb.disk.wal import format as wal
 from faunadb.disk.wal.scan import scan_log
@@ -40,7 +42,7 @@ from faunadb.model.codec import RequestId
 from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.model.values import Fields, Time
 from faunadb.net import frames as net
-from faunadb.node.admin.models import InitAsked, MembershipAsked
+from faunadb.node.admin.models import InitRequest, MembershipRequest
 from faunadb.node.query.request import Caller, Query
 from faunadb.node.routing import error_codec
 from faunadb.node.routing import messages as routing_messages
@@ -60,48 +62,60 @@ from faunadb.raft.entries import (
 )
 from faunadb_sim.disk import SimDisk
 
-ONE, TERM = MemberId(1), Term(5)
-AT = EntryId(Term(4), Index(9))
-CONFIGURATION = Configuration(voters=(Peer(ONE, "m1", b"n" * 16),), highest_member_id=ONE)
+MEMBER_ID, TERM = MemberId(1), Term(5)
+ENTRY_ID = EntryId(Term(4), Index(9))
+CONFIGURATION = Configuration(
+    voters=(Peer(MEMBER_ID, "m1", b"n" * 16),), highest_member_id=MEMBER_ID
+)
 ENTRY = Entry.make(Term(4), Index(10), EntryKind.DATA, b"payload")
-IDENTITY = Identity(b"c" * 16, ONE, b"n" * 16, 1, b"s" * 16)
-STATE = HardState(TERM, ONE, Index(9))
+IDENTITY = Identity(b"c" * 16, MEMBER_ID, b"n" * 16, 1, b"s" * 16)
+STATE = HardState(TERM, MEMBER_ID, Index(9))
 REQUEST = RequestId(1_700_000_000_000_000, b"r" * 16)
 MANIFEST = Manifest(
-    b"c" * 16, 1, b"s" * 16, AT, CONFIGURATION, AT, 2_000_000, b"d" * 32, b"\1\2\3\4\5\6\7\x08"
+    b"c" * 16,
+    1,
+    b"s" * 16,
+    ENTRY_ID,
+    CONFIGURATION,
+    ENTRY_ID,
+    2_000_000,
+    b"d" * 32,
+    b"\1\2\3\4\5\6\7\x08",
 )
 PAYLOADS: list[codec.Payload] = [
     codec.Transaction(
-        7, 9, ((b"k", b"v"), (b"l", None)), REQUEST, codec.Answer(200, b"1", "", 7, 0)
+        7, 9, ((b"k", b"v"), (b"l", None)), REQUEST, codec.QueryResponse(200, b"1", "", 7, 0)
     ),
     codec.RaiseCeiling(9),
     codec.LeaseWorker(1, b"p" * 16),
     codec.RaiseFeatureLevel(2),
     codec.RemoveVersions(b"a", b"b", 9, 10),
     codec.HashPoint(),
-    codec.OpenForClients(),
+    codec.EnableWrites(),
 ]
 NODE_MESSAGES: list[routing_messages.NodeMessage] = [
     routing_messages.Forward(1, Query(b'{"query":"1"}', request=REQUEST)),
-    routing_messages.Forwarded(1, answer=codec.Answer(200, b"1", "", 7, 0)),
-    routing_messages.ReadPointAsked(1, 2, 3),
+    routing_messages.Forwarded(1, response=codec.QueryResponse(200, b"1", "", 7, 0)),
+    routing_messages.ReadPointRequest(1, 2, 3),
     routing_messages.ReadPoint(1, 2, 3),
-    routing_messages.WallClock(1, 2, 3),
+    routing_messages.MemberStatus(1, 2, 3),
     routing_messages.SnapshotTicket(1),
     routing_messages.ClusterTime(1, 2),
     routing_messages.HashReport(1, b"h" * 16),
 ]
 RAFT_MESSAGES: list[messages.Message] = [
-    messages.PreVoteRequest(ONE, TERM, AT),
-    messages.VoteResponse(ONE, TERM, granted=True),
-    messages.AppendEntries(ONE, TERM, AT, Index(8), entries.join_entries([ENTRY])),
-    messages.AppendResponse(ONE, TERM, Index(9), refused=True, hint=AT),
-    messages.Heartbeat(ONE, TERM, Index(8), 2**52, 0),
-    messages.InstallSnapshot(ONE, TERM, entries.SnapshotMeta(AT, CONFIGURATION, b"d" * 32, AT)),
-    messages.ReadResponse(ONE, TERM, 7, Index(9)),
-    messages.TimeoutNow(ONE, TERM),
+    messages.PreVoteRequest(MEMBER_ID, TERM, ENTRY_ID),
+    messages.VoteResponse(MEMBER_ID, TERM, granted=True),
+    messages.AppendEntries(MEMBER_ID, TERM, ENTRY_ID, Index(8), entries.join_entries([ENTRY])),
+    messages.AppendResponse(MEMBER_ID, TERM, Index(9), rejected=True, hint=ENTRY_ID),
+    messages.Heartbeat(MEMBER_ID, TERM, Index(8), 2**52, 0),
+    messages.InstallSnapshot(
+        MEMBER_ID, TERM, entries.SnapshotMeta(ENTRY_ID, CONFIGURATION, b"d" * 32, ENTRY_ID)
+    ),
+    messages.ReadResponse(MEMBER_ID, TERM, 7, Index(9)),
+    messages.TimeoutNow(MEMBER_ID, TERM),
 ]
-HELLO = net.encode_body(net.hello_of(IDENTITY, "m1", "0.1", to=2))
+HELLO = net.encode_body(net.make_hello(IDENTITY, "m1", "0.1", to=2))
 FIELDS: Fields = {"a": 1, "b": [1.5, "x", None, True], "t": Time(10**18)}
 BODY = {
     "query": {"fql": ["let a = ", {"value": {"@int": "1"}}, " a + b"]},
@@ -140,7 +154,7 @@ MEMBERSHIP = json.dumps(
         "if": {"incarnation": 1, "term": 2, "index": 3},
     }
 ).encode()
-ANSWER = json.dumps(
+RESULT_RESPONSE = json.dumps(
     {
         "data": {
             "@doc": {"id": "1", "coll": {"@mod": "A"}, "ts": {"@time": "2020-01-01T00:00:00Z"}}
@@ -149,7 +163,7 @@ ANSWER = json.dumps(
         "summary": "",
     }
 ).encode()
-REFUSAL = json.dumps(
+ERROR_RESPONSE = json.dumps(
     {"error": {"code": "abort", "message": "m", "abort": {"@int": "1"}}, "txn_ts": 7}
 ).encode()
 
@@ -179,7 +193,7 @@ BACKUP = manifest.Manifest(
 SEGMENT, SEGMENT_BLOCK = archive_format.encode_segment("c1/log/1", [ENTRY])
 HEADER = wal.SegmentHeader(
     cluster_id=b"c" * 16,
-    member_id=ONE,
+    member_id=MEMBER_ID,
     incarnation=1,
     incarnation_salt=b"s" * 16,
     seq=3,
@@ -191,38 +205,42 @@ HEADER = wal.SegmentHeader(
 )
 
 
-DATA = wal.encode_data(STATE, [wal.Restart(AT), wal.Append((ENTRY,))])
-TWIN_FOLLOWS = bytes((wal.FrameFlag.TWIN_FOLLOWS,))
+DATA = wal.encode_data(STATE, [wal.Restart(ENTRY_ID), wal.Append((ENTRY,))])
+MIRROR_FOLLOWS = bytes((wal.FrameFlag.MIRROR_FOLLOWS,))
 
 
-def in_frames(*frames: tuple[int, bytes, bytes]) -> bytes:
-    """Say what `framed_whole` makes frames of: kind, flags, length, payload."""
+def describe_frames(*frames: tuple[int, bytes, bytes]) -> bytes:
+    """Encode (kind, flags, payload) tuples in the input format of `build_valid_frames`."""
     return b"".join(
         bytes((kind,)) + flags + len(payload).to_bytes(2, "little") + payload
         for kind, flags, payload in frames
     )
 
 
-def framed_whole(block: bytes) -> bytes:
-    """Make frames that verify of bytes: what was written is damaged by us, not by a disk."""
-    found, number, at = b"", 0, 0
-    while at + 4 <= len(block):
-        end = at + 4 + int.from_bytes(block[at + 2 : at + 4], "little")
-        kind = wal.FrameKind(1 + block[at] % 2)
-        flags = wal.FrameFlag(block[at + 1] % 4)
-        seed = wal.seed_of(HEADER.salt)
-        found += wal.encode_frame(kind, flags, number, block[at + 4 : end], seed)[0]
-        at, number = end, number + 1
-    return found
+def build_valid_frames(block: bytes) -> bytes:
+    """Turn arbitrary bytes into WAL frames with valid checksums.
+
+    The input is read as a sequence of kind (1 byte), flags (1), length (2) and payload. The result
+    models a bug in the WAL writer rather than disk corruption.
+    """
+    frames, number, offset = b"", 0, 0
+    while offset + 4 <= len(block):
+        end = offset + 4 + int.from_bytes(block[offset + 2 : offset + 4], "little")
+        kind = wal.FrameKind(1 + block[offset] % 2)
+        flags = wal.FrameFlag(block[offset + 1] % 4)
+        seed = wal.crc_seed(HEADER.salt)
+        frames += wal.encode_frame(kind, flags, number, block[offset + 4 : end], seed)[0]
+        offset, number = end, number + 1
+    return frames
 
 
 def header_block() -> bytes:
-    """Return the header of a first segment."""
+    """Return the encoded header of the first segment of a WAL."""
     return bytes(wal.encode_header(msgspec.structs.replace(HEADER, previous_end=512)))
 
 
-def scanned(segment: bytes) -> object:
-    """Read a log of one segment, as a member does that starts."""
+def scan_segment(segment: bytes) -> object:
+    """Scan a WAL that consists of one segment, as a member does at startup."""
     disk = SimDisk(random.Random(1))
     disk.make_directory(DIRECTORY)
     file = disk.open(segment_path(HEADER.seq), create=True)
@@ -232,44 +250,48 @@ def scanned(segment: bytes) -> object:
 
 @dataclass(frozen=True)
 class Decoder:
-    """`decode` raises nothing but `refuses`; `good` are inputs that it takes."""
+    """A fuzzing target.
+
+    `decode` must accept all `valid_inputs`, and may raise only `expected_errors` on other input.
+    """
 
     name: str
     decode: Callable[[bytes], object]
-    good: list[bytes]
-    refuses: tuple[type[Exception], ...] = (Malformed,)
+    valid_inputs: list[bytes]
+    expected_errors: tuple[type[Exception], ...] = (Malformed,)
 
 
-def text_of(block: bytes) -> str:
+def decode_text(block: bytes) -> str:
     return block.decode("utf-8", "replace")
 
 
-def compiled(block: bytes) -> object:
-    return compile_query(text_of(block), EMPTY_SCHEMA, ("b",))
+def compile_text(block: bytes) -> object:
+    return compile_query(decode_text(block), EMPTY_SCHEMA, ("b",))
 
 
-def framed(kind: net.Kind, body: bytes) -> bytes:
+def peer_frame(kind: net.FrameType, body: bytes) -> bytes:
     return net.encode_frame(kind, body)
 
 
-JSON_REFUSALS = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)  # what `api/admin` takes
-REQUEST_REFUSALS = (InvalidRequest, QueryError)
+# the errors that `faunadb.api.admin` handles
+JSON_ERRORS = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
+REQUEST_ERRORS = (InvalidRequest, QueryError)
 DECODERS = [
     Decoder(
         "peer: frames",
         lambda block: net.FrameReader().feed(block),
-        [framed(net.Kind.HELLO, HELLO), framed(net.Kind.NODE, b"x" * 40)],
+        [peer_frame(net.FrameType.HELLO, HELLO), peer_frame(net.FrameType.NODE, b"x" * 40)],
     ),
     Decoder("peer: hello", net.decode_hello, [HELLO]),
     Decoder(
-        "peer: refusal",
-        net.decode_refusal,
-        [net.encode_body(net.Refusal(net.Reason.BUSY, "later"))],
+        "peer: rejection",
+        net.decode_rejection,
+        [net.encode_body(net.Rejection(net.RejectReason.BUSY, "later"))],
     ),
-    Decoder("peer: transfer begins", net.decode_begin, [net.encode_body((b"d" * 32, b"m" * 90))]),
+    Decoder("peer: transfer begin", net.decode_begin, [net.encode_body((b"d" * 32, b"m" * 90))]),
     Decoder("peer: transfer chunk", net.decode_chunk, [net.encode_chunk(1 << 20, b"x" * 50)]),
     Decoder(
-        "peer: consensus",
+        "peer: raft messages",
         messages.decode_message,
         [messages.encode_message(message) for message in RAFT_MESSAGES],
     ),
@@ -289,7 +311,9 @@ DECODERS = [
         [routing_messages.encode_node_message(message) for message in NODE_MESSAGES],
     ),
     Decoder(
-        "peer: faults", error_codec.decode_fault, [error_codec.encode_fault(OutcomeUnknown("?"))]
+        "peer: errors",
+        error_codec.decode_refusal,
+        [error_codec.encode_refusal(OutcomeUnknown("?"))],
     ),
     Decoder(
         "log: records",
@@ -310,122 +334,140 @@ DECODERS = [
             wal.encode_frame(wal.FrameKind.DATA, wal.FrameFlag.NONE, 0, DATA, 7)[0],
         ],
     ),
-    Decoder("wal: data of a frame", wal.decode_data, [DATA]),
-    Decoder("wal: twin", wal.decode_twin, [wal.encode_twin(STATE)]),
+    Decoder("wal: frame data", wal.decode_data, [DATA]),
+    Decoder("wal: mirror frame", wal.decode_mirror, [wal.encode_mirror(STATE)]),
     Decoder("wal: header", wal.decode_header, [bytes(wal.encode_header(HEADER))]),
     Decoder(
-        "wal: a segment of whole frames",
-        lambda block: scanned(header_block() + framed_whole(block)),
-        [in_frames((0, TWIN_FOLLOWS, DATA), (1, b"\0", wal.encode_twin(STATE)))],
+        "wal: segment with valid frames",
+        lambda block: scan_segment(header_block() + build_valid_frames(block)),
+        [describe_frames((0, MIRROR_FOLLOWS, DATA), (1, b"\0", wal.encode_mirror(STATE)))],
         (Corrupt,),
     ),
     Decoder(
-        "wal: a segment of any bytes",
-        lambda block: scanned(header_block() + block),
-        [framed_whole(in_frames((0, b"\0", DATA)))],
+        "wal: segment with arbitrary bytes",
+        lambda block: scan_segment(header_block() + block),
+        [build_valid_frames(describe_frames((0, b"\0", DATA)))],
         (Corrupt,),
     ),
     Decoder("snapshot: manifest", decode_manifest, [encode_manifest(MANIFEST)]),
     Decoder(
-        "seal: without its checksum",
-        lambda block: unseal(b"FaunaSNP", Manifest, seal(b"FaunaSNP", msgspec.Raw(block))),  # type: ignore[arg-type]
+        "marker file: with valid checksum",
+        lambda block: decode_marker(
+            b"FaunaSNP",
+            Manifest,
+            encode_marker(b"FaunaSNP", msgspec.Raw(block)),  # type: ignore[arg-type]
+        ),
         [msgspec.msgpack.encode(MANIFEST)],
     ),
-    Decoder("seal", partial(unseal, b"FaunaSNP", Manifest), [seal(b"FaunaSNP", MANIFEST)]),
+    Decoder(
+        "marker file",
+        partial(decode_marker, b"FaunaSNP", Manifest),
+        [encode_marker(b"FaunaSNP", MANIFEST)],
+    ),
     Decoder(
         "worker: jobs",
         protocol.decode_job,
         [bytes(protocol.encode_frame(protocol.Job(Query(b"{}"), 1, 2, "s", 3, 1))[4:])],
     ),
     Decoder(
-        "worker: outcomes",
-        protocol.decode_done,
-        [bytes(protocol.encode_frame(protocol.JobDone(codec.Answer(200, b"1", "", 7, 0)))[4:])],
+        "worker: results",
+        protocol.decode_result,
+        [
+            bytes(
+                protocol.encode_frame(protocol.JobResult(codec.QueryResponse(200, b"1", "", 7, 0)))[
+                    4:
+                ]
+            )
+        ],
     ),
     *(
         Decoder(
             f"query: body, {form.value}",
             lambda block, form=form: decode_request(block, form),  # type: ignore[misc]
             [json.dumps(BODY).encode(), b'{"query":"1"}'],
-            REQUEST_REFUSALS,
+            REQUEST_ERRORS,
         )
         for form in (Format.TAGGED, Format.SIMPLE)
     ),
-    Decoder("query: FQL text", compiled, [text.encode() for text in TEXTS], (QueryError,)),
+    Decoder("query: FQL text", compile_text, [text.encode() for text in TEXTS], (QueryError,)),
     Decoder(
         "schema: FSL text",
-        lambda block: parse_schema(text_of(block)),
+        lambda block: parse_schema(decode_text(block)),
         [text.encode() for text in FSL],
         (QueryError,),
     ),
     Decoder(
         "admin: init",
-        lambda block: msgspec.json.decode(block, type=InitAsked),
+        lambda block: msgspec.json.decode(block, type=InitRequest),
         [b'{"cluster_id":"aa","incarnation":1}'],
-        JSON_REFUSALS,
+        JSON_ERRORS,
     ),
     Decoder(
         "admin: membership",
-        lambda block: msgspec.json.decode(block, type=MembershipAsked),
+        lambda block: msgspec.json.decode(block, type=MembershipRequest),
         [MEMBERSHIP],
-        JSON_REFUSALS,
+        JSON_ERRORS,
     ),
     Decoder(
         "backup: manifest",
-        lambda block: manifest.decode_manifest(block, "place"),
+        lambda block: manifest.decode_manifest(block, "location"),
         [manifest.encode_manifest(BACKUP)],
         (Corrupt,),
     ),
     Decoder(
-        "backup: manifest with its digest",
-        lambda block: manifest.decode_manifest(with_digest(block), "place"),
+        "backup: manifest with valid digest",
+        lambda block: manifest.decode_manifest(with_valid_digest(block), "location"),
         [manifest.encode_manifest(BACKUP)],
         (Corrupt,),
     ),
     Decoder(
         "backup: part",
-        lambda block: list(read_part(part_of(block), memoryview(block), "place")),
+        lambda block: list(read_part(matching_part(block), memoryview(block), "location")),
         [bytes(PART_BLOCK)],
         (Corrupt,),
     ),
     Decoder(
-        "backup: pairs of a part",
+        "backup: part contents",
         lambda block: list(
-            read_part(part_of(packed := zstandard.compress(block)), memoryview(packed), "place")
+            read_part(
+                matching_part(compressed := zstandard.compress(block)),
+                memoryview(compressed),
+                "location",
+            )
         ),
         [PART_PAIRS],
         (Corrupt,),
     ),
     Decoder(
         "archive: segment",
-        lambda block: archive_format.decode_segment(segment_of(block), block),
+        lambda block: archive_format.decode_segment(matching_segment(block), block),
         [SEGMENT_BLOCK],
         (Corrupt,),
     ),
     Decoder(
-        "archive: entries of a segment",
+        "archive: segment entries",
         lambda block: archive_format.decode_segment(
-            segment_of(packed := zstandard.compress(block)), packed
+            matching_segment(compressed := zstandard.compress(block)), compressed
         ),
         [zstandard.decompress(SEGMENT_BLOCK)],
         (Corrupt,),
     ),
     Decoder(
-        "archive: names",
+        "archive: object keys",
         lambda block: (
-            archive_format.held([text_of(block)]),
-            archive_format.incarnation_of(text_of(block), ""),
+            archive_format.parse_listing([decode_text(block)]),
+            archive_format.parse_incarnation(decode_text(block), ""),
         ),
         [SEGMENT.key.encode(), b"c1/log/0000000007-" + b"5a" * 16 + b"/gap-1-2.json"],
         (),
     ),
     Decoder(
-        "query: positions of events",
-        lambda block: decode_position(text_of(block)),
+        "query: event cursor",
+        lambda block: decode_position(decode_text(block)),
         [encode_position(10**15, 3).encode()],
     ),
     Decoder(
-        "query: what is asked of a source",
+        "query: feed and stream requests",
         lambda block: (
             feed_query(block, Options(), Caller()),
             stream_query(block, Options(), Caller()),
@@ -436,23 +478,23 @@ DECODERS = [
         ],
         (InvalidRequest,),
     ),
-    Decoder("client: results", client_answers.read_result, [ANSWER], (ValueError,)),
-    Decoder("client: errors", partial(client_answers.read_error, 400), [REFUSAL], ()),
+    Decoder("client: results", client_responses.read_result, [RESULT_RESPONSE], (ValueError,)),
+    Decoder("client: errors", partial(client_responses.read_error, 400), [ERROR_RESPONSE], ()),
 ]
 
 
-def with_digest(block: bytes) -> bytes:
-    """Put the right digest into a manifest that has a place for it."""
-    zeros, times = re.subn(rb'"digest": "[^"]*"', b'"digest": "%s"' % (b"0" * 64), block)
-    return manifest.seal_manifest(zeros) if times == 1 else block
+def with_valid_digest(block: bytes) -> bytes:
+    """Fill in the correct digest if the manifest has exactly one digest field."""
+    zeros, count = re.subn(rb'"digest": "[^"]*"', b'"digest": "%s"' % (b"0" * 64), block)
+    return manifest.insert_digest(zeros) if count == 1 else block
 
 
-def part_of(block: bytes) -> Part:
-    """Describe bytes as a manifest would that believes them."""
+def matching_part(block: bytes) -> Part:
+    """Return a manifest entry whose size and SHA-256 match `block`."""
     digest = hashlib.sha256(block).hexdigest()
     return msgspec.structs.replace(PART, stored_bytes=len(block), sha256=digest)
 
 
-def segment_of(block: bytes) -> archive_format.Segment:
-    """Name bytes as an archive would that wrote them."""
+def matching_segment(block: bytes) -> archive_format.Segment:
+    """Return an archive segment descriptor whose SHA-256 matches `block`."""
     return SEGMENT._replace(sha256=hashlib.sha256(block).hexdigest())

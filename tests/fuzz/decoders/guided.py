@@ -1,8 +1,8 @@
-"""Feed one decoder, guided by coverage: the process that libFuzzer takes over.
+"""Subprocess in which libFuzzer fuzzes a single decoder.
 
-    python -m fuzz.decoders.guided FOLDER NAME LIBFUZZER-OPTION ...
+    python -m fuzz.decoders.guided CORPUS_DIR DECODER_NAME [LIBFUZZER_OPTION ...]
 
-Trap: what is imported before `instrument_imports` is not seen.
+Note: modules imported before `instrument_imports` are not instrumented for coverage.
 """
 
 import contextlib
@@ -18,11 +18,11 @@ def main() -> None:
     program, folder, name, *options = sys.argv
     (decoder,) = (d for d in DECODERS if d.name == name)
 
-    def feed(block: bytes) -> None:
-        with contextlib.suppress(*decoder.refuses):
+    def test_one_input(block: bytes) -> None:
+        with contextlib.suppress(*decoder.expected_errors):
             decoder.decode(block)
 
-    atheris.Setup([program, folder, *options], feed)
+    atheris.Setup([program, folder, *options], test_one_input)
     atheris.Fuzz()
 
 

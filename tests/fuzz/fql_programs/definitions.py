@@ -1,4 +1,7 @@
-"""Definitions and secrets that mostly hold what their types say (`models.DEFINITION_TYPES`)."""
+"""Generator of queries that create or update schema documents, keys and tokens.
+
+Most generated fields conform to their types in `system_collections.DEFINITION_TYPES`.
+"""
 
 from collections.abc import Callable, Iterable
 from random import Random
@@ -38,84 +41,87 @@ _ARITIES = {"body": (1, 1, 0, 2), "write": (2, 1), "predicate": (1,)}
 Value = Callable[[str], str]
 
 
-class Definitions:
-    """`value` gives an expression of a type, `function` the text of one with so many parameters."""
+class DefinitionGenerator:
+    """Generates writes to the system collections.
 
-    def __init__(self, chance: Random, value: Value, function: Callable[[int], str]) -> None:
-        self._chance, self._value, self._function = chance, value, function
+    `value` returns an expression of the named type. `function` returns the source of a function
+    with the given number of parameters.
+    """
 
-    def write(self) -> str:
-        """Return a query that creates or changes one."""
-        chance = self._chance
-        coll = chance.choice([SystemCollection.COLLECTION] * 4 + [*DEFINITION_TYPES])
+    def __init__(self, rng: Random, value: Value, function: Callable[[int], str]) -> None:
+        self._rng, self._value, self._function = rng, value, function
+
+    def generate(self) -> str:
+        """Return a query that creates or updates one document in a system collection."""
+        rng = self._rng
+        coll = rng.choice([SystemCollection.COLLECTION] * 4 + [*DEFINITION_TYPES])
         kind = parsed_type(DEFINITION_TYPES[coll])
         assert isinstance(kind, TypeObject)
-        needed = [field for field in kind.fields if not _may_miss(field.type)]
-        chosen = chance.sample(kind.fields, chance.choice([1, 1, 2]))
-        if coll == SystemCollection.COLLECTION and chance.random() < 0.6:
-            return f"{chance.choice('AABCCD')}.definition.update({self._fields(chosen)})"
-        fields = {field.key: field for field in [*needed, *chosen]}
+        required = [field for field in kind.fields if not _is_optional(field.type)]
+        chosen = rng.sample(kind.fields, rng.choice([1, 1, 2]))
+        if coll == SystemCollection.COLLECTION and rng.random() < 0.6:
+            return f"{rng.choice('AABCCD')}.definition.update({self._fields(chosen)})"
+        fields = {field.key: field for field in [*required, *chosen]}
         return f"{SYSTEM_NAMES[coll]}.create({self._fields(fields.values())})"
 
-    def _typed(self, kind: Type, key: str) -> str:  # noqa: PLR0911 - one for each kind of type
-        """Return an expression for a field `key` of this type."""
-        chance = self._chance
-        if chance.random() < 0.01:
+    def _typed_value(self, kind: Type, key: str) -> str:  # noqa: PLR0911 - one return per type node
+        """Return an expression of type `kind` for the field `key`."""
+        rng = self._rng
+        if rng.random() < 0.01:
             return self._value("Any")
         match kind:
             case TypeUnion(members=members):
-                return self._typed(chance.choice(members), key)
+                return self._typed_value(rng.choice(members), key)
             case TypeNullable(base=base):
-                return self._typed(base, key)
+                return self._typed_value(base, key)
             case TypeLiteral(value=value):
                 return quoted(str(value))
             case TypeApplication(arguments=(element,)):
-                return (
-                    f"[{', '.join(self._typed(element, key) for _ in range(chance.randrange(3)))}]"
-                )
+                items = [self._typed_value(element, key) for _ in range(rng.randrange(3))]
+                return f"[{', '.join(items)}]"
             case TypeObject():
                 return self._object(kind)
             case TypeName(name="String" | "Query"):
                 return quoted(self._text(key))
             case TypeName(name=name):
                 return self._value(name)
-        raise AssertionError(f"no definition has a {kind}")
+        raise AssertionError(f"unexpected type in a definition: {kind}")
 
     def _fields(self, fields: Iterable[TypeField]) -> str:
-        parts = [f"{field.key}: {self._typed(field.type, field.key)}" for field in fields]
+        parts = [f"{field.key}: {self._typed_value(field.type, field.key)}" for field in fields]
         return f"{{ {', '.join(parts)} }}"
 
     def _object(self, kind: TypeObject) -> str:
-        chance = self._chance
+        rng = self._rng
         parts = [
-            f"{field.key}: {self._typed(field.type, field.key)}"
+            f"{field.key}: {self._typed_value(field.type, field.key)}"
             for field in kind.fields
-            if not _may_miss(field.type) or chance.random() < 0.25
+            if not _is_optional(field.type) or rng.random() < 0.25
         ]
         if kind.wildcard is not None:
             parts += [
-                f"{name}: {self._typed(kind.wildcard, 'any')}"
-                for name in chance.sample(["n", "s", "c", "byC", "byN"], chance.randrange(3))
+                f"{name}: {self._typed_value(kind.wildcard, 'any')}"
+                for name in rng.sample(["n", "s", "c", "byC", "byN"], rng.randrange(3))
             ]
         return f"{{ {', '.join(parts)} }}"
 
     def _text(self, key: str) -> str:
-        chance = self._chance
+        rng = self._rng
         if key in _TEXTS:
-            return chance.choice(_TEXTS[key])
+            return rng.choice(_TEXTS[key])
         if key in ("default", "value"):
             return self._value("Any")
         if key in _ARITIES or key in ("read", "create", "delete", "call", "history_read"):
-            return self._function(chance.choice(_ARITIES.get(key, (1,))))
-        return chance.choice(_NAMES)
+            return self._function(rng.choice(_ARITIES.get(key, (1,))))
+        return rng.choice(_NAMES)
 
 
-def _may_miss(kind: Type) -> bool:
+def _is_optional(kind: Type) -> bool:
     return isinstance(kind, TypeUnion) and any(
         isinstance(member, TypeName) and member.name == "Null" for member in kind.members
     )
 
 
 def quoted(text: str) -> str:
-    """Write text as a string of the language without interpolation."""
+    """Return `text` as a single-quoted FQL string literal, which has no interpolation."""
     return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"

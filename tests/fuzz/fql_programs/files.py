@@ -1,6 +1,6 @@
-"""Files of the schema language that mostly make sense, each a step from those before.
+"""Generator of mostly valid FSL schema files, each a small change to the previous one.
 
-Trap: a change here changes what every seed gives.
+Note: any change to this module changes the files that each seed produces.
 """
 
 from collections.abc import Callable
@@ -9,7 +9,7 @@ from random import Random
 
 import msgspec
 
-_ODD = 0.03  # of all parts
+_INVALID_RATE = 0.03  # fraction of generated parts that are deliberately invalid
 _TYPES = {
     "Int": ("0", "1.5.toString()", "newId()"),
     "Int?": ("null", "1"),
@@ -38,103 +38,110 @@ _ACTIONS = (
 
 
 class _Collection(msgspec.Struct):
-    """`others` are members that are no fields, by what may be there only once."""
+    """A collection definition.
+
+    `others` holds the members that are not fields, keyed by the prefix that must be unique.
+    """
 
     fields: dict[str, str] = {}
     others: dict[str, str] = {}
     migrations: list[str] = []
 
 
-class Files:
-    """`function` gives the text of one with so many parameters.
+class SchemaFileGenerator:
+    """Generates successive versions of a schema.
 
-    Trap: tell `refused` of files that were, or the next ones begin from them.
+    `function` returns the source of a function with the given number of parameters.
+
+    Note: call `roll_back` if a version was not applied, or the next version builds on it.
     """
 
-    def __init__(self, chance: Random, function: Callable[[int], str]) -> None:
-        self._chance, self._function = chance, function
+    def __init__(self, rng: Random, function: Callable[[int], str]) -> None:
+        self._rng, self._function = rng, function
         self._collections = {"A": _Collection(), "B": _Collection()}
         self._others: dict[str, str] = {}
-        self._before = self._collections, self._others
+        self._previous = self._collections, self._others
 
-    def write(self) -> str:
-        """Return the text of the only file after one or two more changes."""
-        self._before = deepcopy((self._collections, self._others))
-        for _ in range(self._chance.choice([1, 1, 2])):
+    def generate(self) -> str:
+        """Make one or two changes and return the entire schema as the text of one file."""
+        self._previous = deepcopy((self._collections, self._others))
+        for _ in range(self._rng.choice([1, 1, 2])):
             self._change()
-        items = [_written(name, one) for name, one in self._collections.items()]
-        return self._torn("\n".join([*items, *self._others.values()]))
+        items = [
+            _format_collection(name, collection) for name, collection in self._collections.items()
+        ]
+        return self._maybe_corrupt("\n".join([*items, *self._others.values()]))
 
-    def refused(self) -> None:
-        """Go on from the files before the last ones."""
-        self._collections, self._others = self._before
+    def roll_back(self) -> None:
+        """Undo the changes of the last call to `generate`."""
+        self._collections, self._others = self._previous
 
     def item(self) -> tuple[str, str, str]:
-        """Return the kind, name and text of one that is there or could be."""
-        name = self._chance.choice(_NAMES)
-        if name in self._collections and self._chance.random() < 0.7:
-            one = deepcopy(self._collections[name])
-            self._change_members(one)
-            return "collections", name, _written(name, one)
-        key, text = self._other()
+        """Return the kind, name and text of a new or modified schema item."""
+        name = self._rng.choice(_NAMES)
+        if name in self._collections and self._rng.random() < 0.7:
+            collection = deepcopy(self._collections[name])
+            self._change_members(collection)
+            return "collections", name, _format_collection(name, collection)
+        key, text = self._other_item()
         kinds = {"function": "functions", "role": "roles", "access": "access_providers"}
         return kinds[key.partition(" ")[0]], key.rpartition(" ")[2], text
 
     def _change(self) -> None:
-        chance = self._chance
-        name = chance.choice(_NAMES)
+        rng = self._rng
+        name = rng.choice(_NAMES)
         if name not in self._collections:
             self._collections[name] = _Collection()
-        elif chance.random() < 0.05:
+        elif rng.random() < 0.05:
             del self._collections[name]
-        elif chance.random() < 0.7:
+        elif rng.random() < 0.7:
             self._change_members(self._collections[name])
         else:
-            key, text = self._other()
+            key, text = self._other_item()
             self._others[key] = text
-            if chance.random() < 0.2:
-                del self._others[chance.choice([*self._others])]
+            if rng.random() < 0.2:
+                del self._others[rng.choice([*self._others])]
 
-    def _change_members(self, one: _Collection) -> None:
-        chance = self._chance
+    def _change_members(self, collection: _Collection) -> None:
+        rng = self._rng
         steps: list[str] = []
-        for _ in range(chance.choice([1, 1, 2, 3])):
-            shape = chance.random()
+        for _ in range(rng.choice([1, 1, 2, 3])):
+            shape = rng.random()
             if shape < 0.5:
-                steps += self._migrated(one)
-            elif shape < 0.9 or not one.others:
+                steps += self._migrate_field(collection)
+            elif shape < 0.9 or not collection.others:
                 key, text = self._member()
-                one.others[key] = text
+                collection.others[key] = text
             else:
-                del one.others[chance.choice([*one.others])]
-        one.migrations = [*(one.migrations if chance.random() < 0.5 else ()), *steps]
+                del collection.others[rng.choice([*collection.others])]
+        collection.migrations = [*(collection.migrations if rng.random() < 0.5 else ()), *steps]
 
-    def _migrated(self, one: _Collection) -> list[str]:
-        """Change a field, and return the migrations for it."""
-        chance, fields = self._chance, one.fields
-        new = chance.choice(_FIELDS)
-        old = chance.choice([*fields, new])
+    def _migrate_field(self, collection: _Collection) -> list[str]:
+        """Change a field and return the migration statements for the change."""
+        rng, fields = self._rng, collection.fields
+        new = rng.choice(_FIELDS)
+        old = rng.choice([*fields, new])
         path, other = _path(new), _path(old)
-        if chance.random() < 0.25:
-            return self._wildcard(fields, new)
+        if rng.random() < 0.25:
+            return self._toggle_wildcard(fields, new)
         if new not in fields:
-            if old in fields and chance.random() < 0.4:
+            if old in fields and rng.random() < 0.4:
                 fields[new] = fields.pop(old)
                 return [f"move {other} -> {path}"]
-            kind = chance.choice([*_TYPES])
-            value = chance.choice(_TYPES[kind]) if chance.random() > _ODD else self._function(0)
-            fields[new] = kind + (f" = {value}" if chance.random() < 0.3 else "")
-            conflicts = [f"move_conflicts {other}"] if chance.random() < 0.2 else []
+            kind = rng.choice([*_TYPES])
+            value = rng.choice(_TYPES[kind]) if rng.random() > _INVALID_RATE else self._function(0)
+            fields[new] = kind + (f" = {value}" if rng.random() < 0.3 else "")
+            conflicts = [f"move_conflicts {other}"] if rng.random() < 0.2 else []
             return [f"add {path}", *conflicts, f"backfill {path} = {value}"]
-        if new == old or chance.random() < 0.4:
+        if new == old or rng.random() < 0.4:
             del fields[new]
             return [f"drop {path}"]
         fields[old], fields[new] = "String?", "Int"
         return [f"split {path} -> {path}, {other}", f"backfill {path} = 1"]
 
     @staticmethod
-    def _wildcard(fields: dict[str, str], new: str) -> list[str]:
-        """Take the wildcard away, or bring it back."""
+    def _toggle_wildcard(fields: dict[str, str], new: str) -> list[str]:
+        """Remove or add the wildcard constraint and return the migration statements."""
         if "*" in fields:
             del fields["*"]
             fields[new] = "{ *: Any }?"
@@ -143,15 +150,15 @@ class Files:
         return ["add_wildcard"]
 
     def _member(self) -> tuple[str, str]:
-        """Return what is no field, and the words that it alone may begin with."""
-        chance, path = self._chance, self._some_path
-        shape = chance.randrange(8)
+        """Return the unique prefix and the text of a collection member that is not a field."""
+        rng, path = self._rng, self._random_path
+        shape = rng.randrange(8)
         if shape < 3:
-            name = chance.choice(("byA", "byB", "sorted"))
+            name = rng.choice(("byA", "byB", "sorted"))
             orders = ("asc({})", "desc({})", "mva({})", "{}", "desc(mva({}))")
-            values = ", ".join(chance.choice(orders).format(path()) for _ in range(2))
-            terms = chance.choice((path(), f"mva({path()})", f"{path()}, {path()}"))
-            parts = chance.choice(
+            values = ", ".join(rng.choice(orders).format(path()) for _ in range(2))
+            terms = rng.choice((path(), f"mva({path()})", f"{path()}, {path()}"))
+            parts = rng.choice(
                 (f"terms [{terms}]", f"values [{values}]", f"terms [{terms}]; values [{values}]")
             )
             return f"index {name}", f"index {name} {{ {parts} }}"
@@ -159,64 +166,64 @@ class Files:
             unique = f"unique [{path()}]"
             return unique, unique
         if shape == 4:
-            body = chance.choice((self._function(1), "d => d.a != 2", "d => d.b.c"))
+            body = rng.choice((self._function(1), "d => d.a != 2", "d => d.b.c"))
             return "check", f"check ok ({body})"
         if shape == 5:
-            body = chance.choice((self._function(1), "d => d.a", "d => d.a + 1", "d => A.all()"))
-            return "compute", f"compute twice{chance.choice(['', ': Any'])} = ({body})"
-        days = chance.choice(("0", "1", "3", "36500", "9223372036854775807"))
-        return chance.choice(
+            body = rng.choice((self._function(1), "d => d.a", "d => d.a + 1", "d => A.all()"))
+            return "compute", f"compute twice{rng.choice(['', ': Any'])} = ({body})"
+        days = rng.choice(("0", "1", "3", "36500", "9223372036854775807"))
+        return rng.choice(
             (
                 ("history_days", f"history_days {days}"),
                 ("ttl_days", f"ttl_days {days}"),
-                ("document_ttls", f"document_ttls {chance.choice(['true', 'false'])}"),
+                ("document_ttls", f"document_ttls {rng.choice(['true', 'false'])}"),
             )
         )
 
-    def _some_path(self) -> str:
-        return self._chance.choice(_PATHS)
+    def _random_path(self) -> str:
+        return self._rng.choice(_PATHS)
 
-    def _other(self) -> tuple[str, str]:
-        """Return an item that is no collection, and its beginning."""
-        chance = self._chance
-        name = chance.choice(("f", "g", "r", "p"))
-        shape = chance.randrange(5)
+    def _other_item(self) -> tuple[str, str]:
+        """Return the unique prefix and the text of a function, role or access provider."""
+        rng = self._rng
+        name = rng.choice(("f", "g", "r", "p"))
+        shape = rng.randrange(5)
         if shape < 2:
-            signature = chance.choice(("a", "a: Int, ...b: Array<Int>): Int", "...a", "a: A): Any"))
+            signature = rng.choice(("a", "a: Int, ...b: Array<Int>): Int", "...a", "a: A): Any"))
             signature += "" if ")" in signature else ")"
-            role = chance.choice(("", "", "@role(server)\n", "@role(r)\n"))
-            body = chance.choice(("a", "A.all()", "f(a)", "let x = a; [x]", self._function(1)))
+            role = rng.choice(("", "", "@role(server)\n", "@role(r)\n"))
+            body = rng.choice(("a", "A.all()", "f(a)", "let x = a; [x]", self._function(1)))
             return f"function {name}", f"{role}function {name}({signature} {{ {body} }}"
-        predicate = chance.choice(("", f" {{ predicate ({self._function(1)}) }}"))
-        resource = chance.choice((*_NAMES, "f", "Key", "Collection"))
+        predicate = rng.choice(("", f" {{ predicate ({self._function(1)}) }}"))
+        resource = rng.choice((*_NAMES, "f", "Key", "Collection"))
         if shape == 4:
             return f"access provider {name}", (
                 f'access provider {name} {{\n  issuer "https://{name}"\n'
                 f'  jwks_uri "https://{name}/keys"\n  role r{predicate}\n}}'
             )
-        actions = "\n".join(action + predicate for action in chance.sample(_ACTIONS, 2))
+        actions = "\n".join(action + predicate for action in rng.sample(_ACTIONS, 2))
         return f"role {name}", (
             f"role {name} {{\n  privileges {resource} {{\n{actions}\n}}\n"
-            f"  membership {chance.choice(_NAMES)}{predicate}\n}}"
+            f"  membership {rng.choice(_NAMES)}{predicate}\n}}"
         )
 
-    def _torn(self, text: str) -> str:
-        """Return the text, sometimes with something else in some place."""
-        chance = self._chance
-        if chance.random() > _ODD * 2:
+    def _maybe_corrupt(self, text: str) -> str:
+        """Return `text`, occasionally with a few characters replaced at a random offset."""
+        rng = self._rng
+        if rng.random() > _INVALID_RATE * 2:
             return text
-        at = chance.randrange(len(text) + 1)
-        odd = chance.choice(("", "{", "}", "\n", '"', "@", "é", "\0", ".", "/*", "<<-END\n", "\r"))
-        return text[:at] + odd + text[at + chance.randrange(3) :]
+        offset = rng.randrange(len(text) + 1)
+        noise = rng.choice(("", "{", "}", "\n", '"', "@", "é", "\0", ".", "/*", "<<-END\n", "\r"))
+        return text[:offset] + noise + text[offset + rng.randrange(3) :]
 
 
 def _path(field: str) -> str:
     return f"[{field}]" if field[0] == '"' else f".{field}" if field != "*" else ".a"
 
 
-def _written(name: str, one: _Collection) -> str:
-    members = [f"{field}: {kind}" for field, kind in one.fields.items()]
-    members += one.others.values()
-    if one.migrations:
-        members.append("migrations {\n" + "\n".join(one.migrations) + "\n}")
+def _format_collection(name: str, collection: _Collection) -> str:
+    members = [f"{field}: {kind}" for field, kind in collection.fields.items()]
+    members += collection.others.values()
+    if collection.migrations:
+        members.append("migrations {\n" + "\n".join(collection.migrations) + "\n}")
     return f"collection {name} {{\n" + "\n".join(members) + "\n}"

@@ -1,4 +1,8 @@
-"""What programs find in their database, and where their expressions end: usual and odd values."""
+"""Seed data and literal values for the program generator.
+
+`SETUP` populates each new database. `LITERALS` lists typical and edge-case expressions by type.
+They form the leaves of the generated programs.
+"""
 
 SETUP = (
     """Collection.create({ name: "A", history_days: 1, document_ttls: true,
@@ -160,7 +164,7 @@ LITERALS: dict[str, tuple[str, ...]] = {
     "Module": ("Math", "Time", "Collection", "Key", "FQL", "FQL.Schema", "Collection.Deleted"),
 }
 
-NAMED: dict[str, tuple[str, ...]] = {
+LITERALS_BY_PARAMETER: dict[str, tuple[str, ...]] = {
     "encoded": ("''", "'YWJj'", "'YWI='", "'='"),
     "range": (
         "{ from: 1 }",
@@ -203,4 +207,4 @@ NAMED: dict[str, tuple[str, ...]] = {
     "name": ("'A'", "'same'", "'some'", "'none'"),
     "cursor": ("A.all().paginate(1).after", "Set.sequence(0, 40).map(x => x).paginate(2).after"),
 }
-"""What parameters of these names are for."""
+"""Plausible arguments for built-in parameters, by parameter name."""

@@ -1,6 +1,7 @@
-"""One seed: a new database, some programs one after the other, and what their answers lead to.
+"""The fuzzing run for one seed, on a new database.
 
-Or files of the schema language, one after the other, with documents between them.
+`fuzz_queries` runs random queries and reads the pages and event feeds that they return.
+`fuzz_schema` sends random schema API requests, interleaved with document reads and writes.
 """
 
 from random import Random
@@ -8,16 +9,17 @@ from typing import Any
 
 from faunadb.node.query.request import Caller
 from fuzz.fql_programs.database import Database
-from fuzz.fql_programs.expressions import Programs
-from fuzz.fql_programs.files import Files
+from fuzz.fql_programs.expressions import ProgramGenerator
+from fuzz.fql_programs.files import SchemaFileGenerator
 from fuzz.fql_programs.literals import SETUP
 
 ROLES = ("admin", "admin", "admin", "server", "@role/some", "@doc/B/1")
-LATER = 3  # programs between an answer and the pages and events that it leads to
+# number of queries that run before the cursors and event sources of a response are used
+FOLLOW_UP_DELAY = 3
 
-PUSHES = ("update", "update", "update", "staged", "diff", "validate")
-OTHERS = ("status", "commit", "abandon", "item", "put", "check", "delete", "check_delete")
-BETWEEN = (
+PUSH_ACTIONS = ("update", "update", "update", "staged", "diff", "validate")
+OTHER_ACTIONS = ("status", "commit", "abandon", "item", "put", "check", "delete", "check_delete")
+INTERLEAVED_QUERIES = (
     "A.create({ a: 1, b: 'x', deep: { a: 1 }, list: [1] })",
     "A.create({ a: 1, b: 1, c: 1, d: 1, e: 1 })",
     "B.create({ a: 'x', b: 2, c: [A.create({})] })",
@@ -31,68 +33,68 @@ BETWEEN = (
 )
 
 
-class Broken(Exception):
-    """A program on which the language breaks, and what it raised."""
+class FuzzFailure(Exception):
+    """A program raised an unexpected exception, which is available as `error`."""
 
-    def __init__(self, seed: int, program: str, fault: Exception) -> None:
+    def __init__(self, seed: int, program: str, error: Exception) -> None:
         super().__init__(f"seed {seed}:\n{program}")
-        self.fault = fault
+        self.error = error
 
 
-def play(seed: int, length: int) -> tuple[float, Any]:
-    """Run so many programs; return the slowest (`Database.slowest`). Raises `Broken`."""
-    chance = Random(seed)
-    programs, database = Programs(chance, seed * length // 2), Database()
+def fuzz_queries(seed: int, length: int) -> tuple[float, Any]:
+    """Run `length` random queries and return `Database.slowest`. Raises `FuzzFailure`."""
+    rng = Random(seed)
+    programs, database = ProgramGenerator(rng, seed * length // 2), Database()
     for text in SETUP:
-        assert "data" in database.ask(text)
+        assert "data" in database.run_query(text)
     database.slowest = 0.0, ""
-    given: list[tuple[str, Any, dict[str, Any]]] = []
+    pending: list[tuple[str, Any, dict[str, Any]]] = []
     for _ in range(length):
         text = programs.query()
         options = {
-            "format": chance.choice(("tagged", "tagged", "simple", "decorated")),
-            "caller": Caller(chance.choice(ROLES)),
-            "typecheck": chance.random() < 0.1,
-            "hints": chance.random() < 0.2,
+            "format": rng.choice(("tagged", "tagged", "simple", "decorated")),
+            "caller": Caller(rng.choice(ROLES)),
+            "typecheck": rng.random() < 0.1,
+            "hints": rng.random() < 0.2,
         }
         try:
-            given.append((text, database.ask(text, **options), options))
-            if len(given) > LATER:
-                text, answer, options = given.pop(0)
-                database.follow(answer, **options)
+            pending.append((text, database.run_query(text, **options), options))
+            if len(pending) > FOLLOW_UP_DELAY:
+                text, response, options = pending.pop(0)
+                database.follow_result(response, **options)
         except Exception as error:
-            raise Broken(seed, text, error) from error
+            raise FuzzFailure(seed, text, error) from error
     return database.slowest
 
 
-def push(seed: int, length: int) -> dict[int, int]:
-    """Ask so many things of the schema's files; return how many had each status.
+def fuzz_schema(seed: int, length: int) -> dict[int, int]:
+    """Send `length` random schema API requests and return the count of each HTTP status.
 
-    Raises `Broken`.
+    Raises `FuzzFailure`.
     """
-    chance = Random(seed)
+    rng = Random(seed)
     database = Database()
-    files = Files(chance, Programs(chance, seed).stored)
+    files = SchemaFileGenerator(rng, ProgramGenerator(rng, seed).stored_function)
     statuses: dict[int, int] = {}
     for _ in range(length):
-        text = chance.choice(BETWEEN)
+        text = rng.choice(INTERLEAVED_QUERIES)
         try:
-            database.follow(database.ask(text, typecheck=chance.random() < 0.2))
-            if chance.random() < 0.7:
-                text, action = files.write(), chance.choice(PUSHES)
+            database.follow_result(database.run_query(text, typecheck=rng.random() < 0.2))
+            if rng.random() < 0.7:
+                text, action = files.generate(), rng.choice(PUSH_ACTIONS)
                 staged = action == "staged"
                 action = "update" if staged else action
                 status = database.schema(action, text, staged=staged, diff="textual")
                 if status != 200 or action != "update":
-                    files.refused()
+                    files.roll_back()
             else:
                 kind, name, text = files.item()
-                action = chance.choice(OTHERS)
+                action = rng.choice(OTHER_ACTIONS)
                 file = text if action in ("put", "check") else None
                 has_kind = action not in ("status", "commit", "abandon")
                 item = {"kind": kind, "name": name} if has_kind else {}
                 status = database.schema(action, file, diff="semantic", **item)
         except Exception as error:
-            raise Broken(seed, text, error) from error
+            raise FuzzFailure(seed, text, error) from error
         statuses[status] = statuses.get(status, 0) + 1
     return statuses

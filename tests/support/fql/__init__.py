@@ -1,1 +1,1 @@
-"""What the tests of the language stand on: a store of dictionaries, and how cases are run."""
+"""Support code for the FQL tests: an in-memory fake store, the real store and the case runner."""

@@ -1,4 +1,4 @@
-"""A stack for deep recursion, as workers have."""
+"""Helper that runs a function with the large stack that query workers have."""
 
 import sys
 import threading
@@ -8,16 +8,16 @@ from faunadb.fql.runtime.budget import RECURSION_LIMIT_DEEP, STACK_BYTES_DEEP
 
 
 def on_deep_stack(run: Callable[[], object]) -> None:
-    """Run where 2048 frames of the language fit."""
-    failed: list[BaseException] = []
+    """Call `run` in a thread whose stack fits 2048 FQL call frames, and re-raise its exception."""
+    errors: list[BaseException] = []
 
     def guarded() -> None:
         try:
             run()
         except BaseException as error:  # noqa: BLE001
-            failed.append(error)
+            errors.append(error)
 
-    before_limit, before_size = sys.getrecursionlimit(), threading.stack_size()
+    old_limit, old_size = sys.getrecursionlimit(), threading.stack_size()
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
     try:
@@ -25,7 +25,7 @@ def on_deep_stack(run: Callable[[], object]) -> None:
         thread.start()
         thread.join(60)
     finally:
-        sys.setrecursionlimit(before_limit)
-        threading.stack_size(before_size)
-    if failed:
-        raise failed[0]
+        sys.setrecursionlimit(old_limit)
+        threading.stack_size(old_size)
+    if errors:
+        raise errors[0]

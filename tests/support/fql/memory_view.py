@@ -1,7 +1,8 @@
-"""A View over dictionaries: what the language needs of a store, without one.
+"""Fake implementation of the FQL `View` protocol, backed by dictionaries.
 
-Versions are kept by time, so `at` works; a transaction's writes are applied by `commit`. Index
-entries are computed at every scan, in the order that schema.md §3 gives (by code point).
+Every version of a document is kept with its timestamp, so `at` expressions work. The writes of a
+transaction are buffered until `commit`. Index entries are recomputed on every scan, and strings are
+ordered by code point.
 """
 
 import itertools
@@ -11,7 +12,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from faunadb.fql.runtime.errors import unique_failure
-from faunadb.model.migration_steps import Step, reshaped
+from faunadb.model.migration_steps import Step, apply_steps
 from faunadb.model.schema import (
     SYSTEM_INDEXED,
     Bound,
@@ -43,7 +44,7 @@ _RANKS = {
 
 
 def order_key(value: Any) -> Any:
-    """Return a key in index order: null is last."""
+    """Return a sort key that orders values as an index does, with null last."""
     key: Any = value
     match value:
         case None:
@@ -65,23 +66,27 @@ def order_key(value: Any) -> Any:
     return (_RANKS[type(value)], key)
 
 
-class _Down:
-    """Turns an order around."""
+class _Descending:
+    """Wrapper that reverses the order of a sort key."""
 
     def __init__(self, key: Any) -> None:
         self.key = key
 
-    def __lt__(self, other: "_Down") -> bool:
+    def __lt__(self, other: "_Descending") -> bool:
         return bool(other.key < self.key)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, _Down) and bool(self.key == other.key)
+        return isinstance(other, _Descending) and bool(self.key == other.key)
 
     __hash__ = None  # type: ignore[assignment]
 
 
 class MemoryDatabase:
-    """Committed versions by (collection, id): [(ts, document or None)], oldest first."""
+    """The committed state of the fake store.
+
+    `versions` maps (collection, document ID) to a list of (timestamp, document), oldest first. A
+    document of None is a deletion.
+    """
 
     def __init__(self) -> None:
         self.versions: dict[tuple[int, int], list[tuple[int, Document | None]]] = {}
@@ -116,13 +121,15 @@ class MemoryDatabase:
 
 
 class MemoryView:
-    bytes_read = bytes_written = 0  # it has objects
+    """One transaction on a `MemoryDatabase`."""
+
+    bytes_read = bytes_written = 0  # documents are never serialized
 
     def __init__(self, database: MemoryDatabase, ts: int, schema: Schema) -> None:
         self._database = database
         self._ts = ts
         self._schema = schema
-        self.own: dict[tuple[int, int], Document | None] = {}
+        self.writes: dict[tuple[int, int], Document | None] = {}
 
     @property
     def snapshot_ts(self) -> int:
@@ -132,7 +139,7 @@ class MemoryView:
     def schema(self) -> Schema:
         return self._schema
 
-    above: tuple[Document, ...] = ()  # there are no other databases
+    ancestors: tuple[Document, ...] = ()  # the fake store has no child databases
 
     def secret(self, database: int, coll: int, doc_id: int) -> Document | None:
         return self.get(coll, doc_id) if database == 0 else None
@@ -144,31 +151,31 @@ class MemoryView:
         return None
 
     def get(self, coll: int, doc_id: int, *, at: int | None = None) -> Document | None:
-        found = self._find((coll, doc_id), at)
+        document = self._find((coll, doc_id), at)
         now = self._ts if at is None else at
-        if found is None or (found.ttl is not None and found.ttl.micros <= now):
+        if document is None or (document.ttl is not None and document.ttl.micros <= now):
             return None
         if coll == 1:
-            return msgspec.structs.replace(found, data=_visible(found.data))
-        return self._of_today(found)
+            return msgspec.structs.replace(document, data=_visible(document.data))
+        return self._migrated(document)
 
-    def _of_today(self, found: Document) -> Document:
-        coll = self._schema.collections.get(found.coll)
-        written_us = found.ts
+    def _migrated(self, document: Document) -> Document:
+        coll = self._schema.collections.get(document.coll)
+        written_us = document.ts
         if coll is None or written_us is None:
-            return found
-        for reshaping in coll.reshapings:
-            if written_us < reshaping.before_us:
-                data = reshaped(found.data, reshaping.steps)
-                found = msgspec.structs.replace(found, data=data)
-        return found
+            return document
+        for migration in coll.migrations:
+            if written_us < migration.before_us:
+                data = apply_steps(document.data, migration.steps)
+                document = msgspec.structs.replace(document, data=data)
+        return document
 
     def is_empty(self, coll: int) -> bool:
-        return not any(key[0] == coll for key in (*self._database.versions, *self.own))
+        return not any(key[0] == coll for key in (*self._database.versions, *self.writes))
 
     def _find(self, key: tuple[int, int], at: int | None) -> Document | None:
-        if at is None and key in self.own:
-            return self.own[key]
+        if at is None and key in self.writes:
+            return self.writes[key]
         limit = self._ts if at is None else at
         for ts, document in reversed(self._database.versions.get(key, [])):
             if ts <= limit:
@@ -176,14 +183,14 @@ class MemoryView:
         return None
 
     def was_deleted(self, coll: int, doc_id: int) -> bool:
-        return self.own.get((coll, doc_id), 0) is None
+        return self.writes.get((coll, doc_id), 0) is None
 
     def _documents(self, coll: int, at: int | None) -> Iterator[Document]:
-        keys = {key for key in (*self._database.versions, *self.own) if key[0] == coll}
+        keys = {key for key in (*self._database.versions, *self.writes) if key[0] == coll}
         for key in sorted(keys):
-            found = self.get(*key, at=at)
-            if found is not None:
-                yield found
+            document = self.get(*key, at=at)
+            if document is not None:
+                yield document
 
     def scan(
         self,
@@ -194,7 +201,7 @@ class MemoryView:
         reverse: bool = False,
         at: int | None = None,
     ) -> Iterator[Document]:
-        documents = [d for d in self._documents(coll, at) if _within(d.id, lower, upper)]
+        documents = [d for d in self._documents(coll, at) if _id_in_bounds(d.id, lower, upper)]
         yield from reversed(documents) if reverse else documents
 
     def scan_index(
@@ -207,54 +214,63 @@ class MemoryView:
         upper: Bound | None = None,
         reverse: bool = False,
         at: int | None = None,
-        pay: Callable[[], None] | None = None,
+        charge: Callable[[], None] | None = None,
     ) -> Iterator[IndexEntry]:
         entries = [
             (self._key(index, values, doc.id), IndexEntry(values, coll, doc.id, doc.ts))
             for doc in self._documents(coll, at)
-            for found, values in _entries(index, doc)
-            if list(map(order_key, found)) == list(map(order_key, terms))
+            for entry_terms, values in _entries(index, doc)
+            if list(map(order_key, entry_terms)) == list(map(order_key, terms))
         ]
-        kept = [e for e in entries if self._inside(index, e, lower, upper)]
-        for _, entry in sorted(kept, key=lambda pair: pair[0], reverse=reverse):
+        in_range = [e for e in entries if self._entry_in_bounds(index, e, lower, upper)]
+        for _, entry in sorted(in_range, key=lambda pair: pair[0], reverse=reverse):
             yield entry
 
     def _key(self, index: IndexDefinition, values: Sequence[Value], doc_id: int) -> Any:
-        return [*_directed(index, values), doc_id]
+        return [*_directed_keys(index, values), doc_id]
 
-    def _inside(self, index: Any, found: Any, lower: Bound | None, upper: Bound | None) -> bool:
-        key = found[0]
-        for bound, low in ((lower, True), (upper, False)):
+    def _entry_in_bounds(
+        self, index: Any, entry: Any, lower: Bound | None, upper: Bound | None
+    ) -> bool:
+        key = entry[0]
+        for bound, is_lower in ((lower, True), (upper, False)):
             if bound is None:
                 continue
-            limit = _directed(index, bound.values)
+            limit = _directed_keys(index, bound.values)
             if bound.id is not None:
                 limit = [*limit, bound.id]
-            here = key[: len(limit)] if bound.id is None or index.values else key
-            if here == limit:
+            prefix = key[: len(limit)] if bound.id is None or index.values else key
+            if prefix == limit:
                 if bound.exclusive:
                     return False
                 continue
-            if (here < limit) == low:
+            if (prefix < limit) == is_lower:
                 return False
         return True
 
     def put(self, coll: CollectionDefinition, doc_id: int, data: Fields, ttl: Time | None) -> None:
         new = Document(coll.id, doc_id, None, data, ttl)
-        self._refuse_twins(coll, new)
-        self.own[coll.id, doc_id] = new
+        self._check_unique(coll, new)
+        self.writes[coll.id, doc_id] = new
 
-    def _refuse_twins(self, coll: CollectionDefinition, new: Document) -> None:
+    def _check_unique(self, coll: CollectionDefinition, new: Document) -> None:
         for index in coll.indexes:
             if not index.unique:
                 continue
-            mine = [found for found, _ in _entries(index, new)]
+            new_terms = [terms for terms, _ in _entries(index, new)]
             for other in self._documents(coll.id, None):
-                if other.id != new.id and any(found in mine for found, _ in _entries(index, other)):
+                if other.id != new.id and any(
+                    terms in new_terms for terms, _ in _entries(index, other)
+                ):
                     raise unique_failure([term.parts for term in index.terms])
 
     def delete(self, coll: CollectionDefinition, doc_id: int) -> None:
-        self.own[coll.id, doc_id] = None
+        self.writes[coll.id, doc_id] = None
+
+    @property
+    def catalog(self) -> "MemoryView":
+        """The view itself, which also implements `Catalog`."""
+        return self
 
     def put_definition(
         self, coll: int, doc_id: int, data: Fields, steps: Sequence[Step] = ()
@@ -269,22 +285,22 @@ class MemoryView:
             data = {**data, BACKING: backing}
             data[STEPS] = with_steps({} if before is None else before.data, steps)
         if coll in SYSTEM_INDEXED:
-            self._refuse_twins(SYSTEM_INDEXED[coll], Document(coll, doc_id, None, data))
+            self._check_unique(SYSTEM_INDEXED[coll], Document(coll, doc_id, None, data))
         ttl = data.get("ttl")
         document = Document(coll, doc_id, None, data, ttl if isinstance(ttl, Time) else None)
-        self.own[coll, doc_id] = document
+        self.writes[coll, doc_id] = document
         return collection_definition(doc_id, data) if coll == 1 else None
 
     def staging(self) -> NoReturn:
-        raise AssertionError("the double has no staged schema")
+        raise AssertionError("the fake store does not support staged schemas")
 
-    forget_staged = staging
+    discard_staged = staging
 
     def delete_definition(self, coll: int, doc_id: int) -> None:
-        self.own[coll, doc_id] = None
+        self.writes[coll, doc_id] = None
 
     def next_definition_id(self, coll: int) -> int:
-        keys = (*self._database.versions, *self.own)
+        keys = (*self._database.versions, *self.writes)
         used = [number for kind, number in keys if kind == coll]
         return max(used, default=1023 if coll == 1 else 0) + 1
 
@@ -298,14 +314,14 @@ class MemoryView:
         return next(self._database.ids)
 
     def commit(self) -> int:
-        """Apply the writes; return their time."""
+        """Apply the buffered writes and return the commit timestamp."""
         ts = self._ts + 1
-        for key, own in self.own.items():
-            sealed = None
-            if own is not None:
-                data = resolved(own.data, Time.from_micros(ts))
-                sealed = msgspec.structs.replace(own, ts=ts, data=data)
-            self._database.versions.setdefault(key, []).append((ts, sealed))
+        for key, document in self.writes.items():
+            committed = None
+            if document is not None:
+                data = resolved(document.data, Time.from_micros(ts))
+                committed = msgspec.structs.replace(document, ts=ts, data=data)
+            self._database.versions.setdefault(key, []).append((ts, committed))
             if key[0] < 6:
                 self._database.schema_version = ts
         self._database.clock = ts
@@ -316,7 +332,7 @@ def _visible(data: Fields) -> Fields:
     return {key: value for key, value in data.items() if not key.startswith("$")}
 
 
-def _within(doc_id: int, lower: Bound | None, upper: Bound | None) -> bool:
+def _id_in_bounds(doc_id: int, lower: Bound | None, upper: Bound | None) -> bool:
     below = lower is not None and lower.id is not None and doc_id < lower.id
     if below or (lower is not None and lower.exclusive and doc_id == lower.id):
         return False
@@ -325,10 +341,10 @@ def _within(doc_id: int, lower: Bound | None, upper: Bound | None) -> bool:
     return True
 
 
-def _directed(index: IndexDefinition, values: Sequence[Value]) -> list[Any]:
+def _directed_keys(index: IndexDefinition, values: Sequence[Value]) -> list[Any]:
     keys = [order_key(value) for value in values]
     return [
-        _Down(key) if covered.descending else key
+        _Descending(key) if covered.descending else key
         for key, covered in zip(keys, index.values, strict=False)
     ]
 
@@ -354,11 +370,11 @@ def _column(document: Document, path: Path) -> list[Value]:
 def _entries(index: IndexDefinition, document: Document) -> list[tuple[Any, Any]]:
     terms = [_column(document, path) for path in index.terms]
     values = [_column(document, item.path) for item in index.values]
-    found: list[tuple[Any, Any]] = []
+    entries: list[tuple[Any, Any]] = []
     for term in itertools.product(*terms):
         if term and all(item is None for item in term):
             continue
         for value in itertools.product(*values):
-            if (term, value) not in found:
-                found.append((term, value))
-    return found
+            if (term, value) not in entries:
+                entries.append((term, value))
+    return entries

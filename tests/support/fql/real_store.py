@@ -1,27 +1,27 @@
-"""The store that the product has, in memory, as the language's tests use it."""
+"""The production store on an in-memory key-value engine, wrapped for the FQL tests."""
 
 import itertools
 from typing import Any
 
 from faunadb.fql.compile import compiler_of
-from faunadb.fql.executor.computed_index import computer
+from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.state import Context
-from faunadb.fql.schema_api.endpoints import SchemaAsked, Told, answer_schema
+from faunadb.fql.schema_api.endpoints import SchemaRequest, SchemaResponse, handle_schema_request
 from faunadb.fql.wire.tagged import Format
 from support.fql.specification import STEPS_MAX, decoded, evaluate
-from support.store import LEADER_TERM, World
+from support.store import LEADER_TERM, StoreHarness
 
 
 class RealStore:
-    """One database; a second goes by between two queries."""
+    """A single database whose clock advances by one second per query."""
 
     def __init__(self) -> None:
-        self.world = World(now_us=1_700_000_000_000_000)
+        self.world = StoreHarness(now_us=1_700_000_000_000_000)
 
     def view(self) -> Any:
         self.world.now_us = max(self.world.now_us, self.world.overlay.last_ts) + 1_000_000 - 1
         view = self.world.view()
-        view._computer = lambda schema: computer(schema, compiler_of(schema))
+        view._computer = lambda schema: index_field_evaluator(schema, compiler_of(schema))
         return view
 
     def commit(self, view: Any) -> None:
@@ -33,31 +33,35 @@ class RealStore:
 
     def data(self, text: str) -> Any:
         """Run a query and return its data in simple format."""
-        result, _, _ = evaluate(self, text, "admin", draw())
+        result, _, _ = evaluate(self, text, "admin", fake_random_bytes())
         return decoded(result, Format.SIMPLE)
 
-    def schema(self, action: str, text: str | None = None, **options: Any) -> Told:
-        """Ask for something of the schema's files, with `text` in the only one."""
+    def schema(self, action: str, text: str | None = None, **options: Any) -> SchemaResponse:
+        """Send a schema API request. `text`, if given, is the content of `main.fsl`."""
         files = () if text is None else (("main.fsl", text),)
         view = self.view()
-        asked = SchemaAsked(action, files, **options)
-        context = Context(role="admin", draw=draw())
-        told = answer_schema(asked, view, context, compiler_of(view.schema), STEPS_MAX)
-        if asked.writes:
+        request = SchemaRequest(action, files, **options)
+        context = Context(role="admin", random_bytes=fake_random_bytes())
+        response = handle_schema_request(
+            request, view, context, compiler_of(view.schema), STEPS_MAX
+        )
+        if request.writes:
             self.commit(view)
-        return told
+        return response
 
     def build(self) -> int:
-        """Do the leader's steps until no index is building; return how many there were."""
+        """Advance index builds as the leader does until all are done. Return the number of
+        steps.
+        """
         for count in itertools.count():
-            view = self.view().fill_index()
+            view = self.view().catalog.advance_index_build()
             if view is None:
                 return count
             self.commit(view)
         raise AssertionError
 
 
-def draw() -> Any:
-    """Return bytes that look random and are not."""
+def fake_random_bytes() -> Any:
+    """Return a deterministic replacement for `os.urandom` that encodes a counter."""
     numbers = itertools.count(1)
     return lambda count: next(numbers).to_bytes(count, "big")

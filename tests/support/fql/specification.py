@@ -1,18 +1,20 @@
-"""How a case of `cases/*.yaml` is run, against whatever implements the language's View.
+"""Runner for the FQL case tables in `tests/unit/faunadb/fql/cases`, on any `View` implementation.
 
-setup: [query, ...]              run in order before each case, one transaction each
-cases:
-  - query: 1 + 1                 or `queries`, of which the last one counts
-    is: 2                        the result in simple format
-    tagged: {"@int": "2"}        the result in tagged format
-    fails: divide_by_zero        the code, with
-    message: ...                 the message, or
-    says: [line, ...]            what it says in some of its lines, and
-    failures: [[[["name"]], ..]] the constraint failures
-    summary: |- ...              the error as it is drawn, with its trace
-    log: [line, ...]             what was logged
-    as: server                   the caller's role, or @role/r, @doc/A/1
-    read_only: true              what was proven
+Each YAML file has this format:
+
+    setup: [query, ...]                # run before each case, one transaction per query
+    cases:
+      - query: 1 + 1                   # or `queries`, of which only the last is checked
+        is: 2                          # expected result in simple format
+        tagged: {"@int": "2"}          # expected result in tagged format
+        fails: divide_by_zero          # expected error code
+        message: ...                   # expected error message
+        message_lines: [line, ...]     # lines that the error message must contain
+        failures: [[[["name"]], ...]]  # expected constraint failures, as (paths, message)
+        summary: ...                   # expected error summary, with its stack trace
+        log: [line, ...]               # expected output of `log` and `dbg`
+        as: server                     # the caller's role, or a scope: @role/r, @doc/A/1
+        read_only: true                # whether the compiler classifies the query as read-only
 """
 
 import json
@@ -29,7 +31,7 @@ from faunadb.fql.compile import compile_query, compiler_of
 from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context
-from faunadb.fql.runtime.summary import explain
+from faunadb.fql.runtime.summary import summarize_error
 from faunadb.fql.runtime.view import View
 from faunadb.fql.wire.tagged import Format, decode_tagged, encode_error, encode_result
 
@@ -41,11 +43,11 @@ KEY = b"a key for cursors, of the tests."
 class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     query: str = ""
     queries: list[str] = []
-    values: list[Any] = []  # tagged, for the placeholders $0, $1 of the query
+    values: list[Any] = []  # tagged values for the placeholders $0, $1, ... in the query
     tagged: Any = msgspec.UNSET
     fails: str = ""
     message: str = ""
-    says: list[str] = []
+    message_lines: list[str] = []
     failures: Any = None
     log: list[str] | None = None
     role: str = msgspec.field(name="as", default="admin")
@@ -53,7 +55,7 @@ class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     summary: str = ""
     abort: Any = msgspec.UNSET
     read_only: bool | None = None
-    real_only: bool = False  # needs indexes on computed fields, which the double lacks
+    real_only: bool = False  # needs an index on a computed field, which the fake store lacks
 
     @property
     def texts(self) -> list[str]:
@@ -61,12 +63,14 @@ class Case(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Topic(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The contents of one YAML file."""
+
     cases: list[Case]
     setup: list[str] = []
 
 
 class Database(Protocol):
-    """Gives views one after the other; `commit` applies a view's writes."""
+    """A source of consecutive transactions. `commit` applies the writes of a view."""
 
     def view(self) -> Any: ...
 
@@ -74,18 +78,18 @@ class Database(Protocol):
 
 
 def load() -> list[tuple[str, Topic, Case]]:
-    """Return every case with its topic and a name for pytest."""
-    found = []
+    """Return (pytest ID, topic, case) for every case."""
+    cases = []
     for path in sorted(CASES.glob("*.yaml")):
         topic = msgspec.convert(yaml.safe_load(path.read_text()), Topic)
         for number, case in enumerate(topic.cases, 1):
             text = " ".join(case.texts[-1].split())[:60]
-            found.append((f"{path.stem}-{number}: {text}", topic, case))
-    return found
+            cases.append((f"{path.stem}-{number}: {text}", topic, case))
+    return cases
 
 
 def check(case: Case, topic: Topic, database: Database, random: Callable[[int], bytes]) -> None:
-    """Run a case and compare."""
+    """Run a case and assert that its expectations hold."""
     for text in topic.setup:
         evaluate(database, text, "admin", random)
     *before, last = case.texts
@@ -97,7 +101,7 @@ def check(case: Case, topic: Topic, database: Database, random: Callable[[int], 
         check_error(case, error)
         check_summary(case, error, database.view().schema)
         return
-    assert case.fails == "", f"gave {decoded(result, Format.SIMPLE)}"
+    assert case.fails == "", f"expected an error, got {decoded(result, Format.SIMPLE)}"
     if case.result is not msgspec.UNSET:
         assert case.result == decoded(result, Format.SIMPLE)
     if case.tagged is not msgspec.UNSET:
@@ -113,22 +117,22 @@ def check_error(case: Case, error: QueryError) -> None:
     if case.message:
         assert case.message == error.message
     lines = [line.strip().removeprefix("error: ") for line in error.message.split("\n")]
-    assert set(case.says) <= set(lines), error.message
+    assert set(case.message_lines) <= set(lines), error.message
     if case.failures is not None:
-        given = [
+        actual = [
             [[list(path) for path in paths], text] for paths, text in error.constraint_failures
         ]
-        assert case.failures == given
+        assert case.failures == actual
     if case.abort is not msgspec.UNSET:
         body = encode_error(error, Format.SIMPLE).replace(b"\x00ts\x00", b"<now>")
         assert case.abort == json.loads(body)["abort"]
-    assert error.span != (0, 0), "an error has a place"
+    assert error.span != (0, 0), "every error must have a source span"
 
 
 def check_summary(case: Case, error: QueryError, schema: Any) -> None:
-    """Every error can be drawn, also where a case does not say how it looks."""
-    drawn = explain(error, case.texts[-1], schema, everything=case.role == "admin")
-    assert case.summary in ("", drawn)
+    """Render the error summary, which must never fail, and compare it if the case has one."""
+    rendered = summarize_error(error, case.texts[-1], schema, include_stored=case.role == "admin")
+    assert case.summary in ("", rendered)
 
 
 def evaluate(
@@ -138,22 +142,25 @@ def evaluate(
     random: Callable[[int], bytes],
     values: list[Any] | None = None,
 ) -> Any:
-    """Run one query in a transaction; `$0` in its text is its first value."""
+    """Run and commit one query, and return (result, compiled program, log lines).
+
+    `$0`, `$1`, ... in `text` stand for the tagged `values`.
+    """
     for number in range(len(values or ())):
         text = text.replace(f"${number}", f"\0{number}\0")
     view: View = database.view()
     program = compile_query(text, view.schema)
-    context = Context(role=role, cursor_key=KEY, incarnation=b"1", draw=random)
+    context = Context(role=role, cursor_key=KEY, incarnation=b"1", random_bytes=random)
     if role.startswith("@"):
         context = authenticate(view, context, compiler_of(view.schema), None, role, STEPS_MAX)
-    given = [decode_tagged(value) for value in values or ()]
-    found = run(program, given, view, context, Budget(STEPS_MAX, deep=True))
-    encode_result(found.result, Format.TAGGED)
+    arguments = [decode_tagged(value) for value in values or ()]
+    evaluation = run(program, arguments, view, context, Budget(STEPS_MAX, deep=True))
+    encode_result(evaluation.result, Format.TAGGED)
     database.commit(view)
-    return found.result, program, [line.text for line in found.log]
+    return evaluation.result, program, [line.text for line in evaluation.log]
 
 
 def decoded(result: Any, form: Format) -> Any:
-    """Return a result as the client sees it; the transaction's time reads as <now>."""
+    """Return a result as decoded JSON, with the transaction time replaced by "<now>"."""
     text = encode_result(result, form).replace(b"\x00ts\x00", b"<now>")
     return json.loads(text)

@@ -1,4 +1,4 @@
-"""Documents and modules that a request brings are judged by the schema."""
+"""Validation of the documents and modules in a request against the schema."""
 
 from typing import Any
 
@@ -20,9 +20,9 @@ class _Committing(MemoryDatabase):
 
 @pytest.fixture(scope="module")
 def database() -> _Committing:
-    made = _Committing()
-    evaluate(made, 'Collection.create({ name: "P" })', "admin", bytes)
-    return made
+    database = _Committing()
+    evaluate(database, 'Collection.create({ name: "P" })', "admin", bytes)
+    return database
 
 
 @pytest.mark.parametrize(
@@ -34,11 +34,11 @@ def database() -> _Committing:
         {"@doc": {"coll": P, "id": "7", "name": "Ada"}},
     ],
 )
-def test_a_document_has_several_forms(database: _Committing, value: Any) -> None:
-    """Drivers send back what they were given, old ones as text."""
+def test_document_is_accepted_in_every_tagged_form(database: _Committing, value: Any) -> None:
+    """Drivers send documents back as they received them. Old drivers use the string form."""
     text = "let d = $0\nd.id.toString() + d.coll"
-    found = evaluate(database, text, "admin", bytes, [value])
-    assert "7P" == found[0]
+    result = evaluate(database, text, "admin", bytes, [value])
+    assert "7P" == result[0]
 
 
 @pytest.mark.parametrize(
@@ -59,8 +59,10 @@ def test_a_document_has_several_forms(database: _Committing, value: Any) -> None
         ({"@ref": {"coll": MATH, "id": "7"}}, "@ref field 'coll' requires a module value"),
     ],
 )
-def test_what_the_schema_lacks_is_refused(database: _Committing, value: Any, text: str) -> None:
-    """At the placeholder, in the words of the original."""
-    with pytest.raises(InvalidQuery) as refused:
+def test_value_that_is_not_in_the_schema_is_rejected(
+    database: _Committing, value: Any, text: str
+) -> None:
+    """The messages match Fauna's."""
+    with pytest.raises(InvalidQuery) as caught:
         evaluate(database, "$0", "admin", bytes, [value])
-    assert [text] == [problem.message for problem in refused.value.diagnostics]
+    assert [text] == [diagnostic.message for diagnostic in caught.value.diagnostics]

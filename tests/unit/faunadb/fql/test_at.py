@@ -1,4 +1,4 @@
-"""Which time counts: that of `at()` for what is read there, and for what was made there."""
+"""The snapshot time of reads in and around `at` expressions."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from support.fql.real_store import RealStore
 
 @pytest.fixture(scope="module")
 def store() -> RealStore:
-    """K 1 had a = 1 at THEN and has 2 now; K 2 came later."""
+    """Return a store in which K(1).a was 1 at THEN and is 2 now, and K(2) was created later."""
     store = RealStore()
     index = '{ byN: { terms: [{ field: ".n" }] } }'
     store.data(f'Collection.create({{ name: "K", history_days: 1, indexes: {index} }})')
@@ -31,6 +31,8 @@ def store() -> RealStore:
         ("let d = K(1)!; let s = at (THEN) K.all().map(x => d.a); [d.a, s.toArray()]", [2, [1]]),
     ],
 )
-def test_at(store: RealStore, query: str, expected: object) -> None:
-    """What was made outside keeps no time: it is read as of where it is read."""
+def test_at_applies_to_reads_and_values_created_in_its_body(
+    store: RealStore, query: str, expected: object
+) -> None:
+    """A document or set created outside `at` is read at the time in effect where it is used."""
     assert expected == store.data(query.replace("THEN", store.then))  # type: ignore[attr-defined]

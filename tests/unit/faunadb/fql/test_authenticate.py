@@ -1,4 +1,4 @@
-"""Which rights a secret has under which scope, and which open nothing."""
+"""Authentication: the roles that each secret and scope grants, and which ones are rejected."""
 
 from typing import Any
 
@@ -6,8 +6,14 @@ import pytest
 
 from faunadb.errors import Unauthorized
 from faunadb.fql.auth.authenticate import authenticate
-from faunadb.fql.auth.credentials import Claim, claim_of, key_secret, secret_hash, token_secret
-from faunadb.fql.auth.database_scope import enter
+from faunadb.fql.auth.credentials import (
+    SecretClaim,
+    decode_secret,
+    key_secret,
+    secret_hash,
+    token_secret,
+)
+from faunadb.fql.auth.database_scope import select_database
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.runtime.state import Context
 from faunadb.model.schema import SystemCollection
@@ -17,7 +23,7 @@ from support.fql.specification import evaluate
 
 RANDOM = b"r" * 20
 STEPS = 10_000
-PERSON = Ref(1024, 1)
+IDENTITY = Ref(1024, 1)
 
 
 class Committing(MemoryDatabase):
@@ -27,8 +33,12 @@ class Committing(MemoryDatabase):
 
 @pytest.fixture(scope="module")
 def database() -> MemoryDatabase:
-    """Keys 1 admin, 2 server, 3 server-readonly, 4 client, 5 of the role `seller`, 6 of a child,
-    7 expired, 8 gone; tokens 1 of a member, 2 of no member, 3 of nobody."""
+    """Return a database with keys and tokens.
+
+    Keys by ID: 1 admin, 2 server, 3 server-readonly, 4 client, 5 the role `seller`, 6 for a child
+    database, 7 expired. Key 8 does not exist. Token 1 is for a member of the role `person`, token 2
+    for a non-member, and token 3 for a missing document.
+    """
     database = Committing()
     for text in (
         'Collection.create({ name: "P", alias: "Person" })\nCollection.create({ name: "X" })',
@@ -46,36 +56,38 @@ def database() -> MemoryDatabase:
     view: Any = database.view()
     for number, data in fields.items():
         data["secret_hash"] = secret_hash(RANDOM)
-        view.put_definition(SystemCollection.KEY, number, data)
+        view.catalog.put_definition(SystemCollection.KEY, number, data)
     for number in (1, 2, 3):
         data = {"document": Ref(1024, number), "secret_hash": secret_hash(RANDOM)}
-        view.put_definition(SystemCollection.TOKEN, number, data)
+        view.catalog.put_definition(SystemCollection.TOKEN, number, data)
     view.commit()
     return database
 
 
-def admitted(database: MemoryDatabase, claim: Claim | None, scope: str) -> Context:
-    view, secret = enter(database.view(), claim, ())
+def authenticated_context(
+    database: MemoryDatabase, claim: SecretClaim | None, scope: str
+) -> Context:
+    view, secret = select_database(database.view(), claim, ())
     return authenticate(view, Context(), compiler_of(view.schema), secret, scope, STEPS)
 
 
-def rights(database: MemoryDatabase, claim: Claim | None, scope: str = "") -> Any:
-    """Return (role, roles), or 401."""
+def granted_roles(database: MemoryDatabase, claim: SecretClaim | None, scope: str = "") -> Any:
+    """Return (built-in role, user-defined roles), or 401 if authentication fails."""
     try:
-        found = admitted(database, claim, scope)
+        context = authenticated_context(database, claim, scope)
     except Unauthorized:
         return 401
-    return found.role, found.roles
+    return context.role, context.roles
 
 
-def key(number: int) -> Claim:
-    claim = claim_of(key_secret(number, RANDOM))
+def key(number: int) -> SecretClaim:
+    claim = decode_secret(key_secret(number, RANDOM))
     assert claim is not None
     return claim
 
 
-def token(number: int, database: int = 0) -> Claim:
-    claim = claim_of(token_secret(number, database, RANDOM))
+def token(number: int, database: int = 0) -> SecretClaim:
+    claim = decode_secret(token_secret(number, database, RANDOM))
     assert claim is not None
     return claim
 
@@ -94,16 +106,16 @@ def token(number: int, database: int = 0) -> Claim:
         (2**63, 401),
     ],
 )
-def test_a_key_has_its_role(database: MemoryDatabase, number: int, expected: object) -> None:
-    """Keys of child databases, expired and deleted ones open nothing."""
-    assert expected == rights(database, key(number))
+def test_key_grants_its_role(database: MemoryDatabase, number: int, expected: object) -> None:
+    """Expired keys, missing keys and keys for a missing child database are rejected."""
+    assert expected == granted_roles(database, key(number))
 
 
 @pytest.mark.parametrize("number", [1, 2, 5])
-def test_another_random_part_opens_nothing(database: MemoryDatabase, number: int) -> None:
-    """The id of a key is no secret."""
-    assert 401 == rights(database, claim_of(key_secret(number, b"R" * 20)))
-    assert 401 == rights(database, Claim("key", number, b""))
+def test_secret_with_wrong_random_part_is_rejected(database: MemoryDatabase, number: int) -> None:
+    """Knowing the ID of a key is not enough to authenticate."""
+    assert 401 == granted_roles(database, decode_secret(key_secret(number, b"R" * 20)))
+    assert 401 == granted_roles(database, SecretClaim("key", number, b""))
 
 
 @pytest.mark.parametrize(
@@ -114,7 +126,7 @@ def test_another_random_part_opens_nothing(database: MemoryDatabase, number: int
         ("server-readonly", ("server-readonly", ())),
         ("client", ("client", ())),
         ("@role/seller", ("", ("seller",))),
-        ("@role/nobody", 401),
+        ("@role/missing", 401),
         ("@role/admin", 401),
         ("@doc/P/1", ("", ("alias", "person"))),
         ("@doc/Person/1", ("", ("alias", "person"))),
@@ -125,23 +137,22 @@ def test_another_random_part_opens_nothing(database: MemoryDatabase, number: int
         ("@doc/P/x", 401),
         ("@doc/Key/1", 401),
         ("seller", ("", ("seller",))),
-        ("nobody", 401),
+        ("missing", 401),
     ],
 )
-def test_a_scope_of_the_root_and_of_admin_keys(
+def test_root_secret_and_admin_keys_accept_any_existing_scope(
     database: MemoryDatabase, scope: str, expected: object
 ) -> None:
-    """Any scope that names what there is."""
-    assert expected == rights(database, None, scope)
-    assert expected == rights(database, key(1), scope)
+    assert expected == granted_roles(database, None, scope)
+    assert expected == granted_roles(database, key(1), scope)
 
 
 @pytest.mark.parametrize("number", [2, 3, 4, 5])
 @pytest.mark.parametrize("scope", ["admin", "server", "client", "@role/seller", "@doc/P/1"])
-def test_other_keys_have_no_scopes(database: MemoryDatabase, number: int, scope: str) -> None:
-    """But a server key may act as a document."""
+def test_non_admin_keys_reject_scopes(database: MemoryDatabase, number: int, scope: str) -> None:
+    """The exception is that a server key may act as a document."""
     expected = ("", ("alias", "person")) if number == 2 and scope == "@doc/P/1" else 401
-    assert expected == rights(database, key(number), scope)
+    assert expected == granted_roles(database, key(number), scope)
 
 
 @pytest.mark.parametrize(
@@ -149,25 +160,27 @@ def test_other_keys_have_no_scopes(database: MemoryDatabase, number: int, scope:
     [(1, ("alias", "person")), (2, ("alias",)), (3, ()), (4, None)],
 )
 @pytest.mark.parametrize("scope", ["", "admin", "@role/seller"])
-def test_a_token_has_the_roles_of_its_document(
+def test_token_grants_the_roles_of_its_document(
     database: MemoryDatabase, number: int, expected: tuple[str, ...] | None, scope: str
 ) -> None:
-    """A scope adds nothing; a document that is gone is no member of anything."""
-    assert (401 if expected is None else ("", expected)) == rights(database, token(number), scope)
-    assert 401 == rights(database, token(number, database=1), scope)
+    """A scope grants nothing extra, and a missing document has no roles."""
+    assert (401 if expected is None else ("", expected)) == granted_roles(
+        database, token(number), scope
+    )
+    assert 401 == granted_roles(database, token(number, database=1), scope)
 
 
-def test_who_asks_is_in_the_context(database: MemoryDatabase) -> None:
-    """`Query.identity()` and `Query.token()`."""
-    found = admitted(database, token(1), "")
-    assert (PERSON, 1) == (found.identity, found.token)
-    found = admitted(database, None, "@doc/P/1")
-    assert (PERSON, None) == (found.identity, found.token)
+def test_context_contains_identity_and_token(database: MemoryDatabase) -> None:
+    """These back `Query.identity()` and `Query.token()`."""
+    context = authenticated_context(database, token(1), "")
+    assert (IDENTITY, 1) == (context.identity, context.token)
+    context = authenticated_context(database, None, "@doc/P/1")
+    assert (IDENTITY, None) == (context.identity, context.token)
 
 
 @pytest.mark.parametrize(
     "text", ["", "secret", "fn" * 20, "é", "x" * 500, key_secret(1, RANDOM)[:-4]]
 )
-def test_what_is_no_secret_of_ours_claims_nothing(text: str) -> None:
-    """So it costs nothing either."""
-    assert claim_of(text) is None
+def test_malformed_secret_does_not_decode(text: str) -> None:
+    """It can therefore be rejected without reading the database."""
+    assert decode_secret(text) is None

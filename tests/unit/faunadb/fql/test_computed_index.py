@@ -1,4 +1,4 @@
-"""What an index holds of a computed field: what the field says of one document, or nothing."""
+"""Indexes on computed fields, whose values may depend only on the document itself."""
 
 import pytest
 
@@ -6,8 +6,8 @@ from faunadb.errors import QueryError
 from support.fql.real_store import RealStore
 
 
-def test_a_field_that_takes_too_long_for_an_index_refuses_the_write() -> None:
-    """Null in its place would find no document, and let a unique constraint pass twice."""
+def test_write_fails_if_an_indexed_computed_field_exceeds_its_budget() -> None:
+    """Indexing null instead would hide the document and let duplicates past a unique constraint."""
     store = RealStore()
     store.schema(
         "update",
@@ -28,8 +28,8 @@ def test_a_field_that_takes_too_long_for_an_index_refuses_the_write() -> None:
     assert 0 == store.data('Text.byPart("it").count()')
 
 
-def test_the_time_of_day_is_in_no_index() -> None:
-    """It would be out of date at once."""
+def test_computed_field_that_reads_the_clock_is_not_indexed() -> None:
+    """The index entry would be stale immediately."""
     store = RealStore()
     store.schema(
         "update",
@@ -42,15 +42,15 @@ def test_the_time_of_day_is_in_no_index() -> None:
     assert [0, 0] == store.data("[Pass.isOver(true).count(), Pass.isOver(false).count()]")
 
 
-@pytest.mark.parametrize("kept", ["unique [.slug]", "index bySlug { terms [.slug] }"])
-def test_no_index_waits_for_a_regular_expression(kept: str) -> None:
-    """A unique constraint has an index, too."""
+@pytest.mark.parametrize("member", ["unique [.slug]", "index bySlug { terms [.slug] }"])
+def test_computed_field_with_a_regex_cannot_be_indexed(member: str) -> None:
+    """This also applies to unique constraints, which are backed by an index."""
     with pytest.raises(QueryError) as caught:
         RealStore().schema(
             "update",
             f"""collection Page {{ name: String
               compute slug = (d => d.name.replaceAllRegex("[^a-z]+", "-"))
-              {kept} }}""",
+              {member} }}""",
         )
     (failure,) = caught.value.constraint_failures
-    assert "has no index" in failure[1]
+    assert "cannot be indexed" in failure[1]

@@ -1,4 +1,7 @@
-"""Cursors come back from clients: only ours are believed, and they give no rights."""
+"""Pagination cursors: snapshot consistency, tamper detection and authorization.
+
+Cursors are untrusted input from clients. Safety rules are in `docs/internals/safety.md`.
+"""
 
 import base64
 from typing import Any
@@ -16,7 +19,7 @@ from faunadb.fql.wire.result import PageResult
 from support.fql.memory_view import MemoryDatabase
 
 KEY = b"k" * 32
-OURS = Context(cursor_key=KEY, incarnation=b"one")
+CONTEXT = Context(cursor_key=KEY, incarnation=b"one")
 
 
 @pytest.fixture(name="database")
@@ -26,48 +29,47 @@ def _database() -> MemoryDatabase:
         'Collection.create({ name: "N" })',
         "Array.sequence(0, 5).forEach(i => N.create({ id: i, n: i }))",
     ):
-        ask(database, text)
+        run_query(database, text)
     return database
 
 
-def ask(database: MemoryDatabase, text: str, context: Context = OURS) -> Any:
+def run_query(database: MemoryDatabase, text: str, context: Context = CONTEXT) -> Any:
     view: Any = database.view()
-    found = run(compile_query(text, view.schema), [], view, context, Budget(1_000_000))
+    evaluation = run(compile_query(text, view.schema), [], view, context, Budget(1_000_000))
     view.commit()
-    return found.result
+    return evaluation.result
 
 
 def first_cursor(database: MemoryDatabase) -> str:
-    page = ask(database, "N.all().pageSize(2).map(.n)")
+    page = run_query(database, "N.all().pageSize(2).map(.n)")
     assert isinstance(page, PageResult)
     assert page.after is not None
     return page.after.text
 
 
 def first_cursor_of_documents(database: MemoryDatabase) -> str:
-    page = ask(database, "N.all().pageSize(2)")
+    page = run_query(database, "N.all().pageSize(2)")
     assert isinstance(page, PageResult)
     assert page.after is not None
     return page.after.text
 
 
-def resume(database: MemoryDatabase, cursor: str, context: Context = OURS) -> Any:
-    return ask(database, f'Set.paginate("{cursor}")', context)["data"]
+def resume(database: MemoryDatabase, cursor: str, context: Context = CONTEXT) -> Any:
+    return run_query(database, f'Set.paginate("{cursor}")', context)["data"]
 
 
-def test_the_next_page_is_of_the_first_pages_time(database: MemoryDatabase) -> None:
-    """What is written between two pages is not seen by the second."""
+def test_later_pages_read_the_snapshot_of_the_first_page(database: MemoryDatabase) -> None:
     cursor = first_cursor(database)
-    ask(database, "N(2)!.update({ n: 100 })")
+    run_query(database, "N(2)!.update({ n: 100 })")
     assert [2, 3] == resume(database, cursor)
 
 
-def test_what_a_page_is_joined_with_is_readable_on_every_page(database: MemoryDatabase) -> None:
-    """The page's time asks for no right to the past of what its documents lead to."""
-    ask(database, 'Collection.create({ name: "Owner" })')
-    ask(database, "Owner.create({ id: 1, n: 9 })")
-    ask(database, "N.all().forEach(n => n.update({ owner: Owner(1) }))")
-    ask(
+def test_later_pages_follow_references_without_history_read(database: MemoryDatabase) -> None:
+    """Reading at the cursor's snapshot time does not require the `history_read` privilege."""
+    run_query(database, 'Collection.create({ name: "Owner" })')
+    run_query(database, "Owner.create({ id: 1, n: 9 })")
+    run_query(database, "N.all().forEach(n => n.update({ owner: Owner(1) }))")
+    run_query(
         database,
         """Role.create({ name: "reader", privileges: [
           { resource: "N", actions: { read: true } },
@@ -75,42 +77,45 @@ def test_what_a_page_is_joined_with_is_readable_on_every_page(database: MemoryDa
     )
     view: Any = database.view()
     compiler = compiler_of(view.schema)
-    reader = authenticate(view, OURS, compiler, None, "@role/reader", 1_000_000)
-    page = ask(database, "N.all().pageSize(2).map(n => n.owner?.n)", reader)
+    reader = authenticate(view, CONTEXT, compiler, None, "@role/reader", 1_000_000)
+    page = run_query(database, "N.all().pageSize(2).map(n => n.owner?.n)", reader)
     assert [9, 9] == page.data
     assert [9, 9] == resume(database, page.after.text, reader)
 
 
-def test_a_document_of_a_later_page_is_written_as_it_is_now(database: MemoryDatabase) -> None:
-    """The page's time chooses the documents; what is done to them counts from today."""
+def test_write_to_a_document_of_a_later_page_uses_its_current_version(
+    database: MemoryDatabase,
+) -> None:
+    """The snapshot time selects the documents, but updates apply to their latest version."""
     cursor = first_cursor_of_documents(database)
     add = f'Set.paginate("{cursor}").data.forEach(d => d.update({{ n: d.n + 10, z: 1 }}))'
     for _ in range(3):
-        ask(database, add)
-    assert [32, 33] == ask(database, "[N(2)!.n, N(3)!.n]")
-    seen = f'Set.paginate("{cursor}").data.map(d => {{ d.update({{ z: 5 }})\n d.z }})'
-    assert [5, 5] == ask(database, seen)
+        run_query(database, add)
+    assert [32, 33] == run_query(database, "[N(2)!.n, N(3)!.n]")
+    read_own_write = f'Set.paginate("{cursor}").data.map(d => {{ d.update({{ z: 5 }})\n d.z }})'
+    assert [5, 5] == run_query(database, read_own_write)
 
 
-def test_pages_of_a_writing_query_see_its_writes(database: MemoryDatabase) -> None:
-    """A cursor that was made before its transaction had a time is fixed by its first use."""
-    page = ask(database, "N.create({ id: 7, n: 7 })\nN.all().pageSize(5).map(.n)")
+def test_cursor_from_a_write_query_sees_its_writes(database: MemoryDatabase) -> None:
+    """The cursor is created before the commit timestamp exists, so its first use fixes the time."""
+    page = run_query(database, "N.create({ id: 7, n: 7 })\nN.all().pageSize(5).map(.n)")
     assert [7] == resume(database, page.after.text)
 
 
-def test_what_a_writing_query_sorted_stays_sorted(database: MemoryDatabase) -> None:
-    """A document that changes its place between two pages is neither lost nor shown twice."""
+def test_cursor_from_a_write_query_keeps_its_order(database: MemoryDatabase) -> None:
+    """A document whose sort key changes between two pages is neither skipped nor repeated."""
     ordered = "N.all().order(desc(.n)).map(.id.toString())"
-    page = ask(database, f"N(0)!.update({{ n: 0 }})\n{ordered}.concat([9].toSet()).pageSize(2)")
-    ask(database, "N(0)!.update({ n: 100 })")
+    page = run_query(
+        database, f"N(0)!.update({{ n: 0 }})\n{ordered}.concat([9].toSet()).pageSize(2)"
+    )
+    run_query(database, "N(0)!.update({ n: 100 })")
     assert ["2", "1"] == resume(database, page.after.text)
 
 
-@pytest.mark.parametrize("at", range(0, 90, 7))
-def test_a_changed_cursor_is_refused(database: MemoryDatabase, at: int) -> None:
-    """One other bit anywhere makes it somebody else's."""
+@pytest.mark.parametrize("offset", range(0, 90, 7))
+def test_cursor_with_a_flipped_bit_is_rejected(database: MemoryDatabase, offset: int) -> None:
     raw = bytearray(base64.b64decode(first_cursor(database)))
-    raw[at % len(raw)] ^= 1
+    raw[offset % len(raw)] ^= 1
     with pytest.raises(QueryError) as caught:
         resume(database, base64.b64encode(bytes(raw)).decode())
     assert "invalid_cursor" == caught.value.code
@@ -123,37 +128,37 @@ def test_a_changed_cursor_is_refused(database: MemoryDatabase, at: int) -> None:
         Context(cursor_key=KEY, incarnation=b"two"),
     ],
 )
-def test_another_cluster_refuses_it(database: MemoryDatabase, context: Context) -> None:
-    """Another key or another incarnation does not know the cursor (SAFETY 25)."""
+def test_cursor_from_another_cluster_or_incarnation_is_rejected(
+    database: MemoryDatabase, context: Context
+) -> None:
+    """This is safety rule 25."""
     with pytest.raises(QueryError) as caught:
         resume(database, first_cursor(database), context)
     assert "invalid_cursor" == caught.value.code
 
 
-def test_a_cursor_gives_no_rights(database: MemoryDatabase) -> None:
-    """The next page is read with the rights of who asks for it."""
+def test_cursor_grants_no_privileges(database: MemoryDatabase) -> None:
+    """The next page is read with the privileges of the caller that requests it."""
     client = Context(role="client", cursor_key=KEY, incarnation=b"one")
     assert [] == resume(database, first_cursor(database), client)
 
 
 @pytest.mark.parametrize("shape", ["", ".map(.n)", ".concat(N.all())", ".where(.n > 0).take(9)"])
-def test_a_cursor_opens_no_index(database: MemoryDatabase, shape: str) -> None:
-    """Who may read nothing of a collection is refused as when he asks its index."""
-    ask(database, 'N.definition.update({ indexes: { all2: { values: [{ field: "n" }] } } })')
-    page = ask(database, f"N.all2(){shape}.pageSize(2)")
+def test_index_cursor_requires_the_read_privilege(database: MemoryDatabase, shape: str) -> None:
+    """The caller gets the same error as for a direct lookup in the index."""
+    run_query(database, 'N.definition.update({ indexes: { all2: { values: [{ field: "n" }] } } })')
+    page = run_query(database, f"N.all2(){shape}.pageSize(2)")
     with pytest.raises(QueryError, match=r"Insufficient privileges to read from collection N\."):
-        resume(database, page.after.text, msgspec.structs.replace(OURS, role="client"))
+        resume(database, page.after.text, msgspec.structs.replace(CONTEXT, role="client"))
 
 
-def test_a_size_is_looked_at_before_the_cursor(database: MemoryDatabase) -> None:
-    """So both wrong are a wrong size."""
+def test_page_size_is_validated_before_the_cursor(database: MemoryDatabase) -> None:
     with pytest.raises(QueryError, match="expected `size` to be between 1 and 16000"):
-        ask(database, 'Set.paginate("x", 0)')
+        run_query(database, 'Set.paginate("x", 0)')
 
 
-def test_an_event_source_is_no_cursor(database: MemoryDatabase) -> None:
-    """Tokens of one kind are not taken for the other."""
-    token = ask(database, "N.all().eventSource()").token
+def test_event_source_token_is_rejected_as_a_cursor(database: MemoryDatabase) -> None:
+    token = run_query(database, "N.all().eventSource()").token
     with pytest.raises(QueryError) as caught:
         resume(database, token)
     assert "invalid_cursor" == caught.value.code

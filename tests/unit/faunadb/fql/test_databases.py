@@ -1,4 +1,7 @@
-"""Which database does a request act in, and what does it see there? Stories over one member."""
+"""Child databases: which database a request runs in, and the isolation between databases.
+
+The tests run on a single-member cluster. Scenarios are in `databases/scenarios.yaml`.
+"""
 
 import json
 from pathlib import Path
@@ -12,86 +15,89 @@ from hypothesis import strategies as st
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.errors import InvalidRequest, Unauthorized
-from faunadb.fql.auth.database_scope import DATABASES_DEEP_MAX
-from faunadb.model.codec import Answer
-from faunadb.node.query.feed_request import FeedAsked
+from faunadb.fql.auth.database_scope import DATABASE_DEPTH_MAX
+from faunadb.model.codec import QueryResponse
+from faunadb.node.query.feed_request import FeedRequest
 from faunadb.node.query.request import Query
 from support.node import Cluster, Host
 from support.node.cluster import query
 
-DOOR = Authenticator("secret")
+AUTHENTICATOR = Authenticator("secret")
 
 
 class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    ask: str
+    query: str
     secret: str = msgspec.field(name="with", default="secret")
     result: Any = msgspec.field(name="is", default=msgspec.UNSET)
     fails: str | int = ""
-    keep: str = ""
+    save_as: str = ""
 
 
-class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     fact: str
     steps: list[Step]
 
 
-FOUND = yaml.safe_load((Path(__file__).parent / "databases" / "stories.yaml").read_text())
-STORIES = [pytest.param(one, id=one.fact) for one in msgspec.convert(FOUND, list[Story])]
+TABLE = yaml.safe_load((Path(__file__).parent / "databases" / "scenarios.yaml").read_text())
+SCENARIOS = [
+    pytest.param(scenario, id=scenario.fact) for scenario in msgspec.convert(TABLE, list[Scenario])
+]
 
 
-def ask(host: Host, secret: str, text: str) -> Any:
-    """Return the result, 401, or the code of an error as `failed: code`."""
+def run_query(host: Host, secret: str, text: str) -> Any:
+    """Return the result of a query, or "failed: CODE" with the error code or 401."""
     try:
-        caller = DOOR.caller(f"Bearer {secret}")
+        caller = AUTHENTICATOR.caller(f"Bearer {secret}")
     except Unauthorized:
         return "failed: 401"
-    answers = host.submit(query(text, caller=caller))
+    responses = host.submit(query(text, caller=caller))
     host.cluster.pump()
-    if not answers:  # it takes long: a worker does it
+    if not responses:  # the query was handed to a worker
         host.workers.evaluate()()
         host.cluster.pump()
-    (answer,) = answers
-    assert isinstance(answer, Answer), answer
-    found = json.loads(answer.data)
-    if answer.http_status == 200:
-        return found
-    return f"failed: {401 if answer.http_status == 401 else found['code']}"
+    (response,) = responses
+    assert isinstance(response, QueryResponse), response
+    body = json.loads(response.data)
+    if response.http_status == 200:
+        return body
+    return f"failed: {401 if response.http_status == 401 else body['code']}"
 
 
-@pytest.mark.parametrize("story", STORIES)
-def test_story(story: Story) -> None:
-    """Each step is told what the story says."""
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_scenario(scenario: Scenario) -> None:
+    """Each step returns the expected result or error."""
     host = Cluster(1).elect()
-    kept: dict[str, str] = {}
-    for step in story.steps:
-        secret, text = step.secret, step.ask
-        for name, value in kept.items():
+    saved: dict[str, str] = {}
+    for step in scenario.steps:
+        secret, text = step.secret, step.query
+        for name, value in saved.items():
             secret, text = (each.replace(f"{{{name}}}", value) for each in (secret, text))
-        found = ask(host, secret, text)
-        if step.keep:
-            assert not str(found).startswith("failed: "), (step, found)
-            kept[step.keep] = found
+        result = run_query(host, secret, text)
+        if step.save_as:
+            assert not str(result).startswith("failed: "), (step, result)
+            saved[step.save_as] = result
         elif step.fails:
-            assert f"failed: {step.fails}" == found, step
+            assert f"failed: {step.fails}" == result, step
         else:
-            assert step.result == found, step
+            assert step.result == result, step
 
 
-def test_a_body_is_compiled_for_its_database() -> None:
-    """One client's buffer may come again with another secret: what only reads in one database
-    writes in the other."""
+def test_query_is_compiled_per_database() -> None:
+    """The same request body can be read-only in one database and write in another."""
     host = Cluster(1).elect()
-    ask(host, "secret", 'Database.create({ name: "a" }).name')
+    run_query(host, "secret", 'Database.create({ name: "a" }).name')
     for secret, body in (("secret", "() => 1"), ("secret:a:admin", "() => A.create({}).exists()")):
-        ask(host, secret, 'Collection.create({ name: "A" }).name')
-        ask(host, secret, f'Function.create({{ name: "f", body: "{body}" }}).name')
-    asked = query("f()", caller=DOOR.caller("Bearer secret"))
-    below = msgspec.structs.replace(asked, caller=DOOR.caller("Bearer secret:a:admin"))
-    assert [True, False] == [host.member.is_read_only(each) for each in (asked, below)]
+        run_query(host, secret, 'Collection.create({ name: "A" }).name')
+        run_query(host, secret, f'Function.create({{ name: "f", body: "{body}" }}).name')
+    request = query("f()", caller=AUTHENTICATOR.caller("Bearer secret"))
+    child_request = msgspec.structs.replace(
+        request, caller=AUTHENTICATOR.caller("Bearer secret:a:admin")
+    )
+    assert [True, False] == [host.member.is_read_only(each) for each in (request, child_request)]
 
 
 @pytest.mark.parametrize(
-    ("secret", "said", "static_type"),
+    ("secret", "typecheck", "static_type"),
     [
         ("secret", None, ""),
         ("secret:a:admin", None, "Number"),
@@ -101,53 +107,59 @@ def test_a_body_is_compiled_for_its_database() -> None:
         ("secret:a/c:admin", True, "Number"),
     ],
 )
-def test_a_database_says_whether_types_are_checked(
-    secret: str, said: bool | None, static_type: str
+def test_typechecked_setting_is_the_inherited_default(
+    secret: str, typecheck: bool | None, static_type: str
 ) -> None:
-    """It counts for a query that says nothing, and below it until another database says."""
+    """It applies to requests without a preference, and to descendants that do not override it."""
     host = Cluster(1).elect()
-    ask(host, "secret", 'Database.create({ name: "a", typechecked: true }).name')
-    ask(host, "secret:a:admin", 'Database.create({ name: "b" }).name')
-    ask(host, "secret:a:admin", 'Database.create({ name: "c", typechecked: false }).name')
-    asked = query("1 + 2", caller=DOOR.caller(f"Bearer {secret}"))
-    asked = msgspec.structs.replace(asked, typecheck=said is True, typecheck_unsaid=said is None)
-    answers = host.submit(asked)
+    run_query(host, "secret", 'Database.create({ name: "a", typechecked: true }).name')
+    run_query(host, "secret:a:admin", 'Database.create({ name: "b" }).name')
+    run_query(host, "secret:a:admin", 'Database.create({ name: "c", typechecked: false }).name')
+    request = query("1 + 2", caller=AUTHENTICATOR.caller(f"Bearer {secret}"))
+    request = msgspec.structs.replace(
+        request, typecheck=typecheck is True, typecheck_unspecified=typecheck is None
+    )
+    responses = host.submit(request)
     host.cluster.pump()
-    (answer,) = answers
-    assert isinstance(answer, Answer)
-    assert static_type == answer.static_type
+    (response,) = responses
+    assert isinstance(response, QueryResponse)
+    assert static_type == response.static_type
 
 
 @pytest.mark.parametrize("body", ["d => Z.all().count()", "d => u()", "d => d.other", "(.ts)"])
-def test_what_is_indexed_stands_on_its_document_alone(body: str) -> None:
-    """A database that checks types says so; elsewhere the field is null in the index."""
+def test_indexed_computed_field_may_depend_only_on_its_document(body: str) -> None:
+    """A typechecked database rejects other fields. Other databases index them as null."""
     host = Cluster(1).elect()
-    ask(host, "secret", 'Database.create({ name: "a", typechecked: true }).name')
+    run_query(host, "secret", 'Database.create({ name: "a", typechecked: true }).name')
     fields = f'{{ c: {{ body: "{body}" }}, other: {{ body: "d => 1" }} }}'
     text = f"""Function.create({{ name: "u", body: "() => 1" }})
         Collection.create({{ name: "Z", computed_fields: {fields},
             indexes: {{ i: {{ terms: [{{ field: ".FIELD" }}] }} }} }}).name"""
 
-    assert "failed: invalid_schema" == ask(host, "secret:a:admin", text.replace("FIELD", "c"))
-    assert "Z" == ask(host, "secret:a:admin", text.replace("FIELD", "other"))
-    assert "Z" == ask(host, "secret", text.replace("FIELD", "c"))
+    assert "failed: invalid_schema" == run_query(host, "secret:a:admin", text.replace("FIELD", "c"))
+    assert "Z" == run_query(host, "secret:a:admin", text.replace("FIELD", "other"))
+    assert "Z" == run_query(host, "secret", text.replace("FIELD", "c"))
 
 
-def test_databases_nest_ten_deep() -> None:
-    """Not deeper: each level costs every request below it."""
+def test_database_nesting_is_limited() -> None:
+    """The limit exists because each level adds work to every request below it."""
     host = Cluster(1).elect()
     path: list[str] = []
-    for depth in range(DATABASES_DEEP_MAX):
+    for depth in range(DATABASE_DEPTH_MAX):
         secret = f"secret:{'/'.join(path)}:admin" if path else "secret"
-        assert f"d{depth}" == ask(host, secret, f'Database.create({{ name: "d{depth}" }}).name')
+        assert f"d{depth}" == run_query(
+            host, secret, f'Database.create({{ name: "d{depth}" }}).name'
+        )
         path.append(f"d{depth}")
     deepest = f"secret:{'/'.join(path)}:admin"
-    assert 3 == ask(host, deepest, "1 + 2")
-    assert "failed: constraint_failure" == ask(host, deepest, 'Database.create({ name: "x" })')
+    assert 3 == run_query(host, deepest, "1 + 2")
+    assert "failed: constraint_failure" == run_query(
+        host, deepest, 'Database.create({ name: "x" })'
+    )
 
 
 ID, N = st.integers(1, 4), st.integers(0, 2)
-DEEDS: st.SearchStrategy[str] = st.one_of(
+OPERATIONS: st.SearchStrategy[str] = st.one_of(
     st.builds("A.create({{ id: {}, n: {} }}).n".format, ID, N),
     st.builds("A({})!.update({{ n: {} }}).n".format, ID, N),
     st.builds("A({})!.delete().exists()".format, ID),
@@ -171,43 +183,47 @@ DEEDS: st.SearchStrategy[str] = st.one_of(
 
 
 @settings(max_examples=25, deadline=None)
-@given(st.lists(st.tuples(st.sampled_from(["", "a", "a/b", "c"]), DEEDS), max_size=40))
-def test_a_database_is_as_if_it_were_alone(deeds: list[tuple[str, str]]) -> None:
-    """Whatever happens in others, it answers as the only one of a cluster would."""
+@given(st.lists(st.tuples(st.sampled_from(["", "a", "a/b", "c"]), OPERATIONS), max_size=40))
+def test_databases_are_isolated(operations: list[tuple[str, str]]) -> None:
+    """Each database responds as it would if it were the only one in the cluster."""
     host = Cluster(1).elect()
     for secret, name in (("secret", "a"), ("secret:a:admin", "b"), ("secret", "c")):
-        ask(host, secret, f'Database.create({{ name: "{name}" }}).name')
-    alone = {path: Cluster(1).elect() for path, _ in deeds}
-    for path, other in alone.items():
+        run_query(host, secret, f'Database.create({{ name: "{name}" }}).name')
+    isolated = {path: Cluster(1).elect() for path, _ in operations}
+    for path, other in isolated.items():
         for each, secret in ((host, f"secret:{path}:admin"), (other, "secret")):
-            ask(each, secret if path else "secret", 'Collection.create({ name: "A" }).name')
-    for path, deed in deeds:
+            run_query(each, secret if path else "secret", 'Collection.create({ name: "A" }).name')
+    for path, operation in operations:
         secret = f"secret:{path}:admin" if path else "secret"
-        assert ask(alone[path], "secret", deed) == ask(host, secret, deed), (path, deed)
+        assert run_query(isolated[path], "secret", operation) == run_query(
+            host, secret, operation
+        ), (path, operation)
 
 
-def test_events_of_one_database_are_for_nobody_else() -> None:
-    """A source opens in its own database, and tells what happened there, as long as that exists."""
+def test_event_source_is_limited_to_its_database() -> None:
+    """The token is valid only in its own database, and only while that database exists."""
     host = Cluster(1).elect()
-    ask(host, "secret", 'Database.create({ name: "a" }).name')
+    run_query(host, "secret", 'Database.create({ name: "a" }).name')
     for secret in ("secret", "secret:a:admin"):
-        ask(host, secret, 'Collection.create({ name: "A" }).name')
-    token = ask(host, "secret:a:admin", "A.all().eventSource()")
-    ask(host, "secret", "A.create({ n: 1 }).n")
-    ask(host, "secret:a:server", "A.create({ n: 2 }).n")
+        run_query(host, secret, 'Collection.create({ name: "A" }).name')
+    token = run_query(host, "secret:a:admin", "A.all().eventSource()")
+    run_query(host, "secret", "A.create({ n: 1 }).n")
+    run_query(host, "secret:a:server", "A.create({ n: 2 }).n")
 
     def events(secret: str) -> Any:
-        found: list[Any] = []
-        caller = DOOR.caller(f"Bearer {secret}")
-        host.state.read_here(Query(b"", caller=caller, feed=FeedAsked(token, 16)), found.append)
-        (answer,) = found
-        if not isinstance(answer, Answer):
-            return type(answer)
-        if answer.http_status != 200:
-            return answer.http_status
-        return [event["data"]["@doc"]["n"] for event in json.loads(answer.data)["events"]]
+        responses: list[Any] = []
+        caller = AUTHENTICATOR.caller(f"Bearer {secret}")
+        host.state.read_here(
+            Query(b"", caller=caller, feed=FeedRequest(token, 16)), responses.append
+        )
+        (response,) = responses
+        if not isinstance(response, QueryResponse):
+            return type(response)
+        if response.http_status != 200:
+            return response.http_status
+        return [event["data"]["@doc"]["n"] for event in json.loads(response.data)["events"]]
 
     assert [{"@int": "2"}] == events("secret:a:server")
     assert InvalidRequest is events("secret")
-    ask(host, "secret", 'Database.byName("a")!.delete().exists()')
+    run_query(host, "secret", 'Database.byName("a")!.delete().exists()')
     assert 401 == events("secret:a:server")  # a stream ends with `permission_loss`

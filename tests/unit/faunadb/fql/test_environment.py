@@ -1,4 +1,4 @@
-"""What editors are told of a database."""
+"""The type environment that describes a database to editors."""
 
 import re
 from typing import Any
@@ -11,21 +11,20 @@ from support.fql.memory_view import MemoryDatabase
 from support.fql.specification import evaluate
 
 
-def test_a_collection_is_a_global_with_types() -> None:
-    """Its own type has the indexes, that of its documents the fields."""
+def test_collection_is_a_global_with_collection_and_document_types() -> None:
+    """The collection type lists the indexes, and the document type lists the fields."""
     database = MemoryDatabase()
     text = 'Collection.create({ name: "P", fields: { a: { signature: "Int" } }, indexes: { byA: '
     evaluate(_Committing(database), text + '{ terms: [{ field: "a" }] } } })', "admin", bytes)
-    told = environment(database.schema())
+    env = environment(database.schema())
 
-    assert "PCollection" == told["globals"]["P"]
-    ways = ("((term1: Any) => Set<P>)", "((term1: Any, range: { *: Any }) => Set<P>)")
-    assert " & ".join(ways) == told["types"]["PCollection"]["fields"]["byA"]
-    assert "Int" == told["types"]["P"]["fields"]["a"]
+    assert "PCollection" == env["globals"]["P"]
+    overloads = ("((term1: Any) => Set<P>)", "((term1: Any, range: { *: Any }) => Set<P>)")
+    assert " & ".join(overloads) == env["types"]["PCollection"]["fields"]["byA"]
+    assert "Int" == env["types"]["P"]["fields"]["a"]
 
 
-def test_an_alias_is_a_name_like_any_other() -> None:
-    """Of a collection and its types, and of a function."""
+def test_collection_and_function_aliases_are_globals() -> None:
     database = MemoryDatabase()
     index = 'indexes: { i: { terms: [{ field: "n" }] } }'
     for text in (
@@ -33,8 +32,8 @@ def test_an_alias_is_a_name_like_any_other() -> None:
         'Function.create({ name: "f", alias: "g", body: "x => x" })',
     ):
         evaluate(_Committing(database), text, "admin", bytes)
-    told = environment(database.schema())
-    names, types = told["globals"], told["types"]
+    env = environment(database.schema())
+    names, types = env["globals"], env["types"]
 
     assert ["PCollection", "SumsCollection"] == [names["P"], names["Sums"]]
     assert names["f"] == names["g"]
@@ -42,8 +41,8 @@ def test_an_alias_is_a_name_like_any_other() -> None:
     assert "() => NullSums" == types["Sums"]["fields"]["delete"]
 
 
-def test_a_document_that_is_not_there_has_a_type() -> None:
-    """Which is null, and knows what it is known by."""
+def test_missing_document_has_a_null_type() -> None:
+    """The type is an alias of Null that keeps the ID or name of the document."""
     types = environment(MemoryDatabase().schema())["types"]
     fields = {"coll": "KeyCollection", "exists": "() => false", "id": "ID"}
     assert {
@@ -52,33 +51,31 @@ def test_a_document_that_is_not_there_has_a_type() -> None:
     assert "String" == types["NullCollectionDef"]["fields"]["name"]
 
 
-def test_the_fields_of_secrets_are_told() -> None:
-    """What a key and a token are created with."""
+def test_key_and_token_types_list_their_fields() -> None:
     types = environment(MemoryDatabase().schema())["types"]
     assert {"role", "database", "ttl", "data"} <= types["Key"]["fields"].keys()
     assert {"document", "ttl", "data"} <= types["Token"]["fields"].keys()
 
 
-def test_every_type_can_be_read() -> None:
-    """What is told is the notation of the type language, with its variables in front."""
+def test_every_type_in_the_environment_parses() -> None:
+    """Apart from a leading list of type variables, each one is valid FQL type syntax."""
     for shape in environment(MemoryDatabase().schema())["types"].values():
         members = [*shape.get("fields", {}).values(), *shape.get("ops", {}).values(), shape["self"]]
         for text in (*members, shape.get("apply", "Any"), shape.get("access", "Any")):
             parse_type(re.sub(r"^<[A-Z, ]+> ", "", text))
 
 
-def test_signatures_name_what_there_is() -> None:
-    """Each member of a built-in type has a signature, and none is made up."""
+def test_signatures_match_the_implemented_members() -> None:
     for owner, kinds in INSTANCES.items():
-        told = instance_members(owner.removesuffix("#"))
-        if told is not None and kinds:
-            built = {*METHODS.get(kinds[0], {}), *FIELDS.get(kinds[0], {})}
-            assert built == {name for name in told if name != "[]"}, owner
+        declared = instance_members(owner.removesuffix("#"))
+        if declared is not None and kinds:
+            implemented = {*METHODS.get(kinds[0], {}), *FIELDS.get(kinds[0], {})}
+            assert implemented == {name for name in declared if name != "[]"}, owner
     for owner in STATICS:
-        told = module_members(owner)
-        if told is not None:
-            built = {*STATICS[owner], *STATIC_FIELDS.get(owner, {})}
-            assert not built - {*told, "toString", "Deleted"}, owner
+        declared = module_members(owner)
+        if declared is not None:
+            implemented = {*STATICS[owner], *STATIC_FIELDS.get(owner, {})}
+            assert not implemented - {*declared, "toString", "Deleted"}, owner
 
 
 class _Committing:

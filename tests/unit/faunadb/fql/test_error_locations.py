@@ -1,4 +1,4 @@
-"""What a push is told about files that name what does not exist."""
+"""Source locations in the errors of a schema push."""
 
 from typing import Any
 
@@ -7,14 +7,14 @@ import pytest
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compiler_of
 from faunadb.fql.runtime.state import Context
-from faunadb.fql.schema_api.endpoints import SchemaAsked, answer_schema
+from faunadb.fql.schema_api.endpoints import SchemaRequest, handle_schema_request
 from support.fql.memory_view import MemoryDatabase
 
 FILES = {
     "access.fsl": "role clerk {\n  privileges Gone { read }\n  membership hello\n}\n",
     "main.fsl": "collection A {\n  b: Ref<Nope>?\n}\n\nfunction hello() { 1 }\n",
 }
-SAID = """\
+EXPECTED_MESSAGE = """\
 error: Unknown type `Nope`
 at main.fsl:2:10
   |
@@ -37,30 +37,29 @@ at access.fsl:2:14
 
 def push(files: dict[str, str]) -> None:
     view: Any = MemoryDatabase().view()
-    asked = SchemaAsked("validate", tuple(files.items()))
-    answer_schema(asked, view, Context(), compiler_of(view.schema), 1_000_000)
+    request = SchemaRequest("validate", tuple(files.items()))
+    handle_schema_request(request, view, Context(), compiler_of(view.schema), 1_000_000)
 
 
-def test_every_name_that_does_not_exist_is_shown() -> None:
-    """In the file where it stands, all of them at once."""
+def test_all_unknown_names_are_reported_with_their_location() -> None:
     with pytest.raises(QueryError) as caught:
         push(FILES)
-    assert SAID == caught.value.message
+    assert EXPECTED_MESSAGE == caught.value.message
 
 
 @pytest.mark.parametrize(
-    ("field", "place"),
+    ("field", "location"),
     [("*: Int", "2:6"), ("x: (Int) => Int", "2:6"), ("y: Int = null", "2:12")],
 )
-def test_a_type_or_default_is_shown_where_it_stands(field: str, place: str) -> None:
-    """Not the name of its field, nor the whole collection."""
+def test_invalid_type_or_default_is_reported_at_its_own_location(field: str, location: str) -> None:
+    """The error does not point to the field name or to the collection."""
     with pytest.raises(QueryError) as caught:
         push({"main.fsl": f"collection A {{\n  {field}\n}}"})
-    assert f"at main.fsl:{place}" == caught.value.message.split("\n")[1]
+    assert f"at main.fsl:{location}" == caught.value.message.split("\n")[1]
 
 
-def test_files_may_name_each_other_in_any_order() -> None:
-    """Names are looked for when all files were read."""
+def test_files_may_reference_each_other_in_any_order() -> None:
+    """Names are resolved after all files have been parsed."""
     roles = "role r {\n  privileges f { call }\n  membership A\n}"
     others = "collection A {\n  b: B?\n}\ncollection B {}\nfunction f() { 1 }"
     push({"a.fsl": roles, "b.fsl": others})

@@ -1,4 +1,4 @@
-"""What `x-performance-hints: true` tells about a query (errors.yaml, performance_hints)."""
+"""Performance hints, which a client enables with `x-performance-hints: true`."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ from faunadb.fql.compile import compile_query
 from faunadb.fql.evaluate import run
 from faunadb.fql.runtime.budget import Budget
 from faunadb.fql.runtime.state import Context, LogLine
-from faunadb.fql.runtime.summary import explain, notes
+from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from support.fql.memory_view import MemoryDatabase
 
 LINK = "https://docs.fauna.com/performance_hint/"
@@ -25,28 +25,28 @@ SETUP = (
 )
 
 
-def whole(name: str) -> str:
+def full_set_read(name: str) -> str:
     return (
         f"full_set_read - Using {name}() causes the full set to be read. See {LINK}full_set_read."
     )
 
 
-def scan(name: str, coll: str = "Book") -> str:
+def collection_scan(name: str, coll: str = "Book") -> str:
     return (
         f"collection_scan - Using {name}() on collection {coll} can cause a read of every document."
         f" See {LINK}collection_scan."
     )
 
 
-def uncovered(said: str) -> str:
-    return f"non_covered_document_read - {said} See {LINK}non_covered_document_read."
+def uncovered(detail: str) -> str:
+    return f"non_covered_document_read - {detail} See {LINK}non_covered_document_read."
 
 
-def field(name: str, index: str = "Book.byAuthor") -> str:
+def uncovered_field(name: str, index: str = "Book.byAuthor") -> str:
     return uncovered(f".{name} is not covered by the {index} index.")
 
 
-def ask(text: str, *, hints: bool = True, role: str = "admin") -> tuple[LogLine, ...]:
+def log_lines(text: str, *, hints: bool = True, role: str = "admin") -> tuple[LogLine, ...]:
     database = MemoryDatabase()
     for setup in SETUP:
         _run(database, setup, Context())
@@ -57,31 +57,32 @@ def ask(text: str, *, hints: bool = True, role: str = "admin") -> tuple[LogLine,
 
 def _run(database: MemoryDatabase, text: str, context: Context) -> tuple[LogLine, ...]:
     view: Any = database.view()
-    found = run(compile_query(text, view.schema), [], view, context, Budget(100_000))
+    evaluation = run(compile_query(text, view.schema), [], view, context, Budget(100_000))
     view.commit()
-    return found.log
+    return evaluation.log
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
-        ("Book.all().toArray().length", [(whole("toArray"), "()")]),
+        ("Book.all().toArray().length", [(full_set_read("toArray"), "()")]),
         ("Book.byYear(1990).map(.id).order(desc(x => x)).first()",
-         [(whole("order"), "(desc(x => x))")]),
+         [(full_set_read("order"), "(desc(x => x))")]),
         ("Book.all().take(99).count()", []),
-        ("Book.all().take(100).count()", [(whole("count"), "()")]),
+        ("Book.all().take(100).count()", [(full_set_read("count"), "()")]),
         ("[1, 2].toSet().concat(Set.single(3)).count()", []),
-        ("[1, 2].toSet().concat(Book.all().map(.id)).count()", [(whole("count"), "()")]),
-        ("Book.where(.year == 1990).map(.id)", [(scan("where"), "(.year == 1990)")]),
-        ("Tome.firstWhere(.year == 1990)!.id", [(scan("firstWhere", "Tome"), "(.year == 1990)")]),
+        ("[1, 2].toSet().concat(Book.all().map(.id)).count()", [(full_set_read("count"), "()")]),
+        ("Book.where(.year == 1990).map(.id)", [(collection_scan("where"), "(.year == 1990)")]),
+        ("Tome.firstWhere(.year == 1990)!.id",
+         [(collection_scan("firstWhere", "Tome"), "(.year == 1990)")]),
         ('Key.where(.role == "admin").isEmpty()',
-         [(scan("where", "Key"), '(.role == "admin")')]),
+         [(collection_scan("where", "Key"), '(.role == "admin")')]),
         ("Book.all().where(.year == 1990).map(.id)", []),
-        # what the index has is not read from the document, whatever else is
+        # Fields that the index covers are not read from the document.
         ('Book.byAuthor("Ann").map(b => [b.title, b.author, b.id])', []),
-        ('Book.byAuthor("Ann").map(b => b.title + b.pages)', [(field("pages"), "pages")]),
-        ('Book.byAuthor("Ann") { title, pages }', [(field("pages"), "pages")]),
-        ('Book.byAuthor("Ann").map(b => b["pages"])', [(field("pages"), '["pages"]')]),
+        ('Book.byAuthor("Ann").map(b => b.title + b.pages)', [(uncovered_field("pages"), "pages")]),
+        ('Book.byAuthor("Ann") { title, pages }', [(uncovered_field("pages"), "pages")]),
+        ('Book.byAuthor("Ann").map(b => b["pages"])', [(uncovered_field("pages"), '["pages"]')]),
         ("Tome.byYear(1990)", [(uncovered("Full documents returned from Tome.byYear."), "(1990)")]),
         ("Book.byYear(1990).pageSize(5).reverse().map(b => [b])",
          [(uncovered("Full documents returned from Book.byYear."), "(1990)")]),
@@ -93,38 +94,40 @@ def _run(database: MemoryDatabase, text: str, context: Context) -> tuple[LogLine
         ("Book.byId(1)", []),
     ],
 )  # fmt: skip
-def test_hints(text: str, told: list[tuple[str, str]]) -> None:
-    """Each is told once, at the call or the field that reads more than it needs."""
-    own = [line for line in ask(text) if line.source == "*query*"]
-    assert told == [(line.text, text[slice(*line.span)]) for line in own]
-    assert () == ask(text, hints=False)
+def test_query_produces_expected_hints(text: str, expected: list[tuple[str, str]]) -> None:
+    """Each hint appears once, at the call or field access that causes the extra reads."""
+    query_lines = [line for line in log_lines(text) if line.source == "*query*"]
+    assert expected == [(line.text, text[slice(*line.span)]) for line in query_lines]
+    assert () == log_lines(text, hints=False)
 
 
-def test_a_computed_field_reads_for_itself() -> None:
-    """It is no field that an index could have; what its function reads is."""
-    (line,) = ask('Book.byAuthor("Ann").first()!.long')
-    assert (field("pages"), "*computed_field:Book:long*") == (line.text, line.source)
+def test_hint_for_a_computed_field_points_into_its_body() -> None:
+    """An index cannot cover the computed field itself, only the fields that it reads."""
+    (line,) = log_lines('Book.byAuthor("Ann").first()!.long')
+    assert (uncovered_field("pages"), "*computed_field:Book:long*") == (line.text, line.source)
 
 
-def test_hints_come_behind_the_log() -> None:
-    """They are drawn like `dbg`, under a word of their own."""
+def test_hints_follow_the_log_in_the_summary() -> None:
+    """They are rendered like `dbg` output, with the prefix `performance_hint`."""
     text = "let n = Book.all().count()\nlog(n)\nn"
-    drawn = notes(ask(text), text, MemoryDatabase().view().schema)
+    rendered = summarize_log(log_lines(text), text, MemoryDatabase().view().schema)
 
-    assert drawn == (
-        f"info at *query*:2: 2\n\nperformance_hint: {whole('count')}\nat *query*:1:25\n  |\n"
+    assert rendered == (
+        f"info at *query*:2: 2\n\nperformance_hint: {full_set_read('count')}\n"
+        "at *query*:1:25\n  |\n"
         "1 | let n = Book.all().count()\n  |                         ^^\n  |"
     )
 
 
-def test_an_error_has_its_hints_too() -> None:
-    """What was found until then stands behind the error."""
+def test_error_summary_includes_hints() -> None:
     with pytest.raises(QueryError) as caught:
-        ask("Book.all().count() / 0")
-    said = explain(caught.value, "Book.all().count() / 0", MemoryDatabase().view().schema)
-    assert whole("count") in said
+        log_lines("Book.all().count() / 0")
+    summary = summarize_error(
+        caught.value, "Book.all().count() / 0", MemoryDatabase().view().schema
+    )
+    assert full_set_read("count") in summary
 
 
-def test_rights_give_no_hints() -> None:
-    """What a role's predicate reads is not the query's doing."""
-    assert () == ask("Book.all().first()!.id", role="reader")
+def test_role_predicates_produce_no_hints() -> None:
+    """The author of the query has no control over what a predicate reads."""
+    assert () == log_lines("Book.all().first()!.id", role="reader")

@@ -1,4 +1,4 @@
-"""No query holds the event loop, eats the memory or breaks the process (issue of hostile input)."""
+"""Resource limits: no query may block the event loop, exhaust memory or crash the process."""
 
 from typing import Any
 
@@ -6,25 +6,25 @@ import pytest
 
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compile_query
-from faunadb.fql.evaluate import Evaluated, run
+from faunadb.fql.evaluate import EvaluationResult, run
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
 from faunadb.fql.runtime.state import Context
-from faunadb.fql.runtime.summary import notes
-from faunadb.fql.syntax.error_summary import Source, summary
+from faunadb.fql.runtime.summary import summarize_log
+from faunadb.fql.syntax.error_summary import SourceText, summary
 from faunadb.model.schema import EMPTY_SCHEMA
 from support.fql.memory_view import MemoryDatabase
 from support.fql.real_store import RealStore
 
 
-def evaluate(text: str, steps: int = STEPS_ON_LOOP) -> Evaluated:
+def evaluate(text: str, steps: int = STEPS_ON_LOOP) -> EvaluationResult:
     view: Any = MemoryDatabase().view()
     return run(compile_query(text, view.schema), [], view, Context(), Budget(steps))
 
 
-LONG = """let twice = (f, s, n) => if (n == 0) s else f(f, s + s, n - 1)
+LONG_STRING = """let twice = (f, s, n) => if (n == 0) s else f(f, s + s, n - 1)
 let long = twice(twice, "0123456789abcdef", 10)
 """
-ENDLESS = [
+EXPENSIVE_QUERIES = [
     "Set.sequence(0, 2147483647).count()",
     "Set.sequence(0, 2147483647).fold(0, (a, b) => a + b)",
     "Set.sequence(0, 2147483647).where(x => x < 0).first()",
@@ -45,26 +45,25 @@ ENDLESS = [
     "let f = (f, n) => if (n > 0) { f(f, n - 1); f(f, n - 1) } else 0\nf(f, 40)",
     '"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!".matches("(a+)+$")',
     "Array.sequence(0, 15000).forEach(x => log(x))",
-    f"{LONG}Array.sequence(0, 500).map(x => long)",
-    f"{LONG}Array.sequence(0, 500).forEach(x => dbg(long))",
+    f"{LONG_STRING}Array.sequence(0, 500).map(x => long)",
+    f"{LONG_STRING}Array.sequence(0, 500).forEach(x => dbg(long))",
     "Array.sequence(0, 3000).distinct().toString()",
     "Object.fromEntries(Array.sequence(0, 15000).map(x => [x.toString(), x]))",
     "Array.sequence(0, 3000).flatMap(x => [x, [x]]) == Array.sequence(0, 3000)",
 ]
 
 
-@pytest.mark.parametrize("text", ENDLESS)
-def test_long_work_is_over_budget(text: str) -> None:
-    """What takes longer than a turn of the event loop is abandoned."""
+@pytest.mark.parametrize("text", EXPENSIVE_QUERIES)
+def test_expensive_query_exceeds_the_event_loop_budget(text: str) -> None:
     with pytest.raises(OverBudget):
         evaluate(text)
 
 
-def test_deep_recursion_asks_for_a_deep_stack() -> None:
-    """Recursion that Python's usual stack cannot hold is over budget, not an error."""
+def test_deep_recursion_exceeds_the_stack_budget() -> None:
+    """It raises `OverBudget` rather than a query error, because a worker has a larger stack."""
     with pytest.raises(OverBudget) as caught:
         evaluate("let f = (f, n) => 1 + f(f, n + 1)\nf(f, 0)", 1_000_000)
-    assert "stack" == caught.value.what
+    assert "stack" == caught.value.resource
 
 
 @pytest.mark.parametrize(
@@ -83,27 +82,26 @@ def test_deep_recursion_asks_for_a_deep_stack() -> None:
     ],
     ids=lambda text: text[:12],
 )
-def test_deep_text_is_an_error(text: str) -> None:
-    """However deep a query nests, its author is told; nothing is raised that is not an answer."""
+def test_deeply_nested_query_fails_cleanly(text: str) -> None:
     with pytest.raises((QueryError, OverBudget)):
         evaluate(text, 1_000_000)
 
 
-def test_what_is_drawn_has_an_end() -> None:
-    """Thousands of places in one long line would each show it whole: gigabytes for 60 KB."""
+def test_summary_size_is_bounded() -> None:
+    """Otherwise each of thousands of excerpts would repeat a long line: gigabytes from 60 KB."""
     text = "{" + "a: 1, " * 2000 + "}"
     with pytest.raises(QueryError) as caught:
         evaluate(text)
-    assert len(summary(caught.value, Source(text))) < 100_000
+    assert len(summary(caught.value, SourceText(text))) < 100_000
 
     text = "[" + "dbg(1), " * 1000 + "2]"
-    drawn = notes(evaluate(text, 100_000).log, text, EMPTY_SCHEMA)
-    assert 1000 == drawn.count("info")
-    assert len(drawn) < 150_000
+    rendered = summarize_log(evaluate(text, 100_000).log, text, EMPTY_SCHEMA)
+    assert 1000 == rendered.count("info")
+    assert len(rendered) < 150_000
 
 
-def test_deep_data_does_not_break_python() -> None:
-    """Values that nest deeper than the stack are over budget wherever they are walked."""
+def test_deeply_nested_value_exceeds_the_budget() -> None:
+    """Every operation that traverses the value raises `OverBudget`, not `RecursionError`."""
     build = "let deep = Array.sequence(0, 5000).fold([], (a, x) => [a])\n"
     for use in ("deep == [deep]", "deep", '"" + deep', "deep.toString()", "[deep, deep].order()",
                 "[deep, deep].distinct()", "[[deep]].includes(deep)"):  # fmt: skip
@@ -122,8 +120,8 @@ def test_deep_data_does_not_break_python() -> None:
         "C.create({ tags: Array.sequence(0, 900) })",
     ],
 )
-def test_a_large_document_is_paid_for(text: str) -> None:
-    """Reading it, changing it, and saying what is wrong with it take their time."""
+def test_large_document_is_charged_to_the_budget(text: str) -> None:
+    """Reading, updating, validating and indexing a document all cost steps."""
     store = RealStore()
     store.data('Collection.create({ name: "A" })')
     store.data('Collection.create({ name: "B", fields: { b: { signature: "Int" } } })')
@@ -140,8 +138,7 @@ def test_a_large_document_is_paid_for(text: str) -> None:
         run(compile_query(text, view.schema), [], view, Context(role="admin"), Budget())
 
 
-def test_what_was_spent_is_known() -> None:
-    """The budget says afterwards what was used, also by a query that failed."""
+def test_budget_records_the_steps_of_a_failed_query() -> None:
     view: Any = MemoryDatabase().view()
     budget = Budget(1000)
     with pytest.raises(QueryError):
@@ -149,8 +146,8 @@ def test_what_was_spent_is_known() -> None:
     assert 0 < budget.spent < 100
 
 
-def test_a_schema_write_pays_for_the_whole_schema() -> None:
-    """What a change of the schema compares with is as large as the schema, and is counted."""
+def test_schema_write_is_charged_by_schema_size() -> None:
+    """Validating a change takes time in proportion to the entire schema."""
     database = MemoryDatabase()
     view: Any = database.view()
     text = 'Array.sequence(0, 200).forEach(n => Function.create({ name: "F#{n}", body: "x => 1" }))'

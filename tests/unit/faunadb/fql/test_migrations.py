@@ -1,4 +1,7 @@
-"""A collection whose fields changed is like one that never had others."""
+"""Migrations and staged schemas on the real store.
+
+A migrated collection must be indistinguishable from one that was created with the new schema.
+"""
 
 from typing import Any
 
@@ -18,8 +21,11 @@ VALUES = {
 }
 
 
-class Story:
-    """A collection that is migrated and written in turn, and what its documents must be."""
+class MigrationModel:
+    """Applies random writes and migrations to a collection and tracks the expected documents.
+
+    `draw` is the `draw` function of Hypothesis.
+    """
 
     def __init__(self, draw: Any) -> None:
         self.draw = draw
@@ -32,7 +38,7 @@ class Story:
         self.store.schema("update", self.pushed)
 
     def text(self, name: str, migrations: str = "") -> str:
-        """Return the collection with an index on each field."""
+        """Return the FSL of the collection, with an index on each field."""
         fields = "".join(f"  {field}: {TYPES[kind]}\n" for field, kind in self.fields.items())
         indexes = "".join(
             f"  index by_{field} {{ terms [.{field}]; values [.{next(iter(self.fields))}] }}\n"
@@ -43,18 +49,18 @@ class Story:
     def write(self) -> None:
         doc_id = self.draw(st.integers(1, 6))
         values = {field: self.draw(VALUES[kind]) for field, kind in self.fields.items()}
-        known = doc_id in self.documents
+        exists = doc_id in self.documents
         self.documents[doc_id] = values
-        given = ", ".join(f"{field}: {literal(value)}" for field, value in values.items())
-        verb = f"C({doc_id})!.replace({{" if known else f"C.create({{ id: {doc_id}, "
-        self.store.data(f"{verb}{given} }}).id")
+        assignments = ", ".join(f"{field}: {literal(value)}" for field, value in values.items())
+        call = f"C({doc_id})!.replace({{" if exists else f"C.create({{ id: {doc_id}, "
+        self.store.data(f"{call}{assignments} }}).id")
 
     def migrate(self) -> None:
-        """Push one to three steps, each on a field of its own."""
+        """Push a migration of one to three steps, each on a different field."""
         count = min(self.draw(st.integers(1, 3)), len(self.fields))
         fields = self.draw(st.permutations(sorted(self.fields)))[:count]
         steps = [step for field in fields for step in self.step(field)]
-        if self.draw(st.booleans()):  # those that were done may stay
+        if self.draw(st.booleans()):  # applied migrations may stay in the list
             self.migrations.extend(steps)
         else:
             self.migrations = steps
@@ -67,20 +73,20 @@ class Story:
 
     def step(self, field: str) -> list[str]:
         new, kind = next(self.names), self.fields[field]
-        does = self.draw(st.sampled_from(["add", "move", "split" if kind == "m" else "drop"]))
-        if does == "add":
+        action = self.draw(st.sampled_from(["add", "move", "split" if kind == "m" else "drop"]))
+        if action == "add":
             self.fields[new] = "i"
             for document in self.documents.values():
                 document[new] = 7
             return [f"add .{new}", f"backfill .{new} = 3 + 4"]
-        if does == "split":
+        if action == "split":
             self.fields |= {field: "i", new: "s"}
             for document in self.documents.values():
                 value = document[field]
                 document[new] = value if isinstance(value, str) else None
                 document[field] = 9 if isinstance(value, str) else value
             return [f"split .{field} -> .{field}, .{new}", f"backfill .{field} = 9"]
-        if does == "drop" and len(self.fields) > 1:
+        if action == "drop" and len(self.fields) > 1:
             del self.fields[field]
             for document in self.documents.values():
                 del document[field]
@@ -90,15 +96,17 @@ class Story:
             document[new] = document.pop(field)
         return [f"move .{field} -> .{new}"]
 
-    def seen(self, name: str) -> list[Any]:
-        """Return what a collection shows: documents, and the answers of all its indexes."""
-        shown = ", ".join(self.fields)
-        found = [self.store.data(f"{name}.all().map(d => [d.id, d {{ {shown} }}]).toArray()")]
+    def contents(self, name: str) -> list[Any]:
+        """Return the documents of a collection and the results of lookups in all its indexes."""
+        projection = ", ".join(self.fields)
+        results = [
+            self.store.data(f"{name}.all().map(d => [d.id, d {{ {projection} }}]).toArray()")
+        ]
         for field in self.fields:
             for value in (0, 1, 2, 7, 9, "x", "y"):
                 query = f"{name}.by_{field}({literal(value)}).map(.id).toArray()"
-                found.append(self.store.data(query))
-        return found
+                results.append(self.store.data(query))
+        return results
 
 
 def literal(value: Any) -> str:
@@ -107,21 +115,21 @@ def literal(value: Any) -> str:
 
 @settings(max_examples=25, deadline=None)
 @given(st.data())
-def test_a_migrated_collection_is_like_a_new_one(data: st.DataObject) -> None:
-    """Documents and indexes are those of a collection that was made and filled as it is now."""
-    story = Story(data.draw)
+def test_migrated_collection_equals_a_new_one(data: st.DataObject) -> None:
+    """Both the documents and the index lookups match."""
+    model = MigrationModel(data.draw)
     for _ in range(data.draw(st.integers(1, 4))):
         for _ in range(data.draw(st.integers(0, 3))):
-            story.write()
-        story.migrate()
-    story.store.schema("update", story.pushed + story.text("New"))
-    for doc_id, document in sorted(story.documents.items()):
-        given = ", ".join(f"{field}: {literal(value)}" for field, value in document.items())
-        story.store.data(f"New.create({{ id: {doc_id}, {given} }}).id")
-    assert story.seen("New") == story.seen("C")
+            model.write()
+        model.migrate()
+    model.store.schema("update", model.pushed + model.text("New"))
+    for doc_id, document in sorted(model.documents.items()):
+        assignments = ", ".join(f"{field}: {literal(value)}" for field, value in document.items())
+        model.store.data(f"New.create({{ id: {doc_id}, {assignments} }}).id")
+    assert model.contents("New") == model.contents("C")
 
 
-MANY = 300  # more than are built within a transaction
+MANY = 300  # too many documents to index within the transaction
 OLD = """collection C {
   a: Int | String
   b: Int
@@ -156,25 +164,25 @@ def large() -> RealStore:
     return store
 
 
-def test_a_unique_constraint_is_never_without_its_index(large: RealStore) -> None:
-    """A push that had to build it anew is refused, and says how it can be done."""
+def test_unstaged_push_cannot_rebuild_a_unique_index(large: RealStore) -> None:
+    """The constraint would be unenforced during the build. The error suggests staging."""
     with pytest.raises(QueryError, match="Push this schema with `staged=true`"):
         large.schema("update", NEW)
     large.schema("update", NEW.replace("  unique [.a, .c]\n", ""))
-    assert 1 == large.data("C.byC(1000).count()"), "only moved, so never away"
+    assert 1 == large.data("C.byC(1000).count()"), "an index on a moved field stays available"
     with pytest.raises(QueryError, match="byA"):
         large.data("C.byA(-1).count()")
     large.build()
     assert ["text"] == large.data("C.byA(-1).map(.s).toArray()")
 
 
-def test_a_staged_schema_changes_nothing_until_it_is_committed(large: RealStore) -> None:
-    """Its indexes are built and follow every write; a commit finds them whole."""
+def test_staged_schema_takes_effect_only_on_commit(large: RealStore) -> None:
+    """Staged indexes are built and track concurrent writes, so they are complete at the commit."""
     large.schema("update", NEW, staged=True)
-    told = large.schema("status", diff="summary").body
-    assert "pending" == told["status"]
-    waiting = "  ~ index byA: building\n  ~ unique constraint on [.a, .c]: building\n"
-    assert f"* Collection C:\n{waiting}" == told["pending_summary"]
+    status = large.schema("status", diff="summary").body
+    assert "pending" == status["status"]
+    building = "  ~ index byA: building\n  ~ unique constraint on [.a, .c]: building\n"
+    assert f"* Collection C:\n{building}" == status["pending_summary"]
     with pytest.raises(QueryError, match="before it is in the `ready` state"):
         large.schema("commit")
     large.data('C.create({ a: "late", b: 2000 }).id')
@@ -184,7 +192,7 @@ def test_a_staged_schema_changes_nothing_until_it_is_committed(large: RealStore)
     assert "ready" == large.schema("status").body["status"]
     large.data('C.create({ a: "later", b: 2001 }).id')
     large.data("C.byA(7).first()!.update({ a: 7000 }).a")
-    assert ["text"] == large.data('C.byA("text").map(.a).toArray()'), "the old shape counts"
+    assert ["text"] == large.data('C.byA("text").map(.a).toArray()'), "the old schema is active"
     large.schema("commit")
     assert 0 == large.build()
     assert ["text", "late", "later"] == large.data("C.byA(-1).map(.s).toArray()")
@@ -195,8 +203,7 @@ def test_a_staged_schema_changes_nothing_until_it_is_committed(large: RealStore)
         large.data("C.create({ a: 8, c: 8 })")
 
 
-def test_the_past_is_read_in_the_shape_of_today(large: RealStore) -> None:
-    """`at` shows old versions as they would be now."""
+def test_historical_reads_apply_later_migrations(large: RealStore) -> None:
     before = large.data("C.byB(3).first()!.ts")
     large.data("C.byB(3).first()!.update({ b: 33 }).b")
     large.schema("update", NEW.replace("  unique [.a, .c]\n", ""))
@@ -204,8 +211,8 @@ def test_the_past_is_read_in_the_shape_of_today(large: RealStore) -> None:
     assert [[33], [3]] == [large.data("C.where(.a == 3).map(.c).toArray()"), large.data(query)]
 
 
-def test_an_index_that_is_new_knows_the_past() -> None:
-    """From the documents of that time; of a large collection it refuses to tell."""
+def test_new_index_serves_historical_reads_of_small_collections() -> None:
+    """Entries are computed from the old documents. For a large collection the read fails."""
     store = RealStore()
     store.schema("update", "collection C { a: Int | String }")
     store.data("C.create({ id: 1, a: 5 }).id")
@@ -223,17 +230,17 @@ def test_an_index_that_is_new_knows_the_past() -> None:
     assert [[], ["1"]] == [store.data(f"{at}C.byA(5).map(.id).toArray()") for at in ("", past)]
     assert ["2"] == store.data(f"{past}C.byA(-1).map(.id).toArray()")
     store.data("Set.sequence(0, 1000).forEach(i => C.create({ a: i }))")
-    with pytest.raises(QueryError, match="The index `byA` of `C` knows nothing before"):
+    with pytest.raises(QueryError, match="The index `byA` of `C` has no entries before"):
         store.data(f"{past}C.byA(5).count()")
 
 
-def test_what_a_query_changes_meanwhile_is_not_undone(large: RealStore) -> None:
-    """A commit would take it away, so the schema has to be staged again."""
+def test_schema_change_by_a_query_fails_the_staged_schema(large: RealStore) -> None:
+    """A commit would undo the change, so the files must be staged again."""
     large.schema("update", OLD + "collection Next {}", staged=True)
     large.data('Collection.create({ name: "Other" }).name')
-    told = large.schema("status", diff="summary").body
-    assert "failed" == told["status"]
-    assert told["pending_summary"].endswith(" Push this one again.\n")
+    status = large.schema("status", diff="summary").body
+    assert "failed" == status["status"]
+    assert status["pending_summary"].endswith(" Stage the files again.\n")
     with pytest.raises(QueryError, match="in the `failed` state"):
         large.schema("commit")
     large.schema("update", OLD + "collection Next {}; collection Other {}", staged=True)
@@ -241,8 +248,8 @@ def test_what_a_query_changes_meanwhile_is_not_undone(large: RealStore) -> None:
     assert ["C", "Next", "Other"] == sorted(large.data("Collection.all().map(.name).toArray()"))
 
 
-def test_an_abandoned_schema_leaves_nothing(large: RealStore) -> None:
-    """Neither files nor indexes; a push that is not staged ends the staging too."""
+def test_abandoning_a_staged_schema_removes_its_files_and_indexes(large: RealStore) -> None:
+    """An unstaged push also abandons the staged schema."""
     for end in ("abandon", "update"):
         large.schema("update", NEW, staged=True)
         assert NEW == large.schema("file", name="main.fsl", staged=True).body["content"]
@@ -250,6 +257,6 @@ def test_an_abandoned_schema_leaves_nothing(large: RealStore) -> None:
         assert "none" == large.schema("status").body["status"]
         assert OLD == large.schema("file", name="main.fsl", staged=True).body["content"]
         assert [None] == [coll.staged for coll in large.view().schema.collections.values()]
-        assert large.build() <= 2, "nothing is read for indexes that nobody wants"
+        assert large.build() <= 2, "abandoned indexes are not built"
     with pytest.raises(QueryError, match="There is no staged schema to abandon"):
         large.schema("abandon")

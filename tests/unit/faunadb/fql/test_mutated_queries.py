@@ -1,4 +1,7 @@
-"""Whatever a query says, it is answered: a result, an error of the language, or over budget."""
+"""Mutation fuzzing of the specification's queries.
+
+Every mutated query must return a result, raise a `QueryError` or exceed its budget.
+"""
 
 import itertools
 import random
@@ -17,7 +20,7 @@ from support.fql.memory_view import MemoryDatabase
 from support.fql.specification import load
 
 MUTATIONS_PER_SEED = 400
-CONTEXT = Context(cursor_key=b"k" * 32, draw=lambda count: b"r" * count)
+CONTEXT = Context(cursor_key=b"k" * 32, random_bytes=lambda count: b"r" * count)
 TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[A-Za-z_]\w*|\d+\.?\d*|\s+|[^\w\s]')
 OPERATORS = [
     "+",
@@ -86,19 +89,19 @@ MEMBERS = sorted({b for text in TOKENS for a, b in itertools.pairwise(text) if a
 
 
 def database() -> MemoryDatabase:
-    made = MemoryDatabase()
+    store = MemoryDatabase()
     for text in {text for _, topic, _ in LOADED for text in topic.setup}:
-        answer(made, text)
-    return made
+        run_query(store, text)
+    return store
 
 
-def answer(database: MemoryDatabase, text: str) -> None:
+def run_query(database: MemoryDatabase, text: str) -> None:
     view: Any = database.view()
     try:
         program = compile_query(text, view.schema)
-        found = run(program, [], view, CONTEXT, Budget(20_000))
+        evaluation = run(program, [], view, CONTEXT, Budget(20_000))
         for form in Format:
-            encode_result(found.result, form)
+            encode_result(evaluation.result, form)
         view.commit()
     except QueryError as error:
         encode_error(error, Format.TAGGED)
@@ -106,28 +109,27 @@ def answer(database: MemoryDatabase, text: str) -> None:
         pass
 
 
-def mutate(tokens: list[str], chance: random.Random) -> str:
+def mutate(tokens: list[str], rng: random.Random) -> str:
     tokens = list(tokens)
-    for _ in range(chance.randint(1, 4)):
-        place = chance.randrange(len(tokens))
-        token = tokens[place]
-        if "".join(tokens[:place]).rstrip().endswith(".") and token[0].isalpha():
-            tokens[place] = chance.choice(MEMBERS)
+    for _ in range(rng.randint(1, 4)):
+        position = rng.randrange(len(tokens))
+        token = tokens[position]
+        if "".join(tokens[:position]).rstrip().endswith(".") and token[0].isalpha():
+            tokens[position] = rng.choice(MEMBERS)
         elif token[0] in '"0123456789' or token in {"null", "true", "false"}:
-            tokens[place] = chance.choice(VALUES)
+            tokens[position] = rng.choice(VALUES)
         elif token in OPERATORS:
-            tokens[place] = chance.choice(OPERATORS)
+            tokens[position] = rng.choice(OPERATORS)
         elif token == ")":
-            tokens[place] = f").{chance.choice(MEMBERS)}({chance.choice(VALUES)})"
-        elif chance.random() < 0.1:
-            tokens[place] = chance.choice(chance.choice(TOKENS))
+            tokens[position] = f").{rng.choice(MEMBERS)}({rng.choice(VALUES)})"
+        elif rng.random() < 0.1:
+            tokens[position] = rng.choice(rng.choice(TOKENS))
     return "".join(tokens)
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_every_mutation_is_answered(seed: int) -> None:
-    """No mutation of the specification raises anything else."""
-    chance = random.Random(seed)
-    made = database()
+def test_mutated_queries_raise_no_internal_error(seed: int) -> None:
+    rng = random.Random(seed)
+    store = database()
     for _ in range(MUTATIONS_PER_SEED):
-        answer(made, mutate(chance.choice(TOKENS), chance))
+        run_query(store, mutate(rng.choice(TOKENS), rng))

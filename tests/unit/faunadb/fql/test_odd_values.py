@@ -1,6 +1,6 @@
-"""No value that a query can make ends the member, whatever built-in function it is given to.
+"""Calls of every built-in function with edge-case arguments.
 
-An exception other than `QueryError` would: it is taken for a fault of the program.
+A call may fail only with `QueryError`. Any other exception is an internal error.
 """
 
 import itertools
@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from faunadb.errors import QueryError
-from faunadb.fql import stdlib  # noqa: F401 - fills the tables
+from faunadb.fql import stdlib  # noqa: F401 - registers the built-ins
 from faunadb.fql.executor.sets import ArraySet
 from faunadb.fql.runtime.registry import METHODS, STATICS, SYSTEM_METHODS, Overload
 from faunadb.fql.runtime.state import Collection, Cursor, Doc, EventSource, Id, Lambda
 from faunadb.model.values import Date, Time
-from support.fql.real_store import RealStore, draw
+from support.fql.real_store import RealStore, fake_random_bytes
 from support.fql.specification import evaluate
 from support.store import LEADER_TERM
 
@@ -26,13 +26,21 @@ SETUP = (
     Database.create({ name: "kid" })""",
     "A.create({ id: 1, n: A(-1) })\nCredential.create({ document: A(1) })",
 )
-HALF = '"😀".split("")[0]'
+LONE_SURROGATE = '"😀".split("")[0]'
 VALUES = {
     "Int": ["0", "-1", "2147483647", "-2147483648"],
     "Number": ["-1", "9223372036854775807", "1e308", "Math.NaN", "-Math.Infinity"],
     "ID": ["-1", "9223372036854775807", '"x"'],
-    "String": ['""', '"a"', HALF, '"\\0"', '"days"', '"(a|b)*?"', '"9999999999999999999"'],
-    "Array": ["[]", "[null]", f"[[{HALF}, 1]]", "[1, A(1), A(-1), Math.NaN]"],
+    "String": [
+        '""',
+        '"a"',
+        LONE_SURROGATE,
+        '"\\0"',
+        '"days"',
+        '"(a|b)*?"',
+        '"9999999999999999999"',
+    ],
+    "Array": ["[]", "[null]", f"[[{LONE_SURROGATE}, 1]]", "[1, A(1), A(-1), Math.NaN]"],
     "Set": ["[].toSet()", "A.all()", "A.by(A(-1))", "Set.sequence(0, 3)"],
     "Struct": ["{}", "{ id: -1 }", '{ name: "x", body: "x => x" }', "{ to: -1 }", "{ from: -1 }"],
     "Object": ["{}", "A(1)", "A(-1)", "A", "A.definition"],
@@ -45,7 +53,7 @@ VALUES = {
 }
 VALUES["Any"] = [texts[-1] for texts in VALUES.values()]
 RECEIVERS: dict[type, list[str]] = {
-    str: [HALF, '""', '"a😀b"'],
+    str: [LONE_SURROGATE, '""', '"a😀b"'],
     int: ["-2147483648"],
     float: ["Math.NaN"],
     list: VALUES["Array"],
@@ -66,8 +74,8 @@ TABLES = [
 ]
 
 
-class _Dropping(RealStore):
-    """What a query writes is encoded, and then forgotten."""
+class _DiscardingStore(RealStore):
+    """A store that encodes the writes of a query and then discards them."""
 
     def commit(self, view: Any) -> None:
         view.effects(self.world.overlay.last, LEADER_TERM)
@@ -75,30 +83,35 @@ class _Dropping(RealStore):
 
 @pytest.fixture(scope="module")
 def database() -> RealStore:
-    made = RealStore()
+    store = RealStore()
     for text in SETUP:
-        evaluate(made, text, "admin", draw())
-    dropping = _Dropping()
-    dropping.world = made.world
-    return dropping
+        evaluate(store, text, "admin", fake_random_bytes())
+    discarding = _DiscardingStore()
+    discarding.world = store.world
+    return discarding
 
 
 def calls(receiver: str, name: str, overload: Overload) -> Iterator[str]:
-    """Yield calls in which every value of each parameter occurs."""
+    """Yield enough calls that each parameter receives each of its test values."""
     pools = [VALUES.get(parameter.type, VALUES["Any"]) for parameter in overload.parameters]
-    for turn in range(max(map(len, pools), default=1)):
+    for step in range(max(map(len, pools), default=1)):
         for shift in range(min(len(pools), 2) or 1):
-            given = [pool[(turn + shift * place) % len(pool)] for place, pool in enumerate(pools)]
-            yield f"({receiver}).{name}({', '.join(given)})"
+            arguments = [
+                pool[(step + shift * position) % len(pool)] for position, pool in enumerate(pools)
+            ]
+            yield f"({receiver}).{name}({', '.join(arguments)})"
 
 
 @pytest.mark.parametrize(("receiver", "table"), TABLES, ids=[text for text, _ in TABLES])
-def test_odd_values_are_answered(database: RealStore, receiver: str, table: Any) -> None:
-    """By a value or by an error of the query."""
+def test_edge_case_arguments_raise_no_internal_error(
+    database: RealStore, receiver: str, table: Any
+) -> None:
     for name, method in table.items():
-        for text in itertools.chain(*(calls(receiver, name, one) for one in method.overloads)):
+        for text in itertools.chain(
+            *(calls(receiver, name, overload) for overload in method.overloads)
+        ):
             try:
-                evaluate(database, text, "admin", draw())
+                evaluate(database, text, "admin", fake_random_bytes())
             except QueryError:
                 continue
             except Exception as error:

@@ -1,4 +1,7 @@
-"""What is proven to write nothing is answered by any member; the proof must never be wrong."""
+"""Static classification of queries as read-only.
+
+Any member may run a read-only query, so a query that can write must never be classified as one.
+"""
 
 from typing import Any
 
@@ -36,8 +39,7 @@ def _schema() -> Any:
     ["1", "C.all()", "C(1)", "C.byId(1)?.n", "Pure(1)", "Loop(3)", "[1].map(Pure)", 'C(1)["n"]',
      "[1][0]", "C.where(.n > 1) { n }", "Function.all()", 'Function.byName("Pure")', "Nope(1)"],
 )  # fmt: skip
-def test_reads_are_proven(schema: Any, text: str) -> None:
-    """Ordinary reads need no leader."""
+def test_reads_are_classified_as_read_only(schema: Any, text: str) -> None:
     assert compile_query(text, schema).read_only
 
 
@@ -49,17 +51,16 @@ def test_reads_are_proven(schema: Any, text: str) -> None:
      'let F = Function\nF("Write")(1)', 'FQL.Function("Write")(1)', "{ f: Write }.f(1)",
      "(C { create }).create({})", "x => Write(x)", "newId()", '"#{Write(1)}"'],
 )  # fmt: skip
-def test_writes_are_never_proven_to_be_reads(schema: Any, text: str) -> None:
-    """Every way to reach a write is seen."""
+def test_possible_writes_are_never_classified_as_read_only(schema: Any, text: str) -> None:
+    """This includes writes through aliases, computed member names and stored functions."""
     assert not compile_query(text, schema).read_only
 
 
-def test_a_wrong_proof_would_not_write(schema: Any) -> None:
-    """A program that is called read-only may not write, whatever it does."""
+def test_misclassified_query_fails_instead_of_writing(schema: Any) -> None:
     database = MemoryDatabase()
     view: Any = database.view()
     program = compile_query('Collection.create({ name: "C" })', view.schema)
-    lying = msgspec.structs.replace(program, read_only=True)
+    misclassified = msgspec.structs.replace(program, read_only=True)
     with pytest.raises(QueryError) as caught:
-        run(lying, [], view, Context(), Budget())
+        run(misclassified, [], view, Context(), Budget())
     assert "invalid_effect" == caught.value.code

@@ -1,4 +1,4 @@
-"""One item of the schema's files can be seen, written, checked and taken away."""
+"""The schema API endpoints that get, put, validate and delete a single item."""
 
 from typing import Any
 
@@ -21,38 +21,38 @@ def store() -> RealStore:
     return store
 
 
-def ask(store: RealStore, action: str, name: str, text: str | None = None) -> Any:
-    told = store.schema(action, text, name=name, kind="collections")
-    return told.status, told.body
+def item_request(store: RealStore, action: str, name: str, text: str | None = None) -> Any:
+    response = store.schema(action, text, name=name, kind="collections")
+    return response.status, response.body
 
 
-def test_an_item_is_shown_with_its_place_and_definition(store: RealStore) -> None:
-    """Its text begins with the comment above it."""
-    status, found = ask(store, "item", "A")
-    span = found["span"]
+def test_get_item_returns_its_text_span_and_definition(store: RealStore) -> None:
+    """The text includes the comment above the item."""
+    status, item = item_request(store, "item", "A")
+    span = item["span"]
     assert 200 == status
-    assert FILE[: FILE.index("\n\nrole")] == found["content"]
-    assert FILE[span["start"] : span["end"]] == found["content"]
-    assert b'"signature":"Int"' in bytes(found["definition"])
-    assert (404, {"message": "Not found"}) == ask(store, "item", "B")
+    assert FILE[: FILE.index("\n\nrole")] == item["content"]
+    assert FILE[span["start"] : span["end"]] == item["content"]
+    assert b'"signature":"Int"' in bytes(item["definition"])
+    assert (404, {"message": "Not found"}) == item_request(store, "item", "B")
 
 
-def test_an_item_is_written_in_its_place(store: RealStore) -> None:
-    """A new one stands at the end; a check tells the difference and keeps nothing."""
+def test_put_check_and_delete_item(store: RealStore) -> None:
+    """A put replaces the item in place or appends it. A check returns a diff and saves nothing."""
     text = "collection A { a: Int; b: Int; index i { terms [.a] } }"
-    told = store.schema("check", text, name="A", kind="collections", diff="semantic")
+    response = store.schema("check", text, name="A", kind="collections", diff="semantic")
     title = "* Modifying collection `A` at main.fsl:1:1:"
-    assert f"{title}\n  * Indexes:\n  + add index `i`\n\n" == told.body["diff"]
-    told = store.schema("check_delete", name="r", kind="roles", diff="summary")
-    assert "* Removing role `r`" in told.body["diff"]
+    assert f"{title}\n  * Indexes:\n  + add index `i`\n\n" == response.body["diff"]
+    response = store.schema("check_delete", name="r", kind="roles", diff="summary")
+    assert "* Removing role `r`" in response.body["diff"]
     assert FILE == store.schema("file", name="main.fsl").body["content"]
-    assert 200 == ask(store, "put", "A", "collection A { a: Int; b: Int }")[0]
-    assert 200 == ask(store, "put", "", "collection B { }")[0]
-    assert "main.fsl" == ask(store, "item", "B")[1]["filename"]
-    assert 404 == ask(store, "put", "C", "collection C { }")[0]
-    status, gone = ask(store, "delete", "B")
-    assert (200, "collection B { }", None) == (status, gone["content"], gone["definition"])
-    assert 404 == ask(store, "delete", "B")[0]
+    assert 200 == item_request(store, "put", "A", "collection A { a: Int; b: Int }")[0]
+    assert 200 == item_request(store, "put", "", "collection B { }")[0]
+    assert "main.fsl" == item_request(store, "item", "B")[1]["filename"]
+    assert 404 == item_request(store, "put", "C", "collection C { }")[0]
+    status, deleted = item_request(store, "delete", "B")
+    assert (200, "collection B { }", None) == (status, deleted["content"], deleted["definition"])
+    assert 404 == item_request(store, "delete", "B")[0]
     text = store.schema("file", name="main.fsl").body["content"]
     assert text.startswith("collection A { a: Int; b: Int }\n\nrole r {")
     assert ["A"] == store.data("Collection.all().map(.name).toArray()")
@@ -67,18 +67,19 @@ def test_an_item_is_written_in_its_place(store: RealStore) -> None:
         ("collection A { a: }", "at \\*fsl\\*:1:19"),
     ],
 )
-def test_a_snippet_that_is_refused(store: RealStore, text: str, message: str) -> None:
-    """It is one item, of that kind."""
+def test_snippet_must_be_one_item_of_the_requested_kind(
+    store: RealStore, text: str, message: str
+) -> None:
     with pytest.raises(QueryError, match=message):
-        ask(store, "put", "A", text)
+        item_request(store, "put", "A", text)
 
 
-def test_a_snippet_with_another_name_renames(store: RealStore) -> None:
-    """The documents stay: it is the same collection."""
+def test_snippet_with_a_different_name_renames_the_item(store: RealStore) -> None:
+    """The renamed collection keeps its documents."""
     store.schema("update", "collection A { a: Int }\n")
     store.data("A.create({ id: 1, a: 5 }).a")
     text = "collection B { a: Int; b: Int; migrations { add .b; backfill .b = 1 } }"
-    told = store.schema("check", text, name="A", kind="collections", diff="semantic")
+    response = store.schema("check", text, name="A", kind="collections", diff="semantic")
     assert [
         "* Modifying collection `A` at main.fsl:1:1:",
         "  * Defined fields:",
@@ -87,13 +88,13 @@ def test_a_snippet_with_another_name_renames(store: RealStore) -> None:
         "  * Configuration:",
         "  ~ rename to `B`",
         "",
-    ] == told.body["diff"].splitlines()
-    assert 200 == ask(store, "put", "A", "collection B { a: Int }")[0]
+    ] == response.body["diff"].splitlines()
+    assert 200 == item_request(store, "put", "A", "collection B { a: Int }")[0]
     assert [["B"], 5] == store.data("[Collection.all().map(.name).toArray(), B(1)!.a]")
     assert "collection B { a: Int }\n" == store.schema("file", name="main.fsl").body["content"]
 
 
-ODD = """collection A {
+UNUSUAL_SYNTAX = """collection A {
   a: (Int|String)?
   b: { c: (Int)=1, *: Any } ; d: 'x' | "y" = 'x'
   index odd { terms [.["c d"], mva(.a)]; values [desc(.b)] }
@@ -111,27 +112,27 @@ role r2 { }
 """
 
 
-def test_definitions_are_shown_in_one_way(store: RealStore) -> None:
-    """However they were written: types and paths anew, what stands by itself in full."""
-    store.schema("update", ODD)
+def test_definitions_are_normalized(store: RealStore) -> None:
+    """Types and paths are reformatted, and defaults are made explicit."""
+    store.schema("update", UNUSUAL_SYNTAX)
     term = {"field": '.["c d"]', "mva": False}
-    shown = store.data("A.definition { fields, indexes, constraints }")
+    definition = store.data("A.definition { fields, indexes, constraints }")
     assert {
         "a": {"signature": "(Int | String)?"},
         "b": {"signature": "{ c: Int = 1, *: Any }"},
         "d": {"signature": '"x" | "y"', "default": '"x"'},
-    } == shown["fields"]
-    assert [term, {"field": ".a", "mva": True}] == shown["indexes"]["odd"]["terms"]
+    } == definition["fields"]
+    assert [term, {"field": ".a", "mva": True}] == definition["indexes"]["odd"]["terms"]
     values = [{"field": ".b", "order": "desc", "mva": False}]
-    assert values == shown["indexes"]["odd"]["values"]
-    assert [term] == shown["constraints"][0]["unique"]
+    assert values == definition["indexes"]["odd"]["values"]
+    assert [term] == definition["constraints"][0]["unique"]
     assert "(x: (Int | String)?, y: ...Int) => Int" == store.data('Function.byName("f")!.signature')
     roles = ["r", {"role": "r2", "predicate": "j => true"}]
     assert roles == store.data('AccessProvider.byName("P")!.roles')
 
 
-def test_files_can_say_what_queries_defined(store: RealStore) -> None:
-    """A path that begins with a quoted name has its dot; the next push needs to read it."""
+def test_definitions_created_by_queries_print_as_valid_fsl(store: RealStore) -> None:
+    """A path that starts with a quoted name keeps its dot, so the file can be pushed again."""
     paths = '{ terms: [{ field: ".[\\"c d\\"]" }] }'
     store.data(f'Collection.create({{ name: "B", indexes: {{ i: {paths} }} }}).name')
     store.data(

@@ -1,4 +1,4 @@
-"""Every case of the specification, over a store of dictionaries and over the real one."""
+"""The FQL case tables in `cases/`, run on the in-memory fake store and on the real store."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ import pytest
 
 from support.fql.deep_stack import on_deep_stack
 from support.fql.memory_view import MemoryDatabase
-from support.fql.real_store import RealStore, draw
+from support.fql.real_store import RealStore, fake_random_bytes
 from support.fql.specification import Case, Topic, check, load
 
 
@@ -20,15 +20,14 @@ CASES = [pytest.param(topic, case, id=name) for name, topic, case in LOADED if n
 
 
 @pytest.mark.parametrize(("topic", "case"), CASES)
-def test_case(topic: Topic, case: Case) -> None:
-    """Every query of the specification gives what it says."""
-    on_deep_stack(lambda: check(case, topic, Committing(), draw()))
+def test_case_on_the_fake_store(topic: Topic, case: Case) -> None:
+    on_deep_stack(lambda: check(case, topic, Committing(), fake_random_bytes()))
 
 
 STATEFUL = [pytest.param(topic, case, id=name) for name, topic, case in LOADED if topic.setup]
 
 
 @pytest.mark.parametrize(("topic", "case"), STATEFUL)
-def test_case_over_the_real_store(topic: Topic, case: Case) -> None:
-    """The real store gives the language what the double gave it."""
-    on_deep_stack(lambda: check(case, topic, RealStore(), draw()))
+def test_case_on_the_real_store(topic: Topic, case: Case) -> None:
+    """Cases that need stored data must behave the same on both stores."""
+    on_deep_stack(lambda: check(case, topic, RealStore(), fake_random_bytes()))

@@ -1,4 +1,4 @@
-# Rights (schema.md §5-§7): what built-in roles, roles of users and identities may do.
+# Authorization: the privileges of built-in roles, user-defined roles and identities.
 setup:
   - |
     Collection.create({ name: "A", history_days: 1, indexes: { byN: { terms: [{ field: "n" }] } } })
@@ -47,7 +47,7 @@ setup:
     P.create({ id: "3", active: true, boss: true })
     A.create({ id: "3", n: 3, owner: P("1") })
 cases:
-  # built-in roles
+  # Built-in roles
   - {query: "A.create({ n: 9 }).n", as: server, is: 9}
   - {query: "A.create({ n: 9 })", as: server-readonly, fails: permission_denied, message: "Insufficient privileges to perform the action."}
   - {query: "[A.all().count(), A.byN(1).count(), Collection.all().count()]", as: server-readonly, is: [3, 1, 3]}
@@ -61,7 +61,7 @@ cases:
   - {query: "Database.create({ name: \"X\" })", as: server, fails: permission_denied}
   - {query: "Token.all().count()", as: server, is: 0}
 
-  # a role that may read
+  # A role with the read privilege
   - {query: "[A.all().count(), A(1).n, A.byN(2).first()!.n, B.all().count()]", as: "@role/reader", is: [3, 1, 2, 0]}
   - {query: "A(1)", as: "@role/nothing", tagged: {"@ref": {"coll": {"@mod": A}, "id": "1", "exists": false, "cause": "permission denied"}}}
   - {query: "A(1).n", as: "@role/nothing", fails: permission_denied}
@@ -83,12 +83,12 @@ cases:
   - {query: "[Collection.all().count(), A.definition.exists(), Key.all().count(), Token.all().count()]", as: "@role/reader", is: [0, false, 0, 0]}
   - {query: "Collection.create({ name: \"X\" })", as: "@role/reader", fails: permission_denied}
 
-  # predicates
+  # Predicates
   - {query: "[A.all().map(.n).toArray(), A(1).exists(), A(2).exists(), A.byN(1).count(), A.byN(2).count()]", as: "@role/odd", is: [[1], true, false, 1, 0]}
   - {query: "at (Time.now().subtract(1, \"second\")) { A(1).exists() }", as: "@role/odd", is: false}
   - {query: "at (Time.now().subtract(1, \"second\")) { A(1).exists() }", as: "@role/past", is: true}
   - {query: "[A(1).exists(), A.all().count()]", as: "@role/past", is: [false, 0]}
-  # an index takes the right to read, also in the past; what it finds there takes that to the past
+  # An index lookup requires `read`, even in the past. Reading past documents requires `history_read`.
   - {query: "at (Time.now().subtract(1, \"second\")) { A.all().count() }", as: "@role/past", is: 3}
   - {query: "at (Time.now().subtract(1, \"second\")) { A.byN(1).count() }", as: "@role/past", fails: permission_denied}
   - {query: "at (Time.now().subtract(1, \"second\")) { A.byN(1).count() }", as: "@role/reader", is: 0}
@@ -106,7 +106,7 @@ cases:
   - {query: "A(2)!.delete()", as: "@role/even", fails: permission_denied}
   - {query: "let d = A.create({ n: 5 })\nd.update({ n: 6 })\nd.delete()\nA.all().count()", as: "@role/writer", is: 3}
 
-  # whatever a predicate gives but true is no
+  # Any predicate result other than true denies access.
   - {query: "A(1).exists()", as: "@role/fails", is: false}
   - {query: "A.create({ n: 1 })", as: "@role/fails", fails: permission_denied}
   - {query: "A(1).update({ n: 1 })", as: "@role/fails", fails: permission_denied}
@@ -115,7 +115,7 @@ cases:
   - {query: "B(1).exists()", as: "@role/looks", is: false}
   - {query: "A.all().count()", as: "@role/spies", is: 3}
 
-  # functions
+  # Functions
   - {query: "twice(2)", as: "@role/odd", is: 4}
   - {query: "twice(-2)", as: "@role/odd", fails: permission_denied}
   - {query: "[deep(), make(7)]", as: server, is: [3, 7]}
@@ -123,7 +123,7 @@ cases:
   - {queries: ["Role.byName(\"nothing\")!.update({ privileges: [{ resource: \"make\", actions: { call: true } }, { resource: \"A\", actions: { read: false } }] })", "[make(7), A.all().count()]"], as: "@role/nothing", is: [7, 0]}
   - {query: "Function.byName(\"deep\")!.update({ role: \"admin\" })", as: server, fails: constraint_failure, failures: [[[[role]], "Cannot grant a function admin permissions using the server role."]]}
 
-  # definitions
+  # Schema documents
   - {query: "Collection.create({ name: \"C\" }).name", as: "@role/schema", is: C}
   - {query: "Collection.create({ name: \"D\" })", as: "@role/schema", fails: permission_denied}
   - {query: "Collection.all().count()", as: "@role/schema", is: 3}
@@ -132,7 +132,7 @@ cases:
   - {query: "A.definition!.update({ history_days: 2 })", as: "@role/schema", fails: permission_denied}
   - {query: "A.definition!.delete()", as: "@role/schema", fails: permission_denied}
 
-  # identities
+  # Identities
   - {query: "[Query.identity() == P(\"1\"), Query.token(), A.all().map(.n).toArray()]", as: "@doc/P/1", is: [true, null, [3]]}
   - {query: "[A.all().count(), B.all().count()]", as: "@doc/People/1", is: [1, 0]}
   - {query: "A.all().count()", as: "@doc/P/2", is: 0}
@@ -147,7 +147,7 @@ cases:
   - {queries: ["Token.create({ id: 5, document: P(\"1\") })", "Token(5).update({ data: { a: 1 } })"], as: "@doc/P/1", fails: permission_denied}
   - {query: "Query.identity()", as: server, is: null}
 
-  # a role follows what it names
+  # A role keeps its privileges when the resource is renamed.
   - {queries: ["Function.byName(\"twice\")!.update({ name: \"double\" })", "double(2)"], as: "@role/odd", is: 4}
   - {queries: ["A.definition.update({ name: \"Z\" })", "Z.all().count()"], as: "@role/reader", is: 3}
   - {queries: ["Role.byName(\"reader\")!.update({ name: \"lector\" })", "deep()"], is: 3}
@@ -157,7 +157,7 @@ cases:
       - "AccessProvider.all().map(.roles).toArray()"
     is: [[o, {role: e, predicate: "x => true"}], o]
 
-  # what only we write
+  # Internal fields cannot be written by queries.
   - {query: "Key.create({ role: \"client\", secret_hash: \"x\" })", fails: constraint_failure, failures: [[[[secret_hash]], "Unexpected field provided"]]}
   - {queries: ["Credential.create({ document: P(\"1\") })", "Credential.byDocument(P(\"1\"))!.update({ password_hash: \"x\" })"], fails: constraint_failure, failures: [[[[password_hash]], "Unexpected field provided"]]}
   - {queries: ["Key.create({ role: \"client\" })", "Key.all().first()!.update({ secret_hash: \"x\" })"], fails: constraint_failure}
@@ -166,8 +166,8 @@ cases:
   - {queries: ["Set.sequence(0, 62).forEach(n => Role.create({ name: \"m\" + n, membership: [{ resource: \"People\" }] }))", "Role.create({ name: \"one\", membership: { resource: \"People\" } }).name"], is: one}
   - {queries: ["Set.sequence(0, 63).forEach(n => Role.create({ name: \"m\" + n, membership: [{ resource: \"People\" }] }))", "Role.create({ name: \"one\", membership: { resource: \"People\" } })"], fails: constraint_failure, failures: [[[[]], "The maximum number of roles per resource (64) have been exceeded."]]}
 
-  # an id of one's own needs both rights; what may not be read can neither be changed nor deleted
-  # who may write the past may name documents
+  # Creating a document with a given ID requires `create` and either `create_with_id` or `history_write`.
+  # A document that the caller cannot read can be neither updated nor deleted.
   - {queries: ["Role.create({ name: \"ids\", privileges: { resource: \"A\", actions: { create: true, read: true, history_write: true } } })", "A.create({ id: 50 }).id"], as: "@role/ids", is: "50"}
   - {queries: ["Role.create({ name: \"ids\", privileges: { resource: \"A\", actions: { read: true, history_write: true } } })", "A.create({ id: 50 })"], as: "@role/ids", fails: permission_denied}
   - {queries: ["Role.create({ name: \"ids\", privileges: { resource: \"A\", actions: { create: true, read: true, history_write: \"(doc, ts, action, data) => doc.id == 50 && ts == Time.now() && action == 'create' && data.data.n == 1\" } } })", "A.create({ id: 50, n: 1 }).id"], as: "@role/ids", is: "50"}

@@ -1,4 +1,4 @@
-# Arrays (functions.yaml, Array#).
+# Array methods.
 cases:
   - {query: "[1, 2, 3].length", is: 3}
   - {query: "(1, 2)", is: [1, 2]}

@@ -1,4 +1,4 @@
-# Documents of users (functions.yaml, Collection#, Document#; schema.md §2).
+# Documents in user-defined collections: the methods of collections and documents.
 setup:
   - "Collection.create({ name: \"A\" })"
   - "Collection.create({ name: \"U\", constraints: [{ unique: [\".email\"] }, { unique: [\".a\", \".b\"] }] })"
@@ -74,7 +74,7 @@ cases:
   - {queries: ["A.create({ id: 1 })", "let d = A(1)!\nd.delete()\nd.delete()"], fails: document_not_found}
   - {queries: ["A.create({ id: 1 })", "let d = A(1)!\nd.delete()\nd.exists()"], is: false}
   - {queries: ["A.create({ id: 1 })", "let d = A(1)!.delete()\nd.update({ n: 1 })"], fails: invalid_null_access, message: "Cannot access `update` on null."}
-  # a document that is not there has no methods: no argument is looked at
+  # A method call on a missing document fails before its arguments are evaluated.
   - {query: "A(1).update({ n: abort(1) })", fails: document_not_found}
   - {query: "A(1).delete(1)", fails: document_not_found}
   - {query: "A(1).update", fails: document_not_found}

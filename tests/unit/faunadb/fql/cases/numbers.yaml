@@ -1,4 +1,4 @@
-# Math, times and dates (functions.yaml).
+# Math functions, times and dates.
 cases:
   - {query: "Math.abs(-5)", is: 5}
   - {query: "Math.abs(-5.5)", is: 5.5}
@@ -33,7 +33,7 @@ cases:
   - {query: "Math.round(1234, -2)", tagged: {"@long": "1200"}}
   - {query: "Math.round(5, 2)", tagged: {"@long": "5"}}
   - {query: "Math.trunc(2.567, 1)", tagged: {"@double": "2.5"}}
-  # behind the point only the fraction is scaled: wholes stay whole, and 2.3 is a bit below itself
+  # Only the fractional part is scaled, so integers are unchanged. The double 2.3 is slightly below 2.3.
   - {query: "[Math.round(-3.0, 1), Math.round(1.57, 2), Math.round(0.35, 1), Math.round(1e17, 2)].toString()", is: "[-3.0, 1.5699999999999998, 0.3, 1.0E17]"}
   - {query: "[Math.trunc(2.3, 1), Math.trunc(-2.3, 1), Math.trunc(2.5, 1), Math.trunc(1234.5, -2)].toString()", is: "[2.2, -2.2, 2.5, 1200.0]"}
   - {query: "Math.round(9007199254740993, 0)", tagged: {"@long": "9007199254740992"}}

@@ -1,4 +1,4 @@
-# Literals, control and operators (functions.yaml: general, operators; FQL.md §3 and traps 1, 8).
+# Literals, control flow and operators.
 cases:
   - {query: "1 + 2", is: 3, read_only: true}
   - {query: "let f = (.a)\n-1", is: -1}
@@ -8,7 +8,7 @@ cases:
   - {query: "1 + \"a\"", fails: invalid_argument, message: "expected value for `other` of type Number, received String"}
   - {query: "1 - \"a\"", fails: invalid_argument, message: "expected arguments to `-` of type (Number), received (String)"}
   - {query: "2 ** null", fails: invalid_argument, message: "expected value for `exponent` of type Number, received Null"}
-  # what is called is looked at before the arguments
+  # The callee is checked before the arguments are evaluated.
   - {query: "let x = 5\nx(abort(1))", fails: type_mismatch, message: "expected type: Function, received Int"}
   - {query: "{ a: 1 }.a(abort(1))", fails: invalid_function_invocation, message: "`a`: Expected a function, found `Int`"}
   - {query: "let f = { a: 1 }.b\nf(abort(1))", fails: invalid_function_invocation, message: "The function `b` does not exist on `{ *: Any }`"}
@@ -16,7 +16,7 @@ cases:
   - {query: "(\"a\".b)(1)", fails: invalid_function_invocation, message: "The function `b` does not exist on `String`"}
   - {query: "let f = { a: null }.a\nf(1)", fails: type_mismatch, message: "expected type: Function, received Null"}
   - {query: "{ a: String }.a(1)", fails: invalid_function_invocation, message: "`a`: Expected a function, found `String`"}
-  # what `?.` skipped is null for the reason that it was skipped for
+  # When `?.` short-circuits, the resulting null keeps the cause of the receiver's null.
   - {query: "null?.a!", fails: null_value, message: "Null literal value"}
   - {query: "{ a: 1 }.b?.c!", fails: null_value, message: "Null value, due to missing field `b`"}
   - {query: "{ a: 1 }?.b!", fails: null_value, message: "Null value, due to missing field `b`"}
@@ -131,7 +131,7 @@ cases:
   - {query: "1[abort(1)]", fails: invalid_function_invocation, message: "The function `[]` does not exist on `Int`"}
   - {query: "null?.[abort(1)]", fails: abort}
   - {query: "null?.[1].a.b", is: null}
-  # so does `?.(…)`, for a function that is null; one that is there is called as ever
+  # `?.(...)` short-circuits if the function is null and calls it normally otherwise.
   - {query: "{ a: null }.a?.(abort(1)).b.c()", is: null}
   - {query: "{ a: {} }.a.b?.().c!", fails: null_value, message: "Null value, due to missing field `b`"}
   - {query: "{ a: { b: null } }?.a?.b?.().c", is: null}

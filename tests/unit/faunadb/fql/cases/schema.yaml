@@ -1,4 +1,4 @@
-# Definitions and secrets (schema.md; functions.yaml, Collection, Function, Role, Key ..).
+# The system collections: Collection, Function, Role, Key, Token, Credential and the others.
 setup:
   - "Collection.create({ name: \"A\", alias: \"Alias\" })"
   - "Function.create({ name: \"Add\", body: \"(a, b) => a + b\" })"
@@ -6,7 +6,7 @@ cases:
   - {query: "Collection.create({ name: \"B\" })", is: {name: B, coll: Collection, ts: <now>, history_days: 0, indexes: {}, constraints: []}}
   - {query: "Collection.create({ name: \"B\", indexes: { byX: { terms: [{ field: \".x\" }] } } }).indexes", is: {byX: {terms: [{field: .x}], queryable: true, status: complete}}}
   - {queries: ["Collection.create({ name: \"B\", constraints: [{ unique: [\".x\"] }] })", "B.definition.constraints"], is: [{unique: [.x], status: active}]}
-  # a definition is shown as the original keeps it: orders are told, checks come last, no number for "for ever"
+  # Definitions are normalized as in Fauna: explicit order, checks last, no number for unlimited history.
   - {query: "Collection.create({ name: \"B\", indexes: { i: { values: [{ field: \"a\" }, { field: \"b\", order: \"desc\", mva: true }] } } }).indexes.i.values", is: [{field: a, order: asc}, {field: b, order: desc, mva: true}]}
   - query: "Collection.create({ name: \"B\", constraints: [{ check: { name: \"c\", body: \"x => true\" } }, { unique: [{ field: \"a\" }] }, { unique: [{ field: \"b\", mva: true }, { field: \"c\" }] }] }).constraints"
     is: [{unique: [a], status: active}, {unique: [{field: b, mva: true}, {field: c}], status: active}, {check: {name: c, body: x => true}}]
@@ -16,12 +16,12 @@ cases:
   - {query: "Collection.create({ name: \"Add\" })", fails: constraint_failure, failures: [[[[name]], "A Function already exists with the name `Add`"]]}
   - {query: "Collection.create({ name: \"false\" })", fails: constraint_failure, failures: [[[[name]], "The identifier `false` is reserved."]]}
   - {query: "Collection.create({ name: \"Math\" })", fails: constraint_failure, failures: [[[[name]], "The identifier `Math` is reserved."]]}
-  # so are the types of the language
+  # Built-in type names are reserved too.
   - {query: "Collection.create({ name: \"Stream\" })", fails: constraint_failure, failures: [[[[name]], "The identifier `Stream` is reserved."]]}
   - {query: "Function.create({ name: \"KeyCollection\", body: \"() => 1\" })", fails: constraint_failure, failures: [[[[name]], "The identifier `KeyCollection` is reserved."]]}
   - {query: "Collection.create({ name: \"a b\" })", fails: constraint_failure, failures: [[[[name]], Invalid identifier.]]}
   - {query: "Collection.create({})", fails: constraint_failure, failures: [[[[name]], Missing required field of type String]]}
-  # an id may be given to every definition and secret; that of a named one is seen by nobody
+  # Any system document can be created with an ID. The ID of a named document is never shown.
   - {query: "Collection.create({ id: 1100, name: \"B\" }).name", is: B}
   - {query: "Collection.create({ id: 5, name: \"B\" })", fails: invalid_document_id, message: Create in collection Collection failed due to invalid document id 5}
   - {query: "Collection.create({ id: -5, name: \"B\" })", fails: constraint_failure, failures: [[[[id]], id must be nonnegative]]}
@@ -52,7 +52,7 @@ cases:
   - {queries: ["Collection.create({ name: \"H\", ttl_days: 9223372036854775807 })", "H.create({}).ttl"], is: "+999999999-12-31T23:59:59.999999999Z"}
   - {queries: ["Collection.create({ name: \"H\", indexes: { byX: { terms: [{ field: \"x\" }] } } })", "H.create({ id: 1, x: \"😀\".split(\"\")[0] })\nH.byX(\"😀\".split(\"\")[1]).count()", "H(1)!.delete()\nH.byX(\"?\").count()"], is: 0}
   - {query: "A.definition.update({ name: \"Renamed\" }).name", is: Renamed}
-  # no document has a negative id, but a range and a reference may
+  # No document has a negative ID, but a range bound or a reference can have one.
   - queries:
       - "Collection.create({ name: \"H\", indexes: { byX: { terms: [{ field: \"x\" }] }, all_: { values: [{ field: \"x\" }] } } })"
       - "[0, 1].forEach(i => H.create({ id: i, x: H(-1) }))"
@@ -80,7 +80,7 @@ cases:
       - "[B.byLow(\"abc\").count(), B.byBad(0).count()]"
     is: [1, 0]
     real_only: true
-  # field definitions
+  # Field definitions
   - queries:
       - "Collection.create({ name: \"F\", fields: { s: { signature: \"String\" }, i: { signature: \"Int?\", default: \"7\" }, o: { signature: \"{ a: Int, b: String? }?\" }, l: { signature: \"Array<Int>?\" }, u: { signature: \"\\\"x\\\" | 1 | Null\" }, r: { signature: \"Ref<A>?\" } } })"
       - "F.create({ s: \"a\" }) { s, i, o }"
@@ -124,14 +124,15 @@ cases:
   - queries:
       - "Collection.create({ name: \"F\", fields: { i: { signature: \"Int\", default: \"A.all().count()\" } } })"
     fails: constraint_failure
-  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Strng\" } } })", fails: invalid_schema, says: ["Invalid database schema update.", "Unknown type `Strng`"]}
-  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Set<Int>\" } } })", fails: invalid_schema, says: ["Invalid database schema update.", "Field `a` in collection F is not persistable"]}
+  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Strng\" } } })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Unknown type `Strng`"]}
+  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Set<Int>\" } } })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Field `a` in collection F is not persistable"]}
+  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Ref<A | A>\" } } })", fails: invalid_schema, message_lines: ["Field `a` in collection F is not persistable"]}
   - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"(Int) => Int\" } } })", fails: invalid_schema}
-  # a default that is written out has the type of its field
-  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Int?\", default: \"'x'\" } } })", fails: invalid_schema, says: ["Type `\"x\"` is not a subtype of `Int | Null`"]}
+  # A literal default must match the type of its field.
+  - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"Int?\", default: \"'x'\" } } })", fails: invalid_schema, message_lines: ["Type `\"x\"` is not a subtype of `Int | Null`"]}
   - {query: "Collection.create({ name: \"F\", fields: { a: { signature: \"'x' | 'y'\", default: \"'x'\" }, b: { signature: \"Double\", default: \"1\" } } }).name", is: F}
   - {queries: ["Collection.create({ name: \"F\", fields: { a: { signature: \"Int?\" } } })", "F.definition.update({ fields: { b: { signature: \"Int\" } } })", "F.create({ b: 1 }).b"], is: 1}
-  # functions
+  # Functions
   - {query: "Add(1, 2)", is: 3, read_only: true}
   - {query: "Add(1)", fails: invalid_function_invocation, message: "callee function expects exactly 2 arguments, but 1 was provided."}
   - {query: "[[1, 2]].map(p => Add(p[0], p[1]))", is: [3]}
@@ -141,7 +142,7 @@ cases:
   - {query: "Function(\"Add\")(1, 2)", is: 3, read_only: false}
   - {query: "Function(\"Nope\")", fails: invalid_argument, message: "invalid argument `function`: No such user function `Nope`."}
   - {query: "Add.definition.body", is: "(a, b) => a + b"}
-  # a definition that was found is that one, whatever it is called; one that was not stays missing
+  # A reference to a definition survives a rename. A reference to a missing one stays missing.
   - {query: "let f = Function.byName(\"Add\")!\nlet d = A.definition\nf.update({ name: \"Sum\" })\nd.update({ name: \"B\" })\n[f.exists(), f.name, f.body, d.exists(), d.name]", is: [true, Sum, "(a, b) => a + b", true, B]}
   - {query: "let f = Function.byName(\"F\")\nFunction.create({ name: \"F\", body: \"x => x\" })\n[f.exists(), Function.byName(\"F\").exists()]", is: [false, true]}
   - {query: "Function.byName(\"Add\")!.update({ body: \"(a, b) => a * b\" }).body", is: "(a, b) => a * b"}
@@ -160,13 +161,13 @@ cases:
   - {queries: ["Function.create({ name: \"X\", body: \"(x) => abort(x)\" })", "X({ a: 1 })"], fails: abort, abort: {a: 1}}
   - {query: "FQL.Schema.defForIdentifier(\"Add\")!.name", is: Add}
   - {query: "FQL.Schema.defForIdentifier(\"Alias\")!.name", is: A}
-  # modules inside of others go by their own names, except where they read as FQL
+  # A nested module is encoded by its own name, but converts to a string as its full FQL name.
   - {query: "[FQL.Schema, Collection.Deleted, \"\" + Collection.Deleted]", tagged: [{"@mod": Schema}, {"@mod": Deleted}, Collection.Deleted]}
   - {query: "[Key.toString(), Function.toString(), Math.toString, \"\" + Math]", is: [Key, Function, null, Math]}
   - {query: "Query.toString()", fails: invalid_function_invocation, message: The function `toString` does not exist on `Query`}
   - {query: "FQL.Schema.nope()", fails: invalid_function_invocation, message: The function `nope` does not exist on `Schema`}
   - {queries: ["Collection.create({ name: \"B\" })", "A.create({ id: 1, b: B(1) })\nB.definition.delete() == null", "A(1).b"], tagged: {"@ref": {id: "1", coll: {"@mod": Deleted}, exists: false, cause: collection deleted}}}
-  # roles, keys, tokens, credentials, databases
+  # Roles, keys, tokens, credentials and databases
   - {query: "Role.create({ name: \"r\", privileges: [{ resource: \"A\", actions: { read: true, write: \"(o, n) => true\" } }], membership: { resource: \"A\" } }).name", is: r}
   - {query: "Role.create({ name: \"admin\" })", fails: constraint_failure, failures: [[[[name]], "The identifier `admin` is reserved."]]}
   - {query: "Role.create({ name: \"r\", privileges: { resource: \"A\", actions: { read: \"(a, b) => true\" } } })", fails: constraint_failure}
@@ -202,7 +203,7 @@ cases:
   - {queries: ["Role.create({ name: \"r\", privileges: [{ resource: \"A\", actions: { read: true } }], membership: { resource: \"A\" } })", "A.definition.update({ name: \"Z\" })", "let r = Role.byName(\"r\")!\n[r.privileges[0].resource, r.membership.resource]"], is: [Z, Z]}
   - {queries: ["Role.create({ name: \"r\" })", "Key.create({ role: \"r\" })", "Role.byName(\"r\")!.update({ name: \"q\" })", "Key.all().first()!.role"], is: q}
   - {queries: ["Key.create({ role: \"admin\", ttl: Time(\"2100-01-01T00:00:00Z\") })", "Object.keys(Key.all().first()!)"], is: [id, coll, ts, ttl, role]}
-  # what definitions may contain
+  # Validation of the fields of definitions
   - {query: "Collection.byName(\"A\") == A.definition", is: true}
   - {query: "Role.create({ name: \"r\", privileges: [{ resource: \"A\", actions: { read: 1 } }] })", fails: constraint_failure, failures: [[[[privileges, 0, actions, read]], "Expected Boolean | String | Query | Null, provided Int"]]}
   - {query: "Role.create({ name: \"r\", privileges: { resource: \"A\", actions: { nope: true } } })", fails: constraint_failure, failures: [[[[privileges, actions, nope]], Unexpected field provided]]}
@@ -218,38 +219,38 @@ cases:
   - {query: "Collection.create({ name: \"B\", constraints: [{ unique: [] }] })", fails: constraint_failure, failures: [[[[constraints]], Unique constraints must have at least one term]]}
   - {query: "Collection.create({ name: \"B\", constraints: [{ unique: [\"a\"], status: \"active\" }] })", fails: constraint_failure, failures: [[[[constraints, 0, status]], Failed to update field because it is readonly]]}
   - {queries: ["Collection.create({ name: \"B\", indexes: { a: { terms: [{ field: \"a\" }] } }, constraints: [{ unique: [\"a\"] }] })", "B.definition.update({ indexes: B.definition.indexes, constraints: B.definition.constraints }).constraints"], is: [{unique: [a], status: active}]}
-  # what holds between definitions is asked at the end of the query
+  # References between definitions are validated at the end of the query.
   - {query: "Collection.create({ name: \"B\", fields: { c: { signature: \"Ref<C>?\" } } })\nCollection.create({ name: \"C\", fields: { b: { signature: \"B?\" } } }).name", is: C}
   - {query: "Role.create({ name: \"r\", privileges: { resource: \"f\", actions: { call: true } } })\nFunction.create({ name: \"f\", body: \"() => 1\" }).name", is: f}
-  - {query: "Role.create({ name: \"r\", privileges: { resource: \"Nope\", actions: { read: true } } })", fails: invalid_schema, says: ["Invalid database schema update.", "Resource `Nope` does not exist"]}
-  - {queries: ["Role.create({ name: \"r\", privileges: { resource: \"A\", actions: { read: true } } })", "A.definition.delete()"], fails: invalid_schema, says: ["Invalid database schema update.", "Resource `A` does not exist"]}
+  - {query: "Role.create({ name: \"r\", privileges: { resource: \"Nope\", actions: { read: true } } })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Resource `Nope` does not exist"]}
+  - {queries: ["Role.create({ name: \"r\", privileges: { resource: \"A\", actions: { read: true } } })", "A.definition.delete()"], fails: invalid_schema, message_lines: ["Invalid database schema update.", "Resource `A` does not exist"]}
   - {queries: ["Role.create({ name: \"r\", privileges: { resource: \"A\", actions: { read: true } } })", "Role.byName(\"r\")!.delete()\nA.definition.delete() == null"], is: true}
-  - {queries: ["Collection.create({ name: \"B\", fields: { a: { signature: \"A?\" } } })", "A.definition.delete()"], fails: invalid_schema, says: ["Invalid database schema update.", "Unknown type `A`"]}
-  # where a name is refused, and in which words, is the original's: members by the field that holds them
+  - {queries: ["Collection.create({ name: \"B\", fields: { a: { signature: \"A?\" } } })", "A.definition.delete()"], fails: invalid_schema, message_lines: ["Invalid database schema update.", "Unknown type `A`"]}
+  # Invalid names are reported with Fauna's messages and paths. A member's path is its parent field.
   - {query: "Collection.create({ name: \"_\" })", fails: constraint_failure, failures: [[[[name]], The identifier `_` is reserved.]]}
   - {query: "Role.create({ name: \"if\" })", fails: constraint_failure, failures: [[[[name]], Invalid identifier.]]}
   - {query: "Collection.create({ name: \"B\", fields: { \"if\": { signature: \"Int\" } } })", fails: constraint_failure, failures: [[[[fields]], Invalid identifier.]]}
   - {query: "Collection.create({ name: \"B\", fields: { _: { signature: \"Int\" } } }).name", is: B}
   - {query: "Role.create({ name: \"r\", privileges: { resource: \"A\", actions: { history_write: \"x => true\" } } })", fails: constraint_failure, failures: [[[[privileges, actions, history_write]], "Invalid function arity. Expected exactly 4 arguments, but the function was defined with 1 arguments"]]}
   - {query: "Function.create({ name: \"f\", body: \"(.x)\" })", fails: constraint_failure, failures: [[[[body]], "Unable to parse FQL source code.\nerror: Short form lambdas are not allowed here\nat *body*:1:2\n  |\n1 | (.x)\n  |  ^^\n  |"]]}
-  # what a query left in pieces is shown where a pull of the files would have it
+  # An invalid schema is reported at the position that it would have in the pulled FSL files.
   - {query: "Role.create({ name: \"r\", privileges: { resource: \"Nope\", actions: { read: true } } })", fails: invalid_schema, message: "Invalid database schema update.\n    error: Resource `Nope` does not exist\n    at main.fsl:13:14\n       |\n    13 |   privileges Nope {\n       |              ^^^^\n       |"}
-  # one provider for an issuer, which is told whom its tokens are for
+  # Each issuer has at most one access provider, and each provider is assigned an audience.
   - {query: "AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"HTTPS://x\" }).audience", is: "https://db.fauna.com/db/yyyyyyyyyyyyy"}
   - {queries: ["AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"https://x\" })", "AccessProvider.byName(\"p\")!.replace({ name: \"p\", issuer: \"j\", jwks_uri: \"https://x\" }).audience"], is: "https://db.fauna.com/db/yyyyyyyyyyyyy"}
   - {queries: ["AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"https://x\" })", "AccessProvider.create({ name: \"q\", issuer: \"i\", jwks_uri: \"https://x\" })"], fails: constraint_failure, message: Failed unique constraint., failures: [[[[issuer]], Failed unique constraint]]}
-  - {query: "AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"https://x\", roles: \"admin\" })", fails: invalid_schema, says: [Builtin role `admin` is not allowed]}
-  - {query: "Collection.create({ name: \"B\", wildcard: \"Int\" })", fails: invalid_schema, says: ["Invalid database schema update.", "Top-level wildcard must have type `Any`"]}
-  - {query: "AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"https://x\", roles: [\"x\"] })", fails: invalid_schema, says: ["Invalid database schema update.", "Role `x` does not exist"]}
-  # a new index of a collection with many documents is built later, and says so at once
+  - {query: "AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"https://x\", roles: \"admin\" })", fails: invalid_schema, message_lines: [Builtin role `admin` is not allowed]}
+  - {query: "Collection.create({ name: \"B\", wildcard: \"Int\" })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Top-level wildcard must have type `Any`"]}
+  - {query: "AccessProvider.create({ name: \"p\", issuer: \"i\", jwks_uri: \"https://x\", roles: [\"x\"] })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Role `x` does not exist"]}
+  # A new index on a large collection is built in the background, and its status shows that at once.
   - queries:
       - "Set.sequence(0, 200).forEach(i => A.create({ z: i }))"
       - "A.definition.update({ indexes: { byZ: { terms: [{ field: \"z\" }] } }, constraints: [{ unique: [\"z\"] }] }) { indexes, constraints }"
     is: {indexes: {byZ: {terms: [{field: z}], queryable: false, status: building}}, constraints: [{unique: [z], status: pending}]}
     real_only: true
-  - {query: "Collection.create({ name: \"NullA\" })", fails: invalid_schema, says: ["Invalid database schema update.", "The collection name `NullA` generates types that conflict with the following existing types: NullA"]}
+  - {query: "Collection.create({ name: \"NullA\" })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "The collection name `NullA` generates types that conflict with the following existing types: NullA"]}
   - {queries: ["Collection.create({ name: \"NullB\" })", "A.definition.update({ name: \"B\" })"], fails: invalid_schema}
-  # a text that does not parse is shown
+  # A syntax error in a stored function is reported with a source excerpt.
   - {query: "Function.create({ name: \"f\", body: \"x => x.(\" })", fails: constraint_failure, failures: [[[[body]], "Unable to parse FQL source code.\nerror: Expected identifier\nat *body*:1:8\n  |\n1 | x => x.(\n  |        ^\n  |"]]}
-  - {query: "Role.create({ name: \"r\", membership: { resource: \"Add\" } })", fails: invalid_schema, says: ["Invalid database schema update.", "Resource `Add` does not exist"]}
-  - {query: "Collection.create({ name: \"B\", computed_fields: { a: { body: \"x => 1\", signature: \"Set<Nope> | { a: ID } | ACollection\" } } })", fails: invalid_schema, says: ["Invalid database schema update.", "Unknown type `Nope`"]}
+  - {query: "Role.create({ name: \"r\", membership: { resource: \"Add\" } })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Resource `Add` does not exist"]}
+  - {query: "Collection.create({ name: \"B\", computed_fields: { a: { body: \"x => 1\", signature: \"Set<Nope> | { a: ID } | ACollection\" } } })", fails: invalid_schema, message_lines: ["Invalid database schema update.", "Unknown type `Nope`"]}

@@ -1,4 +1,4 @@
-# Sets, pages and cursors (functions.yaml, Set#; FQL.md traps 2, 6, 9).
+# Sets, pages and cursors.
 setup:
   - "Collection.create({ name: \"N\", indexes: { byKind: { terms: [{ field: \".kind\" }], values: [{ field: \".n\" }] }, byN: { values: [{ field: \".n\", order: \"desc\" }] } } })"
   - "Array.sequence(0, 10).forEach(i => N.create({ id: 100 + i, n: i, kind: if (i % 2 == 0) \"even\" else \"odd\" }))"
@@ -105,7 +105,7 @@ cases:
   - {query: "let p = N.all().take(3).flatMap(d => Set.sequence(0, 2)).paginate(3)\nSet.paginate(p.after!).data", is: [1, 0, 1]}
   - {query: "let i = ID(\"5\")\nlet p = N.all().map(d => i).paginate(1)\n[p.data, Set.paginate(p.after!).data]", tagged: [["5"], ["5"]]}
   - {query: "let i = ID(\"5\")\nlet p = N.all().map(d => i isa String).paginate(1)\n[p.data, Set.paginate(p.after!).data]", is: [[false], [true]]}
-  # functions run for the elements of the page alone
+  # Functions run only for the elements of the page.
   - {query: "[1, 2, 0].toSet().map(x => 10 / x).take(3).paginate(2).data", is: [10, 5]}
   - {query: "[1, 2, 0].toSet().map(x => 10 / x).drop(1).paginate(1).data", is: [5]}
   - {query: "[0, 2].toSet().map(x => 10 / x).drop(1).paginate(1).data", fails: divide_by_zero}
@@ -115,7 +115,7 @@ cases:
   - {query: "let p = [1].toSet().concat([2, 3, 4].toSet()).paginate(1)\nlet q = Set.paginate(p.after!, 2)\n[q.data, Set.paginate(q.after!).data]", is: [[2, 3], [4]]}
   - {query: "let p = [1, 2].toSet().flatMap(x => [x, x * 10].toSet()).paginate(2)\nlet q = Set.paginate(p.after!, 1)\n[p.data, q.data, Set.paginate(q.after!).data]", is: [[1, 10], [2], [20]]}
   - {query: "let p = [1, 2, 3, 4].toSet().drop(1).take(2).paginate(1)\nlet q = Set.paginate(p.after!)\n[p.data, q.data, q.after]", is: [[2], [3], null]}
-  # the next part is not looked into, so that it may be empty
+  # Pagination does not look ahead into the next concatenated set, so the last page can be empty.
   - {query: "let p = [1, 2].toSet().concat([].toSet()).paginate(2)\nSet.paginate(p.after!)", is: {data: []}}
   - {query: "[1, 2].toSet().flatMap(x => [x, x * 10].toSet()).reverse().toArray()", is: [20, 2, 10, 1]}
   - {query: "[1, 2].toSet().flatMap(x => [x, x * 10].toSet()).reverse().reverse().toArray()", is: [10, 1, 20, 2]}
@@ -159,32 +159,32 @@ cases:
   - {query: "Set.single(N(9999)).eventSource() isa EventSource", is: true}
   - {query: "at (Time.now().subtract(1, \"second\")) { Set.single(N(101)) }.eventSource()", fails: invalid_receiver, message: "can't call `.eventSource()` because streaming is not supported for sets created within an `at()` expression."}
   - {queries: ["Collection.create({ name: \"I\", indexes: { byK: { terms: [{ field: \"k\" }], values: [{ field: \".id\" }] } } })", "I.create({ id: 5, k: 1 })", "[I.byK(1, { from: \"5\" }).count(), I.byK(1, { from: I(6) }).count(), I.byK(1, { from: \"x\" }).count(), I.byK(1, { to: \"x\" }).count()]"], is: [1, 0, 0, 1]}
-  # in a range over `.id` null is the lowest
+  # In a range over `.id`, null sorts first.
   - queries:
       - "Collection.create({ name: \"J\", indexes: { up: { values: [{ field: \".id\" }] }, down: { values: [{ field: \".id\", order: \"desc\" }] } } })"
       - "[1, 2, 3].forEach(i => J.create({ id: i }))"
       - "[J.up({ from: null }), J.up({ to: null }), J.down({ from: null }), J.down({ to: null })].map(.count())"
     is: [3, 0, 0, 3]
-  # an index is a function like any other
+  # An index can be passed around like any other function.
   - {query: "let f = N.byKind\n[f(\"odd\").count(), [\"odd\", \"none\"].map(N.byKind).map(.count())[1]]", is: [5, 0]}
   - {query: "N.byKind", is: "[function byKind()]"}
   - {query: "let f = N.byKind\nlet p = [\"none\", \"odd\"].toSet().map(k => f(k).count()).paginate(1)\nSet.paginate(p.after!).data", is: [5]}
-  # an array that ends the range of a single value stands for all that begin with it
+  # An array as the upper bound of a single-value range matches all arrays with that prefix.
   - queries:
       - "Collection.create({ name: \"V\", indexes: { byV: { values: [{ field: \"v\" }] } } })"
       - "[[1], [1, 2], [2], [1, null], [0, 5]].forEach(v => V.create({ v: v }))"
       - "[V.byV({ to: [1] }).map(.v).toArray(), V.byV({ from: [1, 2] }).map(.v).toArray()]"
     is: [[[0, 5], [1], [1, 2], [1, null]], [[1, 2], [1, null], [2]]]
-  # a mapper runs for what is on the page, not for the element that shows that there is more
+  # A mapper does not run for the look-ahead element that detects a next page.
   - {query: "[1, 2, 0].toSet().map(x => log(4 / x)).paginate(2).data", is: [null, null], log: ["4", "2"]}
   - {query: "[1, 2, 0].toSet().map(x => 4 / x).map(x => x + 1).pageSize(2).paginate().data", is: [5, 3]}
-  # whatever a value is, a cursor can carry it
+  # A cursor can capture a value of any type.
   - {query: "let e = N.all().eventsOn(.n)\nlet p = [1, 2].toSet().map(x => e isa EventSource).paginate(1)\nSet.paginate(p.after!).data", is: [true]}
   - {query: "let p = [1, N.all().eventSource()].toSet().paginate(1)\nSet.paginate(p.after!).data[0] isa EventSource", is: true}
   - {query: "let d = Collection.Deleted\nlet s = FQL.Schema\nlet p = [1, 2].toSet().map(x => [d == Collection.Deleted, s == FQL.Schema]).paginate(1)\nSet.paginate(p.after!).data", is: [[true, true]]}
-  # a definition bounds a range as any document does
+  # A schema document can be a range bound, like any other document.
   - {queries: ["Collection.create({ name: \"O\" })", "Collection.create({ name: \"P\" })", "[Collection.all({ from: Collection.byName(\"O\") }), Collection.all({ to: O.definition })].map(s => s.map(.name).toArray())"], is: [[O, P], [N, O]]}
-  # a page of a collection that is gone is an error, not the end of the set
+  # Paginating a deleted collection is an error, not the end of the set.
   - queries:
       - "Collection.create({ name: \"Q\" })\nCollection.create({ name: \"Kept\" })"
       - "[1, 2, 3].forEach(n => Q.create({ n: n }))\nnull"

@@ -1,4 +1,4 @@
-# Strings (functions.yaml, String#); indexes count code points.
+# String methods. Indexes count code points.
 cases:
   - {query: "\"abc\".length", is: 3}
   - {query: "\"a😀b\".length", is: 3}
@@ -45,7 +45,7 @@ cases:
   - {query: "\"abc\".split(\"\")", is: [a, b, c]}
   - {query: "\"a\".split(\"\")", is: [a, ""]}
   - {query: "\"\".split(\"\")", is: [""]}
-  # half a character may live in a query: its halves meet again, and outside it is a question mark
+  # A lone surrogate can exist during a query. It can be rejoined, and is returned as a question mark.
   - {query: "\"x😀y\".split(\"\")", is: [x, "?", "?", "y"]}
   - {query: "\"x😀y\".split(\"\").fold(\"\", (a, c) => a + c)", is: x😀y}
   - {query: "\"x😀y\".split(\"\").fold(\"\", (a, c) => \"#{a}#{c}\").length", is: 3}
@@ -107,7 +107,7 @@ cases:
   - {query: "\"a\".matches(\"(\")", fails: invalid_regex}
   - {query: "\"äa\".matches(\"\\\\w\")", is: [a]}
   - {query: "\"a-b\".matches(\"\\\\p{Punct}\")", is: ["-"]}
-  # the dialect is Java's: flags from anywhere on, unions and intersections, errors with their place
+  # Regular expressions use Java's dialect: inline flags, class unions and intersections, error offsets.
   - {query: "\"abcd\".matches(\"[a-z&&[^b]]+\")", is: [a, cd]}
   - {query: "\"amzd\".matches(\"[a-d[m-p]]+\")", is: [am, d]}
   - {query: "\"aBC C\".matches(\"a(?i)b|c\")", is: [aB, C, C]}
@@ -120,7 +120,7 @@ cases:
   - {query: "\"a😀\".matches(\"\\\\x{1F600}\")", is: ["😀"]}
   - {query: "\"aab\".matches(\"(?:(?=[ab])[^b])++\")", is: [aa]}
   - {query: "\"ab\".matches(\"a?b??\")", is: [a, "", ""]}
-  # a match that goes on, names of characters, a look-behind with alternatives
+  # \G, named characters, and look-behind with alternatives
   - {query: "\"aab-abc\".matches(\"\\\\Ga\")", is: [a, a]}
   - {query: "\"aab-abc\".matches(\"\\\\G[ab]\")", is: [a, a, b]}
   - {query: "\"a\".matches(\"a\\\\G\")", fails: disabled_feature}

@@ -1,4 +1,4 @@
-# How an error reads: its place, who made the null, the calls that it left (errors.yaml, summary).
+# Error summaries: the source location, the cause of a null value, and the stack trace.
 setup:
   - "Collection.create({ name: \"P\", constraints: [{ check: { name: \"c\", body: \"d => d.a.b\" } }] })"
   - "Function.create({ name: \"F\", body: \"x => x.a.b\" })"
@@ -227,7 +227,7 @@ cases:
       2 | dbg({ b: 1 })
         |    ^^^^^^^^^^
         |
-  # whoever has no role of the server sees only places in the own text
+  # A caller with a user-defined role sees only the frames of its own query.
   - query: "F({})"
     as: "@role/r"
     fails: invalid_null_access
@@ -238,7 +238,7 @@ cases:
       1 | F({})
         |  ^^^^
         |
-  # a field that is no function is refused where it is named, before its arguments
+  # Calling a field that is not a function fails at its name, before the arguments are evaluated.
   - query: "{ a: 1 }.a(abort(2))"
     fails: invalid_function_invocation
     summary: |-
@@ -248,7 +248,7 @@ cases:
       1 | { a: 1 }.a(abort(2))
         |          ^
         |
-  # what no longer fits together is the fault of the last call that defined something
+  # A schema validation error is reported at the last call that wrote a definition.
   - query: |-
       let made = Role.create({ name: "s", privileges: { resource: "Nope", actions: {} } })
       Collection.create({ name: "Late" })
@@ -267,7 +267,7 @@ cases:
       2 | Collection.create({ name: "Late" })
         |                  ^^^^^^^^^^^^^^^^^^
         |
-  # what fails in a cursor's function has the place where the page was asked for
+  # An error in a function captured by a cursor is reported at the call to `Set.paginate`.
   - query: |-
       let p = [{ a: {} }, {}].toSet().map(x => x.a.b).paginate(1)
       Set.paginate(p.after!)
@@ -281,7 +281,7 @@ cases:
         |
       hint: Null value created here
       at <no source>
-  # the `!` behind a `?.` that met a missing document points at where that came from
+  # A `!` after a `?.` on a missing document points to the origin of that document.
   - query: "P.byId(5)?.name!"
     fails: document_not_found
     summary: |-
@@ -296,7 +296,7 @@ cases:
       1 | P.byId(5)?.name!
         |       ^^^
         |
-  # a field that is called and is no function is marked by its name
+  # Calling a field that is not a function marks the field name.
   - query: "{ a: 1 }.a(2)"
     fails: invalid_function_invocation
     summary: |-
@@ -306,7 +306,7 @@ cases:
       1 | { a: 1 }.a(2)
         |          ^
         |
-  # a projection of a missing document is null because of that
+  # A projection of a missing document is null, with the missing document as its cause.
   - query: "let p = P(5) { name }\np!"
     fails: document_not_found
     summary: |-

@@ -1,4 +1,4 @@
-"""What the tests of the front end share: trees as text without places, errors as one line each."""
+"""Fixtures for the parser tests: syntax trees as S-expressions, and errors as one line each."""
 
 from collections.abc import Callable
 from typing import Any
@@ -8,11 +8,11 @@ import pytest
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.syntax.nodes import Block, Literal, Node, This, TypeLiteral, Variable
 
-NOT_SHOWN = frozenset(("span", "name_span", "operator_span", "dot"))
+SPAN_FIELDS = frozenset(("span", "name_span", "operator_span", "dot"))
 
 
-def write(part: Any) -> str:
-    """Write a tree as an s-expression; what is absent or false is left out."""
+def to_sexpr(part: Any) -> str:
+    """Format a tree as an S-expression, omitting spans and fields that are None or False."""
     match part:
         case Literal(value=value) | TypeLiteral(value=value):
             return repr(value)
@@ -21,44 +21,43 @@ def write(part: Any) -> str:
         case This():
             return "this"
         case Node():
-            names = [name for name in part.__struct_fields__ if name not in NOT_SHOWN]
+            names = [name for name in part.__struct_fields__ if name not in SPAN_FIELDS]
             values = [(name, getattr(part, name)) for name in names]
             shown = [
-                name if value is True else write(value)
+                name if value is True else to_sexpr(value)
                 for name, value in values
                 if value is not None and value is not False
             ]
             return f"({' '.join([type(part).__name__, *shown])})"
         case tuple():
-            return (
-                f"[{' '.join(repr(one) if isinstance(one, str) else write(one) for one in part)}]"
-            )
+            items = [repr(item) if isinstance(item, str) else to_sexpr(item) for item in part]
+            return f"[{' '.join(items)}]"
         case _:
             return str(part) if isinstance(part, str) and part.isidentifier() else repr(part)
 
 
-def lines(text: str, error: InvalidQuery) -> list[str]:
-    """Write each problem as `line:column-length message; annotation`."""
+def format_diagnostics(text: str, error: InvalidQuery) -> list[str]:
+    """Format each diagnostic as `line:column-length message; annotation`."""
     return [
         f"{text.count(chr(10), 0, start) + 1}:{start - text.rfind(chr(10), 0, start)}"
-        f"-{end - start} {problem.message}"
-        + (f"; {problem.annotation}" if problem.annotation else "")
-        for problem in error.diagnostics
-        for start, end in [problem.span]
+        f"-{end - start} {diagnostic.message}"
+        + (f"; {diagnostic.annotation}" if diagnostic.annotation else "")
+        for diagnostic in error.diagnostics
+        for start, end in [diagnostic.span]
     ]
 
 
 @pytest.fixture(scope="session")
 def sexpr() -> Callable[[Node], str]:
-    """Return the writer of trees; the statements of a query are written side by side."""
+    """Return a function that formats a tree. The statements of a block are joined by spaces."""
 
-    def written(tree: Node) -> str:
-        whole = tree.statements if isinstance(tree, Block) else (tree,)
-        return " ".join(write(one) for one in whole)
+    def format_tree(tree: Node) -> str:
+        nodes = tree.statements if isinstance(tree, Block) else (tree,)
+        return " ".join(to_sexpr(item) for item in nodes)
 
-    return written
+    return format_tree
 
 
 @pytest.fixture(scope="session")
 def problems() -> Callable[[str, InvalidQuery], list[str]]:
-    return lines
+    return format_diagnostics

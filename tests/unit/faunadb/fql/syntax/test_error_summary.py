@@ -1,4 +1,4 @@
-"""How errors are drawn: the table cases/summary.yaml, and what needs the parser."""
+"""Rendering of error summaries: the cases in `cases/summary.yaml` and errors from the parser."""
 
 from pathlib import Path
 from typing import Any
@@ -8,40 +8,40 @@ import yaml
 
 from faunadb.errors import QueryError
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, InvalidQuery
-from faunadb.fql.syntax.error_summary import Frame, Source, draw, log_line, summary
+from faunadb.fql.syntax.error_summary import Frame, SourceText, log_line, render_diagnostic, summary
 from faunadb.fql.syntax.parser import parse_lambda, parse_query
 
 TABLE = yaml.safe_load((Path(__file__).parent / "cases" / "summary.yaml").read_text())
 
 
 @pytest.mark.parametrize("case", TABLE, ids=[case["fact"] for case in TABLE])
-def test_summary(case: dict[str, Any]) -> None:
-    """The table says what an error looks like."""
-    given = case["error"]
-    failures = given.get("constraint_failures", [])
+def test_summary_matches_table(case: dict[str, Any]) -> None:
+    spec = case["error"]
+    failures = spec.get("constraint_failures", [])
     error = QueryError(
         "code",
-        given["message"],
-        span=tuple(given["span"]),
+        spec["message"],
+        span=tuple(spec["span"]),
         constraint_failures=tuple(
             (tuple(tuple(path) for path in paths), text) for paths, text in failures
         ),
     )
-    hints = [Hint(text, (start, end)) for text, start, end in given.get("hints", [])]
+    hints = [Hint(text, (start, end)) for text, start, end in spec.get("hints", [])]
     frames = [
-        Frame(Source(text, name), (start, end)) for name, text, start, end in case.get("frames", [])
+        Frame(SourceText(text, name), (start, end))
+        for name, text, start, end in case.get("frames", [])
     ]
 
-    assert case["summary"] == summary(error, Source(case["text"]), hints, frames)
+    assert case["summary"] == summary(error, SourceText(case["text"]), hints, frames)
 
 
-def test_every_problem_is_drawn() -> None:
-    """Problems of one text are joined by an empty line."""
+def test_all_diagnostics_are_rendered() -> None:
+    """Diagnostics are separated by an empty line."""
     text = "{ a: .b }\n{ c: .d }"
     with pytest.raises(InvalidQuery) as caught:
         parse_query(text)
 
-    drawn = summary(caught.value, Source(text))
+    rendered = summary(caught.value, SourceText(text))
 
     assert "The query failed 2 validation checks" == caught.value.message
     assert [
@@ -58,11 +58,11 @@ def test_every_problem_is_drawn() -> None:
         "2 | { c: .d }",
         "  |      ^^",
         "  |",
-    ] == drawn.split("\n")
+    ] == rendered.split("\n")
 
 
-def test_a_suggestion_is_shown_as_it_would_be() -> None:
-    """An inserted text is marked +, in the source after the edit."""
+def test_suggestion_shows_the_edited_source() -> None:
+    """Inserted text is marked with `+`."""
     with pytest.raises(InvalidQuery) as caught:
         parse_lambda("1 + 1")
 
@@ -78,34 +78,34 @@ def test_a_suggestion_is_shown_as_it_would_be() -> None:
         "1 | () => 1 + 1",
         "  | ++++++",
         "  |",
-    ] == summary(caught.value, Source("1 + 1", "main.fsl")).split("\n")
+    ] == summary(caught.value, SourceText("1 + 1", "main.fsl")).split("\n")
 
 
 @pytest.mark.parametrize(
     ("suggestion", "span", "shown", "marks"),
     [("", (0, 1), "ab", "-"), ("xyz", (0, 1), "xyzb", "~~~")],
 )
-def test_removals_and_changes_have_their_own_marks(
+def test_removal_and_replacement_markers(
     suggestion: str, span: tuple[int, int], shown: str, marks: str
 ) -> None:
-    """A minus marks what goes, a tilde what came instead."""
+    """Removed text is marked with `-` and replacement text with `~`."""
     hint = Hint("H", span, suggestion)
 
-    drawn = draw(Diagnostic("M", (1, 2), hints=(hint,)), Source("ab"), "warning")
+    rendered = render_diagnostic(
+        Diagnostic("M", (1, 2), hints=(hint,)), SourceText("ab"), "warning"
+    )
 
-    assert ["hint: H", "  |", f"1 | {shown}", f"  | {marks}", "  |"] == drawn.split("\n")[6:]
+    assert ["hint: H", "  |", f"1 | {shown}", f"  | {marks}", "  |"] == rendered.split("\n")[6:]
 
 
-def test_hints_of_the_error_itself_stand_at_its_place() -> None:
-    """Hints without a place of their own are drawn where the error is."""
+def test_hint_without_a_span_uses_the_span_of_the_error() -> None:
     error = QueryError("code", "M", span=(0, 1), hints=("H",))
 
-    assert ["hint: H", "  |", "1 | a", "  | ^", "  |"] == summary(error, Source("a")).split("\n")[
-        6:
-    ]
+    assert ["hint: H", "  |", "1 | a", "  | ^", "  |"] == summary(error, SourceText("a")).split(
+        "\n"
+    )[6:]
 
 
-def test_log_has_a_line_and_no_column() -> None:
-    """`log("n", 3)` adds one line."""
-    assert "info at *query*:2: n 3" == log_line("n 3", Source('\nlog("n", 3)'), (4, 12))
-    assert "info at *udf:f*:0: n" == log_line("n", Source(None, "*udf:f*"), (4, 12))
+def test_log_line_has_a_line_number_but_no_column() -> None:
+    assert "info at *query*:2: n 3" == log_line("n 3", SourceText('\nlog("n", 3)'), (4, 12))
+    assert "info at *udf:f*:0: n" == log_line("n", SourceText(None, "*udf:f*"), (4, 12))

@@ -1,4 +1,4 @@
-"""Schema files: the table cases/schema.yaml, and the places of items and comments."""
+"""The FSL parser: the cases in `cases/schema.yaml`, and the spans of items and comments."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -22,18 +22,19 @@ TEXTS = [case["text"] for group in GROUPS for case in group["cases"]]
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_schema(case: dict[str, Any], sexpr: Any, problems: Any) -> None:
-    """The table says what each file defines."""
+def test_schema_parses_to_expected_tree_or_errors(
+    case: dict[str, Any], sexpr: Any, problems: Any
+) -> None:
     try:
-        found: object = " ".join(sexpr(item) for item in parse_schema(case["text"]))
+        actual: object = " ".join(sexpr(item) for item in parse_schema(case["text"]))
     except InvalidQuery as error:
-        found = problems(case["text"], error)
+        actual = problems(case["text"], error)
 
-    assert case.get("tree", case.get("error")) == found
+    assert case.get("tree", case.get("error")) == actual
 
 
 @pytest.mark.parametrize(
-    ("above", "belongs"),
+    ("above", "attached"),
     [
         ("// a\n", "// a\n"),
         ("// a\n// b\n", "// a\n// b\n"),
@@ -46,22 +47,23 @@ def test_schema(case: dict[str, Any], sexpr: Any, problems: Any) -> None:
         ("role A { }\n// b\n", "// b\n"),
     ],
 )
-def test_a_comment_directly_above_belongs_to_its_item(above: str, belongs: str) -> None:
-    """An empty line between them parts comment and item."""
+def test_item_span_includes_the_comment_directly_above(above: str, attached: str) -> None:
+    """An empty line detaches a comment from the item."""
     text = f"{above}@alias(E) collection C {{ }}"
 
     start, end = parse_schema(text)[-1].span
 
-    assert f"{belongs}@alias(E) collection C {{ }}" == text[start:end]
+    assert f"{attached}@alias(E) collection C {{ }}" == text[start:end]
 
 
 @settings(max_examples=200, deadline=None)
 @given(st.sampled_from(TEXTS), st.data())
-def test_files_cut_short_are_refused_or_mean_something(text: str, data: st.DataObject) -> None:
-    """Nothing but `InvalidQuery` is raised, whatever is missing or too much."""
+def test_truncated_or_spliced_file_raises_only_invalid_query(
+    text: str, data: st.DataObject
+) -> None:
     start = data.draw(st.integers(0, len(text)))
     end = data.draw(st.integers(start, len(text)))
     middle = data.draw(st.sampled_from(["", *TEXTS, "{", "}", ";", "@", "mva(", "asc(", "->"]))
-    for broken in (text[:end], text[:start] + middle + text[end:]):
+    for damaged in (text[:end], text[:start] + middle + text[end:]):
         with suppress(InvalidQuery):
-            parse_schema(broken)
+            parse_schema(damaged)

@@ -1,11 +1,11 @@
-"""People are told what a push would change, as the command line shows it."""
+"""Semantic and textual schema diffs, in the format that Fauna's command-line tool shows."""
 
 import pytest
 
-from faunadb.fql.fsl.files import changes_of, parse_files
-from faunadb.fql.migrations.reverse import Told
-from faunadb.fql.schema_api.diff import semantic
-from faunadb.fql.schema_api.diff_text import textual
+from faunadb.fql.fsl.files import diff_definitions, parse_files
+from faunadb.fql.migrations.reverse import StepSummary
+from faunadb.fql.schema_api.diff import semantic_diff
+from faunadb.fql.schema_api.diff_text import textual_diff
 
 BEFORE = """collection A {
   a: Int
@@ -113,17 +113,17 @@ MOVED = """* Modifying collection `A` at x.fsl:1:1 (previously defined at m.fsl:
 """
 
 
-def told(before: str, after: str, *, titles_only: bool = False, file: str = "m.fsl") -> str:
+def render_diff(before: str, after: str, *, titles_only: bool = False, file: str = "m.fsl") -> str:
     old, new = parse_files({"m.fsl": before}), parse_files({file: after})
-    changes = list(changes_of(old.definitions, new.definitions))
-    return semantic(changes, old.places, new.places, {}, titles_only=titles_only)
+    changes = list(diff_definitions(old.definitions, new.definitions))
+    return semantic_diff(changes, old.locations, new.locations, {}, titles_only=titles_only)
 
 
-def test_a_difference_in_words() -> None:
-    """What is new, what is gone, what is another; the summary has the titles only."""
-    assert DIFF == told(BEFORE, AFTER)
+def test_semantic_diff_lists_added_removed_and_modified_items() -> None:
+    """The summary form contains only the titles."""
+    assert DIFF == render_diff(BEFORE, AFTER)
     titles = [line.removesuffix(":") for line in DIFF.split("\n") if line.startswith("*")]
-    assert titles == told(BEFORE, AFTER, titles_only=True).splitlines()
+    assert titles == render_diff(BEFORE, AFTER, titles_only=True).splitlines()
 
 
 @pytest.mark.parametrize(
@@ -144,26 +144,31 @@ def test_a_difference_in_words() -> None:
         ),
     ],
 )
-def test_small_differences(before: str, after: str, expected: str) -> None:
-    """Nothing is an empty text: the command line looks for that."""
-    assert expected == told(before, after, file="x.fsl")
+def test_semantic_diff_of_small_changes(before: str, after: str, expected: str) -> None:
+    """An unchanged schema yields an empty string, which the command-line tool checks for."""
+    assert expected == render_diff(before, after, file="x.fsl")
 
 
-def test_what_documents_go_through_is_told() -> None:
-    """The steps are those that `migrations.told` finds."""
+def test_semantic_diff_describes_migration_steps() -> None:
     old, new = parse_files({"m.fsl": BEFORE}), parse_files({"m.fsl": AFTER})
-    changes = [one for one in changes_of(old.definitions, new.definitions) if one.key[1] == "A"]
-    steps = [
-        Told("drop", (("o",),)),
-        Told("move", (("a",), ("b", "c d"))),
-        Told("add", (("n",),), (None,)),
-        Told("add", (("m",),), ("1 + 2",)),
-        Told("split", (("a",), ("a",), ("s",)), (None, '"x"'), ("Int", "String")),
-        Told("move_conflicts", (("x",),)),
-        Told("move_wildcard", (("x",),), names=("a", "b")),
-        Told("add_wildcard"),
+    changes = [
+        change
+        for change in diff_definitions(old.definitions, new.definitions)
+        if change.key[1] == "A"
     ]
-    said = semantic(changes, old.places, new.places, {changes[0].key: steps}).split("\n")
+    steps = [
+        StepSummary("drop", (("o",),)),
+        StepSummary("move", (("a",), ("b", "c d"))),
+        StepSummary("add", (("n",),), (None,)),
+        StepSummary("add", (("m",),), ("1 + 2",)),
+        StepSummary("split", (("a",), ("a",), ("s",)), (None, '"x"'), ("Int", "String")),
+        StepSummary("move_conflicts", (("x",),)),
+        StepSummary("move_wildcard", (("x",),), names=("a", "b")),
+        StepSummary("add_wildcard"),
+    ]
+    lines = semantic_diff(changes, old.locations, new.locations, {changes[0].key: steps}).split(
+        "\n"
+    )
     assert [
         "  * Defined fields:",
         "  - drop field `.o`",
@@ -177,11 +182,11 @@ def test_what_documents_go_through_is_told() -> None:
         "  ~ move all fields into the field `.x` except fields in the list `[.a, .b]`",
         "  + add a top-level wildcard",
         "",
-    ] == said[1:13]
+    ] == lines[1:13]
 
 
-def test_a_difference_in_lines() -> None:
-    """Three lines around each change; changes that are far apart are two."""
+def test_textual_diff_has_three_lines_of_context() -> None:
+    """Changes that are far apart form separate hunks."""
     lines = [str(number) for number in range(20)]
     changed = [*lines[:2], "new", "", *lines[3:17], "x", *lines[17:]]
     before = {"a": "\n".join(lines), "b": "1", "c": "1\n", "d": "1\n\n2"}
@@ -191,11 +196,11 @@ def test_a_difference_in_lines() -> None:
         "@ line 16 to 22", "  14", "  15", "  16", "+ x", "  17", "  18", "  19", "",
         "c", "",
         "d", "@ line 1 to 3", "  1", "", "- 2", "+ 3", "",
-    ] == textual(before, after).split("\n")  # fmt: skip
+    ] == textual_diff(before, after).split("\n")  # fmt: skip
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "place"),
+    ("before", "after", "expected_range"),
     [
         ("", "1", "1 to 1"),
         ("1", "2", "1 to 1"),
@@ -204,6 +209,6 @@ def test_a_difference_in_lines() -> None:
         ("1\n2\n3", "1", "1 to 3"),
     ],
 )
-def test_a_place_has_a_first_and_a_last_line(before: str, after: str, place: str) -> None:
-    """Also in texts of one line, and of none."""
-    assert f"@ line {place}" == textual({"a": before}, {"a": after}).split("\n")[1]
+def test_hunk_header_has_first_and_last_line(before: str, after: str, expected_range: str) -> None:
+    """This includes empty and single-line files."""
+    assert f"@ line {expected_range}" == textual_diff({"a": before}, {"a": after}).split("\n")[1]

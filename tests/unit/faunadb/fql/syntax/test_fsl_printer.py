@@ -1,4 +1,4 @@
-"""Definitions become schema files and schema files definitions, and nothing is lost on the way."""
+"""Lossless conversion between FSL files and schema definitions, and patching of FSL files."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -8,16 +8,16 @@ import pytest
 import yaml
 
 from faunadb.fql.fsl.files import (
-    GENERATED,
-    BadFiles,
+    GENERATED_HEADER,
     Definitions,
-    checked_names,
+    InvalidSchemaFiles,
+    check_file_names,
     parse_files,
     patched_files,
 )
 from faunadb.fql.fsl.parser import parse_schema
-from faunadb.fql.fsl.printer import written
-from faunadb.fql.fsl.to_definition import fields_of
+from faunadb.fql.fsl.printer import print_definition
+from faunadb.fql.fsl.to_definition import item_to_definition
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import LONG_MAX
@@ -47,22 +47,22 @@ access provider P {
 
 
 def definitions(text: str) -> list[tuple[int, dict[str, Any]]]:
-    return [fields_of(item, text) for item in parse_schema(text)]
+    return [item_to_definition(item, text) for item in parse_schema(text)]
 
 
 @pytest.mark.parametrize("text", [SHOP, *TEXTS])
-def test_what_is_written_defines_the_same(text: str) -> None:
-    """Once more gives the very same text."""
+def test_printed_definition_round_trips(text: str) -> None:
+    """Printing the reparsed definition yields identical text."""
     for coll, fields in definitions(text):
-        again = written(coll, fields)
-        ((coll_again, fields_again),) = definitions(again)
-        assert coll == coll_again
-        assert fields == {**fields_again, "name": fields["name"]}
-        assert again == written(coll_again, fields_again)
+        printed = print_definition(coll, fields)
+        ((reparsed_coll, reparsed_fields),) = definitions(printed)
+        assert coll == reparsed_coll
+        assert fields == {**reparsed_fields, "name": fields["name"]}
+        assert printed == print_definition(reparsed_coll, reparsed_fields)
 
 
-def test_fields_are_those_that_the_language_takes() -> None:
-    """Paths with their dots, short lambdas with their parentheses, bodies as lambdas."""
+def test_definition_fields_use_the_fql_format() -> None:
+    """Paths keep their dots, short lambdas keep their parentheses, and bodies become lambdas."""
     (_, shop), (_, sell), (_, seller), _ = definitions(SHOP)
     assert [
         {"field": ".price", "order": "desc", "mva": False},
@@ -77,34 +77,33 @@ def test_fields_are_those_that_the_language_takes() -> None:
     ]
 
 
-def live(text: str) -> Definitions:
+def parse_definitions(text: str) -> Definitions:
     return parse_files({"x.fsl": text}).definitions
 
 
-def test_history_kept_for_ever_stays_so_when_it_is_pushed() -> None:
-    """Without the line, a push would mean none."""
+def test_unlimited_history_is_printed_explicitly() -> None:
+    """Without a `history_days` line, pushing the file would disable history."""
     fields = {"name": "A", "history_days": None}
-    assert f"  history_days {LONG_MAX}\n" in written(SystemCollection.COLLECTION, fields)
+    assert f"  history_days {LONG_MAX}\n" in print_definition(SystemCollection.COLLECTION, fields)
 
 
-def test_files_without_a_change_stay_as_they_were() -> None:
-    """Comments and spelling are the user's."""
+def test_unchanged_files_are_not_reformatted() -> None:
+    """The user's comments and formatting are preserved."""
     files = {"main.fsl": SHOP, "b.fsl": "// nothing\ncollection B {}"}
-    assert files == patched_files(files, live(SHOP + "collection B { }"))
+    assert files == patched_files(files, parse_definitions(SHOP + "collection B { }"))
 
 
-def test_what_changed_beside_the_files_is_patched_in() -> None:
-    """One item anew with its comment, one cut out, one at the end of main.fsl."""
+def test_changes_made_by_queries_are_patched_into_the_files() -> None:
+    """A changed item keeps its comment, a deleted one is removed, a new one goes to main.fsl."""
     files = {"a.fsl": "// A\ncollection A {}\n// B\ncollection B {}\ncollection C {}\n"}
     changed = "collection A { history_days 3 }\ncollection C { }\ncollection D { }"
     assert {
         "a.fsl": "// A\ncollection A {\n  history_days 3\n}\n\ncollection C {}\n",
-        "main.fsl": f"{GENERATED}\n\ncollection D {{\n}}\n".replace("\n\n\n", "\n\n"),
-    } == patched_files(files, live(changed))
+        "main.fsl": f"{GENERATED_HEADER}\n\ncollection D {{\n}}\n".replace("\n\n\n", "\n\n"),
+    } == patched_files(files, parse_definitions(changed))
 
 
-def test_a_file_of_which_nothing_is_left_is_gone() -> None:
-    """An empty file is none."""
+def test_file_without_remaining_items_is_removed() -> None:
     assert {} == patched_files({"a.fsl": "collection A {}\n"}, {})
 
 
@@ -122,11 +121,10 @@ def test_a_file_of_which_nothing_is_left_is_gone() -> None:
         ),
     ],
 )
-def test_files_that_cannot_be_a_schema(files: dict[str, str], message: str) -> None:
-    """Every problem of every file, drawn like those of queries."""
-    with pytest.raises(BadFiles) as refused:
+def test_invalid_schema_files_are_rejected(files: dict[str, str], message: str) -> None:
+    with pytest.raises(InvalidSchemaFiles) as caught:
         parse_files(files)
-    assert message in refused.value.message
+    assert message in caught.value.message
 
 
 @pytest.mark.parametrize(
@@ -138,17 +136,16 @@ def test_files_that_cannot_be_a_schema(files: dict[str, str], message: str) -> N
         (["main.fsl", *(f"{n}.fsl" for n in range(1024))], "Too many files"),
     ],
 )
-def test_names_that_are_refused(names: list[str], message: str) -> None:
-    """With `main.fsl` one more is accepted."""
-    checked_names(dict.fromkeys(["main.fsl", *(f"{n}.fsl" for n in range(1023))]))
-    with pytest.raises(BadFiles, match=message.replace("*", r"\*")):
-        checked_names(dict.fromkeys(names))
+def test_invalid_or_too_many_file_names_are_rejected(names: list[str], message: str) -> None:
+    """`main.fsl` does not count towards the limit on the number of files."""
+    check_file_names(dict.fromkeys(["main.fsl", *(f"{n}.fsl" for n in range(1023))]))
+    with pytest.raises(InvalidSchemaFiles, match=message.replace("*", r"\*")):
+        check_file_names(dict.fromkeys(names))
 
 
 @pytest.mark.parametrize("cut", range(0, len(SHOP), 7))
-def test_files_cut_short(cut: int) -> None:
-    """Refused, or what is left is a schema."""
-    with suppress(BadFiles, InvalidQuery):
+def test_truncated_file_is_rejected_or_printable(cut: int) -> None:
+    with suppress(InvalidSchemaFiles, InvalidQuery):
         for coll, fields in definitions(SHOP[:cut]):
             assert coll in set(SystemCollection)
-            written(coll, fields)
+            print_definition(coll, fields)

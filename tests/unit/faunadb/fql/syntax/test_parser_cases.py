@@ -1,4 +1,4 @@
-"""The tables in cases/: text -> tree, path or problems. Grammar: FQL.md §3, schema.md §4."""
+"""The FQL parser: each text in `cases/` must yield the given tree, path or errors."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -30,60 +30,57 @@ def cases(table: str) -> list[Any]:
 
 
 @pytest.mark.parametrize(("table", "case"), [case for table in PARSERS for case in cases(table)])
-def test_text_has_its_tree_or_problems(
+def test_text_parses_to_expected_tree_or_errors(
     table: str, case: dict[str, Any], sexpr: Any, problems: Any
 ) -> None:
-    """The table says what each text means."""
     try:
-        found: object = sexpr(PARSERS[table](case["text"]))
+        actual: object = sexpr(PARSERS[table](case["text"]))
     except InvalidQuery as error:
-        found = problems(case["text"], error)
+        actual = problems(case["text"], error)
 
-    assert case.get("tree", case.get("error")) == found
+    assert case.get("tree", case.get("error")) == actual
 
 
 @pytest.mark.parametrize(("table", "case"), cases("path"))
-def test_path(table: str, case: dict[str, Any], problems: Any) -> None:
-    """A field path is its parts."""
+def test_path_parses_to_expected_parts_or_errors(
+    table: str, case: dict[str, Any], problems: Any
+) -> None:
     try:
-        found = list(parser.parse_path(case["text"]))
+        actual = list(parser.parse_path(case["text"]))
     except InvalidQuery as error:
-        found = problems(case["text"], error)
+        actual = problems(case["text"], error)
 
-    assert case.get(table, case.get("error")) == found
+    assert case.get(table, case.get("error")) == actual
 
 
 @pytest.mark.parametrize(
     ("table", "case"),
     [case for table in ("query", "type", "schema_type") for case in cases(table)],
 )
-def test_written_back_it_parses_to_the_same_tree(
-    table: str, case: dict[str, Any], sexpr: Any
-) -> None:
-    """`unparse` loses nothing but the layout; cursors rely on it."""
+def test_unparse_round_trips(table: str, case: dict[str, Any], sexpr: Any) -> None:
+    """`unparse` loses only the formatting. Cursors rely on this to serialize functions."""
     if "error" in case:
         return
     tree = PARSERS[table](case["text"])
 
     text = unparse(tree)
-    again = PARSERS["query" if table == "query" else table](text)
+    reparsed = PARSERS["query" if table == "query" else table](text)
 
-    if table == "query":  # the query itself is written as a block
-        again = again.statements[0]  # type: ignore[attr-defined]
-    assert sexpr(tree) == sexpr(again)
-    assert text == unparse(again)
+    if table == "query":  # `unparse` wraps a query in a block
+        reparsed = reparsed.statements[0]  # type: ignore[attr-defined]
+    assert sexpr(tree) == sexpr(reparsed)
+    assert text == unparse(reparsed)
 
 
-def test_expression_allows_a_short_lambda_only_when_told() -> None:
-    """Index terms and the arguments of a method are read with `short`."""
+def test_short_lambda_is_accepted_only_when_enabled() -> None:
+    """Index terms and method arguments are parsed with `short=True`."""
     assert isinstance(parser.parse_expression(".a == 1", short=True), ShortLambda)
     with pytest.raises(InvalidQuery):
         parser.parse_expression(".a == 1")
 
 
 @pytest.mark.parametrize("text", ["9" * 400, "0x" + "F" * 400, "-0x" + "F" * 400])
-def test_a_number_beyond_all_doubles_is_infinite(text: str) -> None:
-    """Digits without end are neither an error nor slow."""
+def test_number_beyond_the_double_range_is_infinite(text: str) -> None:
     assert Literal(float("-inf" if text[0] == "-" else "inf"), (0, len(text))) == (
         parser.parse_expression(text)
     )

@@ -1,4 +1,4 @@
-"""Names: what is free, what is bound, what is refused."""
+"""Name resolution: free, bound and unbound variables."""
 
 from collections.abc import Callable
 
@@ -45,12 +45,12 @@ def check_names(tree: Expr, is_global: Callable[[str], bool]) -> None:
     ],
 )
 def test_free_variables(text: str, free: str) -> None:
-    """A name is bound behind its `let`, in the body of its lambda, and nowhere else."""
+    """A name is bound only after its `let` statement or in the body of its lambda."""
     assert set(free.split()) - {"_"} == free_variables(parse_query(text)) - {"_"}
 
 
 def test_all_unbound_names_are_reported() -> None:
-    """Every place counts, in the order of the text; globals are not unbound."""
+    """Every occurrence is reported, in source order. Globals count as bound."""
     with pytest.raises(InvalidQuery) as caught:
         check_names(parse_query("b + User.all() + [a, b]"), {"User"}.__contains__)
 
@@ -62,6 +62,5 @@ def test_all_unbound_names_are_reported() -> None:
     assert "invalid_query" == caught.value.code
 
 
-def test_known_names_pass() -> None:
-    """Nothing is said about a query whose names are all known."""
+def test_bound_and_global_names_are_accepted() -> None:
     check_names(parse_query("let a = User; a"), {"User"}.__contains__)

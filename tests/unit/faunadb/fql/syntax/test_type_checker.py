@@ -1,4 +1,4 @@
-"""Type checking: the table cases/static.yaml, and that it never stands in the way."""
+"""The type checker: the cases in `cases/static.yaml`, and that it accepts valid queries."""
 
 import itertools
 from pathlib import Path
@@ -9,7 +9,7 @@ import yaml
 
 from faunadb.fql.syntax.diagnostics import InvalidQuery
 from faunadb.fql.typecheck.checker import type_query
-from faunadb.fql.wire.request_body import Program
+from faunadb.fql.wire.request_body import DecodedQuery
 from faunadb.fql.wire.tagged import decode_tagged
 from faunadb.model.schema import (
     CollectionDefinition,
@@ -31,42 +31,39 @@ P = CollectionDefinition(
 )
 F = FunctionDefinition(1, "F", "x => x", signature="(Any) => String")
 SCHEMA = Schema(0, 0, {P.id: P}, {F.id: F}, {"P": P, "F": F}, {})
-REFUSED = {"{ a: 1 }.b", "if (true) 1 else nope"}  # by the original, too
+ILL_TYPED = {"{ a: 1 }.b", "if (true) 1 else nope"}  # Fauna's type checker rejects these too
 
 
 @pytest.mark.parametrize("case", TABLE, ids=[case["text"] for case in TABLE])
-def test_static_type(case: dict[str, Any]) -> None:
-    """The table says what each text is, or why it is refused."""
+def test_query_has_expected_static_type_or_errors(case: dict[str, Any]) -> None:
     try:
-        found: Any = type_query(Program(case["text"], (), {}), SCHEMA).type
+        actual: Any = type_query(DecodedQuery(case["text"], (), {}), SCHEMA).type
     except InvalidQuery as error:
-        found = [problem.message for problem in error.diagnostics]
+        actual = [diagnostic.message for diagnostic in error.diagnostics]
 
-    assert case.get("type", case.get("errors")) == found
+    assert case.get("type", case.get("errors")) == actual
 
 
-def test_values_of_the_request_have_types() -> None:
-    """A placeholder has the type of its value, an argument too."""
-    program = Program("[\0" + "0\0, a]", ({"n": 1.5},), {"a": "x"})
+def test_placeholders_and_arguments_have_the_type_of_their_value() -> None:
+    program = DecodedQuery("[\0" + "0\0, a]", ({"n": 1.5},), {"a": "x"})
     assert '[{ n: 1.5 }, "x"]' == type_query(program, SCHEMA).type
 
 
-def test_a_function_as_a_result_is_pointed_out() -> None:
-    """Who returns a function has most likely forgotten to call it."""
-    (warning,) = type_query(Program("x => x", (), {}), SCHEMA).warnings
+def test_returning_a_function_causes_a_warning() -> None:
+    """A query that returns a function was probably meant to call it."""
+    (warning,) = type_query(DecodedQuery("x => x", (), {}), SCHEMA).warnings
     assert "Function is not called." == warning.message
 
 
-def test_a_type_that_doubles_with_every_line_is_any() -> None:
-    """Sixty lines could have a type as long as the age of the universe in seconds."""
+def test_exponentially_growing_type_becomes_any() -> None:
+    """Without a limit, these 60 lines would produce a type of size 2**60."""
     lines = ["let a = [1]", *["let a = [a, a]"] * 60, "a"]
-    assert "Any" == type_query(Program("\n".join(lines), (), {}), SCHEMA).type
+    assert "Any" == type_query(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type
 
 
-def test_a_type_that_doubles_in_a_call_is_soon_told() -> None:
-    """What a call gives is counted like what is written down."""
+def test_size_limit_applies_to_the_result_type_of_calls() -> None:
     lines = ["let a = 1", *["let a = [[a, 1], [a]].first()"] * 60, "a"]
-    assert 100_000 > len(type_query(Program("\n".join(lines), (), {}), SCHEMA).type)
+    assert 100_000 > len(type_query(DecodedQuery("\n".join(lines), (), {}), SCHEMA).type)
 
 
 class _Committing(MemoryDatabase):
@@ -74,16 +71,15 @@ class _Committing(MemoryDatabase):
         view.commit()
 
 
-RUNS = [
+SUCCESSFUL_CASES = [
     pytest.param(topic, case, id=name)
     for name, topic, case in load()
-    if not case.fails and not case.real_only and case.texts[-1] not in REFUSED
+    if not case.fails and not case.real_only and case.texts[-1] not in ILL_TYPED
 ]
 
 
-@pytest.mark.parametrize(("topic", "case"), RUNS)
-def test_a_query_that_runs_is_not_refused(topic: Topic, case: Case) -> None:
-    """Whatever the specification runs passes the type check."""
+@pytest.mark.parametrize(("topic", "case"), SUCCESSFUL_CASES)
+def test_successful_specification_queries_pass_the_type_check(topic: Topic, case: Case) -> None:
     database, numbers = _Committing(), itertools.count(1)
     for text in (*topic.setup, *case.texts[:-1]):
         evaluate(database, text, "admin", lambda count: next(numbers).to_bytes(count, "big"))
@@ -92,4 +88,4 @@ def test_a_query_that_runs_is_not_refused(topic: Topic, case: Case) -> None:
         text = text.replace(f"${number}", f"\0{number}\0")
 
     values = tuple(decode_tagged(value) for value in case.values)
-    assert type_query(Program(text, values, {}), database.view().schema).type
+    assert type_query(DecodedQuery(text, values, {}), database.view().schema).type

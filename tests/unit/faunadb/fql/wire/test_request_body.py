@@ -1,4 +1,4 @@
-"""Bodies of /query/1."""
+"""Decoding of the request body of `/query/1`."""
 
 import json
 import os
@@ -11,14 +11,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from faunadb.errors import InvalidRequest
-from faunadb.fql.wire.request_body import Program, ValueInQueryRefused, decode_request
+from faunadb.fql.wire.request_body import DecodedQuery, InvalidTemplateValue, decode_request
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.values import Long
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "300"))
 
 
-def decode(query: Any, arguments: Any = None, form: Format = Format.TAGGED) -> Program:
+def decode(query: Any, arguments: Any = None, form: Format = Format.TAGGED) -> DecodedQuery:
     return decode_request(json.dumps({"query": query, "arguments": arguments}).encode(), form)
 
 
@@ -44,8 +44,10 @@ ONE = {"value": {"@int": "1"}}
         ({"fql": []}, "", ()),
     ],
 )
-def test_a_template_becomes_text_and_values(query: Any, text: str, values: tuple[Any, ...]) -> None:
-    """Fragments are text; values are placeholders; pure containers are values."""
+def test_template_decodes_to_text_and_values(
+    query: Any, text: str, values: tuple[Any, ...]
+) -> None:
+    """Values become placeholders. A container that holds no fragment is a single value."""
     program = decode(query)
 
     assert (text, values) == (program.text, program.values)
@@ -108,34 +110,32 @@ def test_a_template_becomes_text_and_values(query: Any, text: str, values: tuple
         ),
     ],
 )
-def test_a_body_that_is_no_request_is_refused(body: str, message: str) -> None:
-    """Each refusal is 400 invalid_request with the words of the original."""
-    with pytest.raises(InvalidRequest) as refused:
+def test_malformed_body_is_rejected(body: str, message: str) -> None:
+    """The messages match Fauna's."""
+    with pytest.raises(InvalidRequest) as caught:
         decode_request(body.encode("latin-1"), Format.TAGGED)
-    assert message == str(refused.value)
+    assert message == str(caught.value)
 
 
-def test_a_wrong_value_is_shown_where_it_stands() -> None:
-    """A refused value is a validation failure at its placeholder."""
-    with pytest.raises(ValueInQueryRefused) as refused:
+def test_invalid_value_is_reported_at_its_placeholder() -> None:
+    with pytest.raises(InvalidTemplateValue) as caught:
         decode({"fql": ["ab + ", {"value": 1}, " + ", {"value": {"@int": ""}}]})
 
-    assert "The query failed 2 validation checks" == refused.value.message
+    assert "The query failed 2 validation checks" == caught.value.message
     assert [("numbers must be tagged", (5, 8)), ("invalid integer", (11, 14))] == [
-        (problem.message, problem.span) for problem in refused.value.diagnostics
+        (diagnostic.message, diagnostic.span) for diagnostic in caught.value.diagnostics
     ]
-    assert "ab + \0" + "0\0 + \0" + "1\0" == refused.value.text
+    assert "ab + \0" + "0\0 + \0" + "1\0" == caught.value.text
 
 
-def test_arguments_follow_the_format() -> None:
-    """Arguments are plain in simple format, values of the template always tagged."""
+def test_arguments_use_the_request_format() -> None:
+    """Template values are always tagged, even if the arguments are in simple format."""
     program = decode({"fql": ["x + ", ONE]}, {"x": 2**40}, Format.SIMPLE)
 
     assert ({"x": 2**40}, (1,)) == (program.arguments, program.values)
 
 
-def test_what_the_official_driver_composes_is_understood() -> None:
-    """A query made of queries and values by Python's driver keeps its meaning."""
+def test_query_composed_by_the_official_driver_decodes() -> None:
     inner = fql("C.byId(${id})", id="7")
     query = fql("let d = ${q}\n{ a: ${v}, d: d }", q=inner, v={"n": [1, 2.5, 2**40]})
     program = decode(FaunaEncoder.encode(query))
@@ -159,20 +159,18 @@ TEMPLATES = st.recursive(
 
 @settings(max_examples=FUZZ)
 @given(TEMPLATES, TEMPLATES)
-def test_any_json_is_a_request_or_refused(query: Any, arguments: Any) -> None:
-    """Nothing but the two refusals comes out of a body."""
+def test_arbitrary_json_is_decoded_or_rejected(query: Any, arguments: Any) -> None:
     for form in Format:
         try:
             decode(query, arguments, form)
-        except (InvalidRequest, ValueInQueryRefused):
+        except (InvalidRequest, InvalidTemplateValue):
             continue
 
 
 @settings(max_examples=FUZZ)
 @given(st.binary())
-def test_any_bytes_are_a_request_or_refused(body: bytes) -> None:
-    """Random bytes are refused like wrong JSON."""
+def test_arbitrary_bytes_are_decoded_or_rejected(body: bytes) -> None:
     try:
         decode_request(body, Format.TAGGED)
-    except (InvalidRequest, ValueInQueryRefused):
+    except (InvalidRequest, InvalidTemplateValue):
         return

@@ -1,4 +1,4 @@
-"""Values on the wire: tagged, simple, decorated."""
+"""Encoding and decoding of values in the tagged, simple and decorated formats."""
 
 import json
 import math
@@ -26,8 +26,8 @@ from faunadb.fql.wire.result import (
 from faunadb.fql.wire.tagged import (
     DocumentArgument,
     Format,
+    InvalidValue,
     ModuleArgument,
-    ValueRefused,
     decode_simple,
     decode_tagged,
     encode_error,
@@ -141,10 +141,9 @@ ENCODED: list[tuple[Any, ...]] = [
 
 
 @pytest.mark.parametrize(("result", "tagged", "simple", "text"), ENCODED)
-def test_a_result_is_written_in_each_format(
+def test_result_is_encoded_in_each_format(
     result: Any, tagged: Any, simple: Any, text: str | None
 ) -> None:
-    """Every kind of result has one encoding per format."""
     assert tagged == json.loads(encode_result(result, Format.TAGGED))
     assert simple == json.loads(encode_result(result, Format.SIMPLE))
     if text is not None:
@@ -152,8 +151,8 @@ def test_a_result_is_written_in_each_format(
 
 
 @pytest.mark.parametrize("form", list(Format))
-def test_the_time_of_the_transaction_is_filled_in_later(form: Format) -> None:
-    """Every place gets the text of the entry's time; a user's own NULs stay what they are."""
+def test_transaction_time_is_filled_in_after_encoding(form: Format) -> None:
+    """Every marker is replaced, but a user string that looks like the marker is not."""
     doc = DocumentResult("P", 1, None, None, None, {"a": TRANSACTION_TIME, "b": "\0ts\0"})
     filled = fill_transaction_time(encode_result([doc], form), 1_676_030_400_000_001)
 
@@ -161,8 +160,7 @@ def test_the_time_of_the_transaction_is_filled_in_later(form: Format) -> None:
     assert 1 == filled.count(b"0ts")
 
 
-def test_abort_travels_in_the_format_of_the_request() -> None:
-    """An aborted query shows its value."""
+def test_abort_value_is_encoded_in_the_request_format() -> None:
     error = QueryError("abort", "Query aborted.", abort=[1])
 
     assert {"code": "abort", "message": "Query aborted.", "abort": [{"@int": "1"}]} == json.loads(
@@ -171,7 +169,6 @@ def test_abort_travels_in_the_format_of_the_request() -> None:
 
 
 def test_constraint_failures_have_paths_and_messages() -> None:
-    """A violated constraint names its fields."""
     error = QueryError(
         "constraint_failure",
         "Failed unique constraint.",
@@ -183,14 +180,13 @@ def test_constraint_failures_have_paths_and_messages() -> None:
     )["constraint_failures"]
 
 
-def test_a_result_that_nests_too_deep_is_an_error_of_the_query() -> None:
-    """A deep result never ends the program."""
+def test_deeply_nested_result_is_a_query_error() -> None:
     result: Any = 1
     for _ in range(20_000):
         result = [result]
 
     for form in Format:
-        with pytest.raises(QueryError, match="nests too deep"):
+        with pytest.raises(QueryError, match="nested too deeply"):
             encode_result(result, form)
 
 
@@ -215,7 +211,9 @@ def test_a_result_that_nests_too_deep_is_an_error_of_the_query() -> None:
         ({"@doc": "Person:7"}, DocumentArgument("Person", None, None, "@doc", "7")),
         (
             {"@doc": {"id": "7", "coll": {"@mod": "Person"}, "a": [{"@int": "1"}]}},
-            DocumentArgument("Person", 7, None, "@doc", beside=(ModuleArgument("Person"), [1])),
+            DocumentArgument(
+                "Person", 7, None, "@doc", extra_values=(ModuleArgument("Person"), [1])
+            ),
         ),
         (
             {"@ref": {"name": "P", "coll": {"@mod": "Collection"}}},
@@ -223,8 +221,7 @@ def test_a_result_that_nests_too_deep_is_an_error_of_the_query() -> None:
         ),
     ],
 )
-def test_a_tagged_value_is_decoded(given_json: Any, value: Any) -> None:
-    """Each tag gives its value, and the exact type."""
+def test_tagged_value_decodes_to_its_exact_type(given_json: Any, value: Any) -> None:
     decoded = decode_tagged(given_json)
 
     assert value == decoded
@@ -264,28 +261,28 @@ def test_a_tagged_value_is_decoded(given_json: Any, value: Any) -> None:
         ({"@ref": {"coll": {"@mod": "P"}, "id": "x"}}, "@ref field 'id' must be an integer"),
     ],
 )
-def test_a_wrong_tag_is_refused_with_its_text(given_json: Any, text: str) -> None:
-    """Each refusal says what is wrong, in the words of the original."""
-    with pytest.raises(ValueRefused) as refused:
+def test_invalid_tagged_value_is_rejected(given_json: Any, text: str) -> None:
+    """The messages match Fauna's."""
+    with pytest.raises(InvalidValue) as caught:
         decode_tagged(given_json)
-    assert text == str(refused.value)
+    assert text == str(caught.value)
 
 
-def test_plain_numbers_keep_their_size() -> None:
-    """In simple format the size of a number is its type, and beyond 64 bits it is a double."""
+def test_simple_format_infers_the_number_type_from_its_size() -> None:
+    """An integer beyond 64 bits becomes a double."""
     assert [1, 2**40, 1e30, 1.0] == decode_simple([1, 2**40, 10**30, 1.0])
     assert float is type(decode_simple(10**30))
     assert [math.inf, -math.inf] == decode_simple([10**400, -(10**400)])
 
 
-def test_deep_values_are_refused() -> None:
-    """Nesting ends before Python's stack does."""
+def test_deeply_nested_value_is_rejected() -> None:
+    """The nesting limit is reached before Python's recursion limit."""
     value: Any = None
     for _ in range(400):
         value = [value]
 
     for decode in (decode_tagged, decode_simple):
-        with pytest.raises(ValueRefused, match="nesting limit"):
+        with pytest.raises(InvalidValue, match="nesting limit"):
             decode(value)
 
 
@@ -305,8 +302,8 @@ VALUES = st.recursive(
 
 @settings(max_examples=FUZZ)
 @given(VALUES)
-def test_what_is_encoded_decodes_to_itself(value: Any) -> None:
-    """Tagged values survive the round trip, keys with @ included."""
+def test_tagged_values_round_trip(value: Any) -> None:
+    """This includes object keys that start with `@`."""
     assert value == decode_tagged(json.loads(encode_result(value, Format.TAGGED)))
 
 
@@ -324,11 +321,10 @@ def test_what_is_encoded_decodes_to_itself(value: Any) -> None:
         max_leaves=20,
     )
 )
-def test_the_official_driver_reads_what_we_write(value: Any) -> None:
-    """Python's driver decodes our values and encodes what we decode."""
-    ours = json.loads(encode_result(value, Format.TAGGED))
+def test_encoding_is_compatible_with_the_official_driver(value: Any) -> None:
+    encoded = json.loads(encode_result(value, Format.TAGGED))
 
-    assert value == FaunaDecoder.decode(ours)
+    assert value == FaunaDecoder.decode(encoded)
     assert value == decode_tagged(FaunaEncoder.encode(value))
 
 
@@ -360,14 +356,13 @@ TAGS = [
         max_leaves=10,
     )
 )
-def test_lying_tags_are_refused_and_nothing_worse(value: Any) -> None:
-    """Whatever JSON says, decoding gives a value or a refusal."""
+def test_arbitrary_tags_raise_only_invalid_value(value: Any) -> None:
     try:
         decode_tagged(value)
-    except ValueRefused:
+    except InvalidValue:
         return
 
 
-def test_a_raw_marker_never_survives_a_string() -> None:
-    """msgspec escapes NUL, which the sentinel of transaction time stands on."""
+def test_json_encoder_escapes_nul() -> None:
+    """The transaction time marker relies on a raw NUL never occurring in encoded strings."""
     assert b"\x00" not in msgspec.json.encode("\0ts\0")

@@ -1,4 +1,4 @@
-"""Times and dates as text."""
+"""Parsing and formatting of times and dates."""
 
 import datetime as dt
 
@@ -11,7 +11,7 @@ from faunadb.model.values import Date, Time
 
 
 @pytest.mark.parametrize(
-    ("text", "shown"),
+    ("text", "formatted"),
     [
         ("2023-02-10T00:00:00Z", "2023-02-10T00:00:00Z"),
         ("2023-02-10T01:02Z", "2023-02-10T01:02:00Z"),
@@ -28,12 +28,12 @@ from faunadb.model.values import Date, Time
         ("+999999999-12-31T23:59:59.999999999Z", "+999999999-12-31T23:59:59.999999999Z"),
     ],
 )
-def test_a_time_is_read_and_written_in_utc(text: str, shown: str) -> None:
-    """Offsets, fractions, short seconds and impossible days are read as the original does."""
+def test_time_is_parsed_and_formatted_in_utc(text: str, formatted: str) -> None:
+    """Offsets, fractions, omitted seconds and out-of-range days are handled as in Fauna."""
     time = times.parse_time(text)
 
     assert time is not None
-    assert shown == times.format_time(time)
+    assert formatted == times.format_time(time)
 
 
 @pytest.mark.parametrize(
@@ -58,34 +58,31 @@ def test_a_time_is_read_and_written_in_utc(text: str, shown: str) -> None:
         "+999999999-12-31T23:59:59-01:00",
     ],
 )
-def test_what_is_no_time_is_refused(text: str) -> None:
-    """Nothing else is a time, the first instant beyond the last year included."""
+def test_invalid_time_is_rejected(text: str) -> None:
+    """This includes a time whose offset moves it past the last supported year."""
     assert None is times.parse_time(text)
 
 
 @pytest.mark.parametrize("text", ["2023-02-30", "2023-2-3", "12023-01-01", "2023-02-10T00:00:00Z"])
-def test_a_date_is_strict(text: str) -> None:
-    """Unlike a time, a date has no lenient days."""
+def test_invalid_date_is_rejected(text: str) -> None:
+    """Unlike in a time, an out-of-range day is not clamped."""
     assert None is times.parse_date(text)
 
 
 @given(st.integers(times.DATE_MIN.days, times.DATE_MAX.days))
-def test_a_date_reads_back(days: int) -> None:
-    """Every day that can be written is read as itself."""
+def test_date_round_trips(days: int) -> None:
     assert Date(days) == times.parse_date(times.format_date(Date(days)))
 
 
 @given(st.integers(times.TIME_MIN.nanos, times.TIME_MAX.nanos))
-def test_a_time_reads_back(nanos: int) -> None:
-    """Every instant that can be written is read as itself, to the nanosecond."""
+def test_time_round_trips_to_the_nanosecond(nanos: int) -> None:
     assert Time(nanos) == times.parse_time(times.format_time(Time(nanos)))
 
 
 @given(st.dates())
-def test_the_calendar_is_the_standard_one(date: dt.date) -> None:
-    """Where `datetime` reaches, both agree."""
+def test_calendar_matches_datetime(date: dt.date) -> None:
     days = date.toordinal() - dt.date(1970, 1, 1).toordinal()
 
-    assert (date.year, date.month, date.day) == times.date_of(days)
-    assert days == times.days_of(date.year, date.month, date.day)
+    assert (date.year, date.month, date.day) == times.days_to_date(days)
+    assert days == times.date_to_days(date.year, date.month, date.day)
     assert date.isoformat() == times.format_date(Date(days))

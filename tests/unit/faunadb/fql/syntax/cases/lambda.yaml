@@ -1,4 +1,4 @@
-- fact: The body of a function or predicate is one lambda, the short one in parentheses.
+- fact: The body of a function or predicate is a single lambda, and a short lambda needs parentheses.
   cases:
   - text: x => x
     tree: (Lambda [(Parameter x)] x)

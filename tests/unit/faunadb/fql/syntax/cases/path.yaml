@@ -1,4 +1,4 @@
-- fact: A path is a dot and names, or keys and positions in brackets.
+- fact: A path consists of dotted names, and of keys and indexes in brackets.
   cases:
   - text: .a
     path:

@@ -1,4 +1,4 @@
-- fact: Names are ASCII words, with primes; a prime begins a string only where no name stands before it.
+- fact: Identifiers are ASCII and may contain primes, so a quote directly after one does not start a string.
   cases:
   - text: a_1'
     tree: a_1'
@@ -9,7 +9,7 @@
   - text: "\xE9"
     error:
     - 1:1-1 Expected expression
-- fact: Integers are decimal without leading zero, hexadecimal, octal or binary, with underscores.
+- fact: Integers are decimal without a leading zero, hexadecimal, octal or binary, and may contain underscores.
   cases:
   - text: '0'
     tree: '0'
@@ -32,7 +32,7 @@
   - text: 1abc
     error:
     - 1:2-1 Expected end-of-input
-- fact: An integer beyond 64 bits is a double; the sign is part of a literal.
+- fact: An integer beyond 64 bits is a double, and the sign is part of the literal.
   cases:
   - text: '9223372036854775807'
     tree: '9223372036854775807'
@@ -53,7 +53,7 @@
   - text: "-\n1"
     error:
     - 2:1-1 Expected expression
-- fact: A double has a digit on both sides of its point, or an exponent.
+- fact: A double has digits on both sides of its decimal point, or an exponent.
   cases:
   - text: '1.5'
     tree: '1.5'
@@ -78,7 +78,7 @@
     tree: inf
   - text: '1_0.2_5'
     tree: '10.25'
-- fact: Strings in single quotes know escapes and no interpolation.
+- fact: Single-quoted strings support escapes but not interpolation.
   cases:
   - text: '''a#{b}'''
     tree: '''a#{b}'''
@@ -109,7 +109,7 @@
   - text: "'\0'"
     error:
     - 1:2-1 Expected `'`
-- fact: Strings in double quotes are interpolated.
+- fact: Double-quoted strings are interpolated.
   cases:
   - text: '""'
     tree: ''''''
@@ -139,7 +139,7 @@
   - text: '"#{"a}"'
     error:
     - 1:8-1 Expected `}`
-- fact: A heredoc after <<- is raw text without the indentation that its lines share.
+- fact: A <<- heredoc is raw text with the common indentation removed.
   cases:
   - text: "<<-END\n  a #{b}\n    c\\n\n  END"
     tree: '''a #{b}\n  c\\n\n'''
@@ -159,7 +159,7 @@
     - 1:4-1 Expected heredoc delimiter on a line of its own
   - text: "<<-E\n a\nE.length"
     tree: (Chain 'a\n' [(Field length)])
-- fact: A heredoc after <<+ is interpolated.
+- fact: A <<+ heredoc is interpolated.
   cases:
   - text: "<<+END\n  a #{b}\n    c # d\nEND"
     tree: '(Template [''a '' b ''\n  c # d\n''])'
@@ -177,7 +177,7 @@
   - text: "<<+E\n  a\n"
     error:
     - 3:1-1 Expected `E`
-- fact: Comments run to the end of the line or nest; only the former end a line.
+- fact: Block comments nest, and only line comments terminate a line.
   cases:
   - text: "a // b\nc"
     tree: a c
@@ -224,7 +224,7 @@
   - text: '{ a; '
     error:
     - 1:6-1 Expected `}`
-- fact: A chain goes on over a newline before a dot, not before a bracket.
+- fact: A method chain continues after a newline before a dot, but not before a bracket.
   cases:
   - text: "a\n.b"
     tree: (Chain a [(Field b)])
@@ -249,7 +249,7 @@
     tree: (Chain a [(Method b [c])])
   - text: "a\n { b }"
     tree: a (Block [b])
-- fact: Operators that could not begin a statement may begin a line.
+- fact: An operator that cannot start a statement continues the previous line.
   cases:
   - text: "a\n?? b"
     tree: (Logical '??' [a b])
@@ -278,7 +278,7 @@
     - 2:1-3 Invalid identifier; `isa` is a keyword
   - text: "a +\nb"
     tree: (Binary '+' a b)
-- fact: Precedence rises from ?? over || && == < isa | ^ & + * to **.
+- fact: Precedence increases in the order ?? || && == < isa | ^ & + * **.
   cases:
   - text: a ?? b || c && d == e < f isa g | h ^ i & j + k * l ** m
     tree: (Logical '??' [a (Logical '||' [b (Logical '&&' [c (Binary '==' d (Binary '<' e (Binary isa
@@ -300,7 +300,7 @@
   - text: a->b
     error:
     - 1:2-1 Expected end-of-input
-- fact: A run of one lazy operator is one node; parentheses end it.
+- fact: A sequence of the same short-circuit operator is one node, unless parentheses split it.
   cases:
   - text: a && b && c
     tree: (Logical '&&' [a b c])
@@ -314,7 +314,7 @@
     tree: (Logical '&&' [a (Tuple [(Logical '&&' [b c])])])
   - text: a || b && c || d
     tree: (Logical '||' [a (Logical '&&' [b c]) d])
-- fact: Prefix operators bind an operand with its links.
+- fact: A prefix operator applies to its operand including the postfix chain.
   cases:
   - text: -a.b
     tree: (Unary '-' (Chain a [(Field b)]))
@@ -345,7 +345,7 @@
   - text: a!b
     error:
     - 1:3-1 Expected end-of-input
-- fact: A bang is postfix unless it begins != or !~.
+- fact: An exclamation mark is a postfix operator unless it starts != or !~.
   cases:
   - text: a!
     tree: (Chain a [(Bang)])
@@ -363,7 +363,7 @@
     tree: (Chain a [(Bang)])
   - text: a?.b!.c
     tree: (Chain a [(Field b optional) (Bang) (Field c)])
-- fact: 'Links: fields, methods, calls and indexes, each also safe.'
+- fact: Field access, method calls, calls and indexing each have an optional-chaining form.
   cases:
   - text: a.b
     tree: (Chain a [(Field b)])
@@ -412,7 +412,7 @@
     - 1:4-1 Expected identifier
   - text: (a?.b).c
     tree: (Chain (Tuple [(Chain a [(Field b optional)])]) [(Field c)])
-- fact: Braces are an object when a key and a colon come first, else a block; `{}` is an object.
+- fact: Braces are an object if they are empty or start with a key and a colon, and otherwise a block.
   cases:
   - text: '{}'
     tree: (Object [])
@@ -470,7 +470,7 @@
   - text: '{ a: 1, 2 }'
     error:
     - 1:9-1 Expected identifier
-- fact: Parentheses of one expression are that expression, but stay in the tree; others are arrays.
+- fact: Parentheses around one expression are kept in the tree as a group, and other tuples are arrays.
   cases:
   - text: (a)
     tree: (Tuple [a])
@@ -501,7 +501,7 @@
   - text: '[a b]'
     error:
     - 1:4-1 Expected `,` or `]`
-- fact: Lambdas take a name or names in parentheses.
+- fact: A lambda takes a single parameter or a parenthesized parameter list.
   cases:
   - text: x => x
     tree: (Lambda [(Parameter x)] x)
@@ -559,7 +559,7 @@
     - 1:4-1 Expected `(`
   - text: x => x { y }
     tree: (Lambda [(Parameter x)] (Project x [(Entry y (Chain this [(Field y)]))]))
-- fact: A short lambda is the whole run of operators around its dot.
+- fact: A short lambda spans the entire operator expression around its leading dot.
   cases:
   - text: f(.a)
     tree: (Chain f [(Call [(ShortLambda (Chain this [(Field a)]))])])
@@ -609,7 +609,7 @@
   - text: f(.a == 1, .b)
     tree: (Chain f [(Call [(ShortLambda (Binary '==' (Chain this [(Field a)]) 1)) (ShortLambda (Chain
       this [(Field b)]))])])
-- fact: A short lambda stands only as an argument, in parentheses or as a value of a projection.
+- fact: A short lambda is allowed only as an argument, in parentheses or as a projection value.
   cases:
   - text: .a
     error:
@@ -641,7 +641,7 @@
   - text: (.a) + 1
     error:
     - 1:1-8 Invalid anonymous field access
-- fact: 'The projection binds loosest: it projects the whole run of operators.'
+- fact: A projection has the lowest precedence and applies to the entire operator expression.
   cases:
   - text: a { b }
     tree: (Project a [(Entry b (Chain this [(Field b)]))])
@@ -694,7 +694,7 @@
   - text: "a { b\n{ c } }"
     error:
     - 2:1-1 Expected `,` or `}`
-- fact: if has an optional else; ladders are nested to the right.
+- fact: The else branch is optional, and else-if chains nest to the right.
   cases:
   - text: if (a) b
     tree: (If a b)
@@ -724,7 +724,7 @@
   - text: if ()
     error:
     - 1:5-1 Expected expression
-- fact: at takes a time and an expression.
+- fact: An at expression takes a time and a body.
   cases:
   - text: at (a) b
     tree: (At a b)
@@ -737,7 +737,7 @@
     - 1:4-1 Expected `(`
   - text: a.at(1)
     tree: (Chain a [(Method at [1])])
-- fact: let binds a name, with an optional type, and cannot come last.
+- fact: A let statement binds a name with an optional type and cannot be the last statement.
   cases:
   - text: "let a = 1\na"
     tree: (Let a 1) a
@@ -780,7 +780,7 @@
     tree: (Let f (TypeFunction [(TypeParameter a (TypeName A))] (TypeParameter b (TypeName B)) (TypeObject
       [(TypeField a (TypeUnion ['x' (TypeIntersection [(TypeName A) (TypeName B)])]))] (TypeNullable (TypeName
       C)))) g) f
-- fact: Keywords are no names of variables, but of fields.
+- fact: Keywords are valid field names but not variable names.
   cases:
   - text: else
     error:
@@ -805,7 +805,7 @@
     - 1:1-4 Invalid identifier; `case` is a keyword
   - text: a isa B
     tree: (Binary isa a B)
-- fact: A placeholder stands for a value of the template, if there is such a value.
+- fact: A placeholder must refer to an existing template value.
   cases:
   - text: "\00\0"
     tree: (Placeholder 0)
@@ -824,7 +824,7 @@
   - text: "let \00\0 = 1"
     error:
     - 1:5-1 Expected identifier
-- fact: match is read and refused.
+- fact: A match expression is parsed and then rejected.
   cases:
   - text: match a { case 1 => 2 }
     error:
@@ -851,7 +851,7 @@
   - text: match a { case { 'z' } => 1 }
     error:
     - 1:22-1 Expected `:`
-- fact: Every problem that can be read over is reported, in the order of the text.
+- fact: All recoverable errors are reported in source order.
   cases:
   - text: "{ a: 1, a: .b }\n(x, x) => [.c]"
     error:

@@ -30,7 +30,7 @@
   - text: "collection A {\n  compute s = (.a)\n  *: Any\n}"
     tree: (Collection (Name A) [(ComputedField (Name s) (ShortLambda (Chain this [(Field a)]))) (DefinedField
       (Name '*') (TypeName Any))])
-- fact: A function has arguments, all typed or none, and a block.
+- fact: A function has a block and parameters, which are either all typed or all untyped.
   cases:
   - text: '@role(server) @alias(G) function f(a: Int, ...b: String): Int { let x = a; x }'
     tree: (Function (Name f) (Name G) (Name server) [(Argument (Name a) (TypeName Int))] (Argument (Name
@@ -67,7 +67,7 @@
   - text: function f(a b) { 1 }
     error:
     - 1:14-1 Expected `)` or `,`
-- fact: A role has privileges and memberships, each perhaps with a predicate.
+- fact: A role has privileges and memberships, each with an optional predicate.
   cases:
   - text: "role R {\n  privileges Product {\n    create\n    read { predicate ((doc) => doc.a) }\n   \
       \ write { predicate ((a, b) => a == b) }\n  }\n  membership User\n  membership Admin { predicate\
@@ -102,7 +102,7 @@
   - text: '@role(x) role R { }'
     error:
     - 1:1-8 Annotations are not allowed here
-- fact: An access provider has an issuer, a URI of keys, and roles.
+- fact: An access provider has an issuer, a JWKS URI and roles.
   cases:
   - text: "access provider P { issuer \"https://x\"; jwks_uri \"https://x/k\"\n role R\n role S { predicate\
       \ (j => j.a) } }"
@@ -127,7 +127,7 @@
   - text: access provider P { kind 1 }
     error:
     - 1:21-4 Invalid member `kind`
-- fact: Items are separated by lines or semicolons.
+- fact: Items are separated by newlines or semicolons.
   cases:
   - text: ''
     tree: ''
@@ -150,7 +150,7 @@
   - text: role A
     error:
     - 1:1-6 Missing required value
-- fact: What ends too early misses its name or its value.
+- fact: A truncated item reports its missing name or value.
   cases:
   - text: collection { }
     error:
@@ -170,7 +170,7 @@
   - text: role R { membership A { predicate } }
     error:
     - 1:25-9 Missing required value
-- fact: Doubles point to what was first.
+- fact: Duplicate items and members are rejected.
   cases:
   - text: collection A { }; function A() { 1 }
     error:
@@ -210,7 +210,7 @@
   - text: '@alias(A) collection A { }'
     error:
     - 1:8-1 Duplicate collection or function `A`
-- fact: What a collection cannot have is refused where it stands.
+- fact: Invalid collection members are reported at their position.
   cases:
   - text: '@role(x) collection A { }'
     error:

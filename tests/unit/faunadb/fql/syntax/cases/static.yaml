@@ -1,4 +1,4 @@
-# The static type of a query, or why it cannot run (statics.py); P is a collection, F a function.
+# The static type of each query, or its type errors. P is a collection and F is a function.
 - {text: "1", type: "1"}
 - {text: "\"a\"", type: "\"a\""}
 - {text: "1.5", type: "1.5"}
@@ -49,7 +49,7 @@
 - {text: "let a: _ = 1\na", type: "1"}
 - {text: "let a: number = \"x\"\na", type: Any}
 - {text: "{ if: 1e20 }", type: '{ "if": 1E+20 }'}
-# what is alike becomes one type, null is last
+# Similar types in a union are merged, and Null comes last.
 - {text: "if (1 == 1) true else false", type: Boolean}
 - {text: "if (1 == 1) null else 1", type: "1 | Null"}
 - {text: "if (1 == 1) [1] else [\"a\"]", type: "[1 | \"a\"]"}
@@ -62,7 +62,7 @@
 - {text: "P.byId(1) { name }", type: "{ name: String } | Null"}
 - {text: "P.byId(1)! { n: .name }", type: "{ n: String }"}
 - {text: "P.all().first() { name }", type: "{ name: String } | Null"}
-# what cannot run
+# Type errors
 - {text: "nothere + 1", errors: ["Unbound variable `nothere`"]}
 - {text: "let f = n => f(n - 1)\nf(1)", errors: ["Recursively defined `f` needs explicit type."]}
 - {text: "[a, b]", errors: ["Unbound variable `a`", "Unbound variable `b`"]}

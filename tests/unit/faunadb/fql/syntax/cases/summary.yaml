@@ -1,5 +1,5 @@
-# How an error is drawn (errors.yaml, "summary"): the text, the error, and the whole summary.
-- fact: A hint on another line has its own place.
+# Rendering of error summaries. Each case has the query text, the error and the expected summary.
+- fact: A hint on another line has its own location.
   text: "let city = null\ncity.name"
   error: {message: "Cannot access `name` on null.", span: [21, 25], hints: [["Null value created here", 11, 15]]}
   summary: |-
@@ -15,7 +15,7 @@
     1 | let city = null
       |            ^^^^
       |
-- fact: A span over several lines is a bracket.
+- fact: A multi-line span is rendered as a bracket.
   text: "let total = [\n  1,\n  2\n]\ntotal.at(0)"
   error: {message: M, span: [12, 24]}
   summary: |-
@@ -29,7 +29,7 @@
     4 | | ]
       | |_^
       |
-- fact: A span that ends with its line is not several lines.
+- fact: A span that includes the end of its line is not a multi-line span.
   text: "a\nb"
   error: {message: M, span: [0, 1]}
   summary: |-
@@ -39,7 +39,7 @@
     1 | a
       | ^
       |
-- fact: A span behind the text is moved to its end.
+- fact: A span past the end of the text is moved to the end.
   text: "f(\n\n "
   error: {message: M, span: [5, 6]}
   summary: |-
@@ -49,7 +49,7 @@
     1 | f(
       |   ^
       |
-- fact: An empty text counts as one blank; no length gives no mark.
+- fact: An empty text counts as one space, and an empty span has no marker.
   text: ""
   error: {message: M, span: [0, 0]}
   summary: |-
@@ -59,7 +59,7 @@
     1 |
       |
       |
-- fact: Columns and marks count UTF-16 units, and a placeholder as <value>.
+- fact: Columns and markers count UTF-16 code units, and a placeholder is shown as <value>.
   text: "\00\0 + '\U0001F600' + \01\0 + b"
   error: {message: M, span: [6, 9]}
   summary: |-
@@ -69,7 +69,7 @@
     1 | <value> + '😀' + <value> + b
       |           ^^^^
       |
-- fact: A placeholder may itself be what is wrong.
+- fact: A placeholder can itself be the location of the error.
   text: "a + \012\0"
   error: {message: M, span: [4, 8]}
   summary: |-
@@ -79,7 +79,7 @@
     1 | a + <value>
       |     ^^^^^^^
       |
-- fact: Line numbers are aligned, and blanks at ends of lines are gone.
+- fact: Line numbers are aligned and trailing spaces are removed.
   text: "\n\n\n\n\n\n\n\n[  \n1]"
   error: {message: M, span: [8, 15]}
   summary: |-
@@ -108,7 +108,7 @@
     1 | C.create({})
       |         ^^^^
       |
-- fact: Frames follow without a name when there are no hints.
+- fact: Stack frames have no heading if there are no hints.
   text: "f()"
   error: {message: M, span: [1, 3]}
   frames: [["*udf:f*", "x =>\n  g()", 8, 10], ["*predicate*", null, 0, 0], ["*query*", "f()", 1, 3]]
@@ -129,7 +129,7 @@
     1 | f()
       |  ^^
       |
-- fact: The first frame behind hints is headed trace.
+- fact: The first stack frame after hints has the heading trace.
   text: "f()"
   error: {message: M, span: [1, 3], hints: [["H", 0, 1]]}
   frames: [["*udf:f*", "g()", 1, 3]]
@@ -151,7 +151,7 @@
     1 | g()
       |  ^^
       |
-- fact: A text that may not be shown leaves no place.
+- fact: Source text that the caller may not see has no location.
   text: null
   error: {message: M, span: [1, 3], hints: [["H", 0, 1]]}
   summary: |-

@@ -1,4 +1,4 @@
-- fact: A type is a name, perhaps with dots and arguments, or a value.
+- fact: A type is a literal or a name, optionally dotted and with type arguments.
   cases:
   - text: Int
     tree: (TypeName Int)
@@ -49,7 +49,7 @@
   - text: '"a#{b}"'
     error:
     - 1:1-1 Expected type
-- fact: Functions bind loosest and to the right, then unions, intersections, and ? closest.
+- fact: Precedence increases from right-associative functions through unions and intersections to the ? suffix.
   cases:
   - text: A | B & C | D
     tree: (TypeUnion [(TypeName A) (TypeIntersection [(TypeName B) (TypeName C)]) (TypeName D)])
@@ -83,7 +83,7 @@
   - text: A || B
     error:
     - 1:3-1 Expected end-of-input
-- fact: Parentheses group one type, make a tuple of several, and name parameters only before an arrow.
+- fact: Parentheses group one type or form a tuple, and names are allowed only for function parameters.
   cases:
   - text: (A)
     tree: (TypeName A)
@@ -144,7 +144,7 @@
   - text: '((a: A) => B) => C'
     tree: (TypeFunction [(TypeParameter (TypeFunction [(TypeParameter a (TypeName A))] (TypeName B)))]
       (TypeName C))
-- fact: An object type has fields, on lines or between commas, then perhaps a wildcard or an ellipsis.
+- fact: An object type has fields separated by newlines or commas, then an optional wildcard or ellipsis.
   cases:
   - text: '{}'
     tree: (TypeObject [])
@@ -181,7 +181,7 @@
   - text: '{ a: A'
     error:
     - 1:7-1 Expected `,` or `}`
-- fact: A default is refused outside of a schema.
+- fact: A default is rejected outside a schema.
   cases:
   - text: '{ a: Int = 1 }'
     error:
