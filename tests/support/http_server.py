@@ -1,4 +1,4 @@
-"""A database that answers at once, and a front on a loopback port, in a thread of its own."""
+"""A fake database, and an `HttpServer` that serves it on a loopback port in a background thread."""
 
 import asyncio
 import contextlib
@@ -13,30 +13,34 @@ import uvloop
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.limits import Limits
 from faunadb.api.ports import PingScope
-from faunadb.api.transport.server import Front
+from faunadb.api.transport.server import HttpServer
 from faunadb.errors import InvalidRequest, QueryError
 from faunadb.fql.wire.event_cursors import encode_position
 from faunadb.fql.wire.request_body import decode_request
 from faunadb.fql.wire.tagged import Format, encode_result
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClientCluster, ClientMember
-from faunadb.node.query.feed_request import FeedAsked, Opened
+from faunadb.node.query.feed_request import FeedRequest, OpenedStream
 from faunadb.node.query.request import Outcome, Query, Reply
-from faunadb.node.query.subscriptions import Follower, Followers
-from faunadb.store.changes import ORDINAL_MAX, Stretch, stretch_of_collection
+from faunadb.node.query.subscriptions import Subscriber, Subscriptions
+from faunadb.store.changes import ORDINAL_MAX, KeyRange, collection_key_range
 from faunadb.store.keyspace.keys import document_prefix, suffix
 
-WATCHED = stretch_of_collection(0, 1024)
+WATCHED = collection_key_range(0, 1024)
 
 
 class FakeDatabase:
-    """Answers with the query's text and values; keeps what it was asked."""
+    """A database that echoes each query's text and values, and records the queries.
+
+    Set `outcome` to return a fixed result instead. Set `held` to a list to defer the replies until
+    `ServerThread.release_held`.
+    """
 
     def __init__(self) -> None:
-        self.asked: list[Query] = []
+        self.queries: list[Query] = []
         self.held: list[Reply] | None = None
         self.outcome: Outcome | None = None
-        self.followers = Followers()
+        self.subscriptions = Subscriptions()
         self.history: list[tuple[int, int, int]] = []
         self.applied = 1000
         self.padding = 0
@@ -46,49 +50,49 @@ class FakeDatabase:
         )
 
     def submit(self, query: Query, reply: Reply) -> None:
-        self.asked.append(query)
+        self.queries.append(query)
         if self.held is not None:
             self.held.append(reply)
         else:
-            reply(self.outcome if self.outcome is not None else self.answer(query))
+            reply(self.outcome if self.outcome is not None else self.evaluate(query))
 
-    def answer(self, query: Query) -> Outcome:
+    def evaluate(self, query: Query) -> Outcome:
         if query.feed is not None:
             return self.feed(query.feed)
-        form = Format(query.format)
+        wire_format = Format(query.format)
         try:
-            program = decode_request(query.body, form)
+            program = decode_request(query.body, wire_format)
         except InvalidRequest as error:
             return error
         except QueryError as error:
-            # A real node converts this error to an `Answer`. The HTTP layer also accepts the
+            # A real node converts this error to a `QueryResponse`. The HTTP layer also accepts the
             # error itself (see `faunadb.api.responses`), although `Outcome` does not include it.
             return cast("Outcome", error)
-        data = encode_result([program.text, *program.values], form)
-        return Answer(200, data, "", 1_700_000_000_000_001, 1_600_000_000_000_000)
+        data = encode_result([program.text, *program.values], wire_format)
+        return QueryResponse(200, data, "", 1_700_000_000_000_001, 1_600_000_000_000_000)
 
-    def feed(self, asked: FeedAsked) -> Outcome:
-        """Every change is an event that shows its document's number, `padding` wide."""
-        if not asked.page_size:
-            opened = Opened(WATCHED.start, WATCHED.end, asked.start or (1000, ORDINAL_MAX))
-            return self._answer(msgspec.msgpack.encode(opened))
+    def feed(self, request: FeedRequest) -> Outcome:
+        """Return one event per change. Its data is the document ID, padded to width `padding`."""
+        if not request.page_size:
+            opened = OpenedStream(WATCHED.start, WATCHED.end, request.start or (1000, ORDINAL_MAX))
+            return self._response(msgspec.msgpack.encode(opened))
         events = [
             {"type": "add", "data": f"{doc_id:{self.padding}}", "txn_ts": ts}
-            for ts, _, doc_id in asked.changes or self.history
+            for ts, _, doc_id in request.changes or self.history
         ]
-        last = asked.changes[-1][:2] if asked.changes else (self.applied_ts(), ORDINAL_MAX)
+        last = request.changes[-1][:2] if request.changes else (self.applied_ts(), ORDINAL_MAX)
         page = {"events": events, "cursor": encode_position(*last), "has_next": False, "stats": {}}
-        return self._answer(msgspec.json.encode(page))
+        return self._response(msgspec.json.encode(page))
 
     @staticmethod
-    def _answer(data: bytes) -> Answer:
-        return Answer(200, data, "", 1_700_000_000_000_001, 1_600_000_000_000_000)
+    def _response(data: bytes) -> QueryResponse:
+        return QueryResponse(200, data, "", 1_700_000_000_000_001, 1_600_000_000_000_000)
 
-    def happens(self, ts: int, *doc_ids: int) -> None:
-        """Apply a transaction that writes what streams watch."""
+    def apply_write(self, ts: int, *doc_ids: int) -> None:
+        """Apply a transaction that writes the given documents in the watched collection."""
         keys = [document_prefix(0, 1024, doc_id) + suffix(ts) for doc_id in doc_ids]
         self.applied = ts
-        self.followers.applied(ts, [(key, b"") for key in keys])
+        self.subscriptions.applied(ts, [(key, b"") for key in keys])
 
     def read_here(self, query: Query, reply: Reply) -> None:
         self.submit(query, reply)
@@ -96,11 +100,11 @@ class FakeDatabase:
     def applied_ts(self) -> int:
         return self.applied
 
-    def watch(self, stretch: Stretch, follower: Follower) -> None:
-        self.followers.add(stretch, follower)
+    def watch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
+        self.subscriptions.add(key_range, subscriber)
 
-    def unwatch(self, stretch: Stretch, follower: Follower) -> None:
-        self.followers.remove(stretch, follower)
+    def unwatch(self, key_range: KeyRange, subscriber: Subscriber) -> None:
+        self.subscriptions.remove(key_range, subscriber)
 
     def ping(self, scope: PingScope) -> bool:
         return scope in self.scopes
@@ -109,14 +113,14 @@ class FakeDatabase:
         return self.cluster
 
 
-class Running:
-    """A front that listens on 127.0.0.1; `call` runs a function on its loop."""
+class ServerThread:
+    """An `HttpServer` on 127.0.0.1 with its own thread and event loop."""
 
     def __init__(self, limits: Limits | None = None, tls: ssl.SSLContext | None = None) -> None:
         self.database = FakeDatabase()
         self.tls = tls
         self.port = 0
-        self.front: Front
+        self.http_server: HttpServer
         self._limits = limits
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -126,21 +130,21 @@ class Running:
         return f"{'http' if self.tls is None else 'https'}://127.0.0.1:{self.port}"
 
     def _run(self) -> None:
-        """Run on the loop of the product."""
+        """Run on uvloop, as the real server does."""
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(self._main())
 
     async def _main(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._stop = asyncio.Event()
-        self.front = Front(self.database, Authenticator("secret"), self._limits)
-        self.port = await self.front.start("127.0.0.1", 0, self.tls)
+        self.http_server = HttpServer(self.database, Authenticator("secret"), self._limits)
+        self.port = await self.http_server.start("127.0.0.1", 0, self.tls)
         async with asyncio.TaskGroup() as group:
-            beside = group.create_task(self.front.run())
+            background = group.create_task(self.http_server.run())
             self._ready.set()
             await self._stop.wait()
-            beside.cancel()
-        await self.front.close()
+            background.cancel()
+        await self.http_server.close()
 
     def start(self) -> None:
         self._thread.start()
@@ -151,34 +155,36 @@ class Running:
         self._thread.join(10)
         assert not self._thread.is_alive()
 
-    def answer_held(self) -> None:
-        """Answer everything that was held back."""
+    def release_held(self) -> None:
+        """Send all deferred replies and stop deferring new ones."""
 
-        def answer() -> None:
+        def release() -> None:
             held, self.database.held = self.database.held or [], None
-            for query, reply in zip(self.database.asked[-len(held) :], held, strict=True):
-                reply(self.database.answer(query))
+            for query, reply in zip(self.database.queries[-len(held) :], held, strict=True):
+                reply(self.database.evaluate(query))
 
-        self._loop.call_soon_threadsafe(answer)
+        self._loop.call_soon_threadsafe(release)
 
-    def on_loop(self, happens: Callable[[], object]) -> None:
-        """Let something happen on the loop, and wait until it has."""
+    def on_loop(self, function: Callable[[], object]) -> None:
+        """Call `function` on the server's event loop and wait for it to return."""
         done = threading.Event()
 
         def run() -> None:
-            happens()
+            function()
             done.set()
 
         self._loop.call_soon_threadsafe(run)
         assert done.wait(10)
 
     def drain(self) -> None:
-        asyncio.run_coroutine_threadsafe(self.front.drain(5), self._loop)
+        asyncio.run_coroutine_threadsafe(self.http_server.drain(5), self._loop)
 
 
 @contextlib.contextmanager
-def running(limits: Limits | None = None, tls: ssl.SSLContext | None = None) -> Iterator[Running]:
-    server = Running(limits, tls)
+def running_server(
+    limits: Limits | None = None, tls: ssl.SSLContext | None = None
+) -> Iterator[ServerThread]:
+    server = ServerThread(limits, tls)
     server.start()
     try:
         yield server

@@ -1,4 +1,4 @@
-"""An identity provider for tests: signs JWTs and publishes his keys."""
+"""A test identity provider that signs JWTs and builds the matching JSON Web Key Set."""
 
 import base64
 import json
@@ -14,28 +14,28 @@ HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
 
 @cache
 def private_key(name: str) -> rsa.RSAPrivateKey:
-    """Return the same key for the same name."""
+    """Return an RSA key that is generated once per name."""
     return rsa.generate_private_key(65537, 2048)
 
 
 def token(payload: Any, *, key: str = "k1", **header: Any) -> str:
-    """Sign with RS256 or as the header says; what is no such algorithm is signed with RS256."""
+    """Return a JWT signed with the named key. An unknown `alg` header is signed with RS256."""
     header = {"alg": "RS256", "kid": key, "typ": "JWT", **header}
-    signed = f"{text(json.dumps(header).encode())}.{text(json.dumps(payload).encode())}"
+    signed = f"{base64url(json.dumps(header).encode())}.{base64url(json.dumps(payload).encode())}"
     algorithm = HASHES.get(header["alg"], HASHES["RS256"])
-    return f"{signed}.{text(private_key(key).sign(signed.encode(), PKCS1v15(), algorithm))}"
+    return f"{signed}.{base64url(private_key(key).sign(signed.encode(), PKCS1v15(), algorithm))}"
 
 
 def published(*names: str) -> bytes:
-    """Return a key set as an identity provider shows it."""
+    """Return the JSON Web Key Set for the named keys."""
     return json.dumps({"keys": [jwk(name) for name in names]}).encode()
 
 
 def jwk(name: str) -> dict[str, str]:
     numbers = private_key(name).public_key().public_numbers()
     n, e = (number.to_bytes(256, "big").lstrip(b"\0") for number in (numbers.n, numbers.e))
-    return {"kty": "RSA", "use": "sig", "kid": name, "n": text(n), "e": text(e)}
+    return {"kty": "RSA", "use": "sig", "kid": name, "n": base64url(n), "e": base64url(e)}
 
 
-def text(raw: bytes) -> str:
+def base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")

@@ -1,11 +1,11 @@
-"""A real S3 server on loopback, with a folder behind it: versitygw.
+"""A real S3 server (versitygw) for tests, backed by a local folder.
 
     with s3_server(folder) as server:
-        server.url("backups/orders")     what --store takes
-        server.credentials               a folder for --credentials-dir
+        server.url("backups/orders")     the value for --store
+        server.credentials               the value for --credentials-dir
 
-An object is the file `{folder}/{bucket}/{key}`, so that a test can damage one.
-House rules: the port is free at start, the process dies with its owner, and is ended by its pid.
+Each object is the file `{folder}/data/{bucket}/{key}`, so a test can corrupt it. The server listens
+on a free port, and is killed when the block ends or its parent process exits.
 """
 
 import http.client
@@ -18,18 +18,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from devcluster.failures import HangLimit
+from devcluster.failures import WaitTimeout
 from devcluster.tool_versions import VERSITYGW
 from devcluster.tools import ensure
 
-TIED = ("setpriv", "--pdeathsig", "KILL", "--")
+DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL", "--")
 START_S_MAX = 60.0
 POLL_S = 0.05
 
 
 @dataclass(frozen=True)
 class S3Server:
-    """A running server; `data` holds a folder for each bucket."""
+    """A running S3 server. `data` contains one folder for each bucket."""
 
     host: str
     port: int
@@ -41,14 +41,14 @@ class S3Server:
         return f"http://{self.host}:{self.port}"
 
     def url(self, path: str) -> str:
-        """Return the `--store` of `bucket/prefix`, making the bucket."""
+        """Return the `--store` URL for `path` (`bucket/prefix`), creating the bucket if needed."""
         (self.data / path.partition("/")[0]).mkdir(exist_ok=True)
         return f"s3://{path}?region=us-east-1&endpoint={self.endpoint}&path_style=true"
 
 
 @contextmanager
 def s3_server(folder: Path, host: str = "127.0.0.1") -> Iterator[S3Server]:
-    """Run a server that keeps everything in `folder`; the tool is built when it is missing."""
+    """Run a server that keeps its files in `folder`. Build versitygw first if it is missing."""
     program = ensure(VERSITYGW)
     data, credentials = folder / "data", folder / "credentials"
     data.mkdir(parents=True)
@@ -59,39 +59,47 @@ def s3_server(folder: Path, host: str = "127.0.0.1") -> Iterator[S3Server]:
     server = S3Server(host, _free_port(host), data, credentials)
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(
-            [*TIED, program, "--port", f"{host}:{server.port}", "--quiet", "posix", data],
+            [
+                *DIE_WITH_PARENT,
+                program,
+                "--port",
+                f"{host}:{server.port}",
+                "--quiet",
+                "posix",
+                data,
+            ],
             env={"ROOT_ACCESS_KEY": access, "ROOT_SECRET_KEY": secret},
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
         )
     try:
-        _wait_until_it_answers(server, process, folder / "log")
+        _wait_until_ready(server, process, folder / "log")
         yield server
     finally:
         process.kill()
         process.wait()
 
 
-def _wait_until_it_answers(server: S3Server, process: subprocess.Popen[bytes], log: Path) -> None:
-    give_up_s = time.monotonic() + START_S_MAX
+def _wait_until_ready(server: S3Server, process: subprocess.Popen[bytes], log: Path) -> None:
+    deadline_s = time.monotonic() + START_S_MAX
     while True:
-        link = http.client.HTTPConnection(server.host, server.port, timeout=5)
+        connection = http.client.HTTPConnection(server.host, server.port, timeout=5)
         try:
-            link.request("GET", "/")
-            link.getresponse().read()
+            connection.request("GET", "/")
+            connection.getresponse().read()
         except OSError:
-            if process.poll() is not None or time.monotonic() > give_up_s:
-                raise HangLimit(f"versitygw does not answer: {log.read_text()}") from None
+            if process.poll() is not None or time.monotonic() > deadline_s:
+                raise WaitTimeout(f"versitygw did not start: {log.read_text()}") from None
             time.sleep(POLL_S)
         else:
             return
         finally:
-            link.close()
+            connection.close()
 
 
 def _free_port(host: str) -> int:
-    with socket.socket() as tried:
-        tried.bind((host, 0))
-        port: int = tried.getsockname()[1]
+    with socket.socket() as probe:
+        probe.bind((host, 0))
+        port: int = probe.getsockname()[1]
         return port

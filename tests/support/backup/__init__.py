@@ -1,31 +1,31 @@
-"""A state to back up, a member that gives it, a store that dies, and a disk that fails."""
+"""Helpers for backup tests: a sample log, a fake snapshot source and fault-injecting storage."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from faunadb.backup.manifest import Manifest, Part
-from faunadb.backup.object_store import FolderObjects, Objects, Stored
+from faunadb.backup.object_store import FolderObjectStore, ObjectStore, StoredObject
 from faunadb.backup.parts import Pair, PartWriter
 from faunadb.backup.progress import Progress
-from faunadb.backup.snapshot_source import Candidate, Fetched
+from faunadb.backup.snapshot_source import Candidate, FetchedSnapshot
 from faunadb.disk.files import DirectoryFile, DirectoryFiles
 from faunadb.disk.ports import DATA_NAME
 from faunadb.model.codec import (
-    Answer,
+    EnableWrites,
     LeaseWorker,
-    OpenForClients,
     Payload,
+    QueryResponse,
     RaiseCeiling,
     RequestId,
     Transaction,
     encode_payload,
 )
 from faunadb.raft.entries import Configuration, MemberId, Peer, encode_configuration
-from faunadb.state_machine import CONFIGURATION, DATA, NOOP, Machine
+from faunadb.state_machine import CONFIGURATION, DATA, NOOP, StateMachine
 from faunadb.store.keyspace import keys
 from faunadb.store.keyspace.mvcc import DELETED, encode_version
 from faunadb.store.keyspace.ports import KeyValue
-from faunadb.store.metadata import Bookkeeping
+from faunadb.store.metadata import StateMetadata
 from support.store import LogEntry
 
 CLUSTER_ID = "c1" * 16
@@ -35,12 +35,19 @@ COLLECTION = 1024
 TERM = 3
 
 
-def log_of(documents: int, value_bytes: int = 40) -> list[LogEntry]:
-    """Return a log that creates `documents`, replaces one, deletes one, and opens for clients."""
+def make_log(documents: int, value_bytes: int = 40) -> list[LogEntry]:
+    """Return a log that enables writes, creates `documents` documents, updates one and
+    deletes one.
+    """
     old = Configuration(voters=(Peer(MemberId(1), "a", b"n" * 16),), highest_member_id=MemberId(5))
-    payloads: list[Payload] = [LeaseWorker(1, b"process"), OpenForClients()]
-    payloads += [_written(number + 1, "x" * value_bytes, number) for number in range(documents)]
-    payloads += [_written(1, "again", documents), _written(2, None, documents + 1)]
+    payloads: list[Payload] = [LeaseWorker(1, b"process"), EnableWrites()]
+    payloads += [
+        _write_transaction(number + 1, "x" * value_bytes, number) for number in range(documents)
+    ]
+    payloads += [
+        _write_transaction(1, "again", documents),
+        _write_transaction(2, None, documents + 1),
+    ]
     payloads.append(RaiseCeiling(STARTED_US + 10_000_000))
     entries = [
         LogEntry(1, 1, NOOP, memoryview(b"")),
@@ -52,29 +59,29 @@ def log_of(documents: int, value_bytes: int = 40) -> list[LogEntry]:
     return entries
 
 
-def _written(doc_id: int, text: str | None, number: int) -> Transaction:
+def _write_transaction(doc_id: int, text: str | None, number: int) -> Transaction:
     ts = STARTED_US + number
     raw = DELETED if text is None else encode_version({"text": text, "id": doc_id}, None)
     key = keys.document_prefix(0, COLLECTION, doc_id) + keys.suffix(ts)
     request = RequestId(ts, number.to_bytes(16, "big"))
-    return Transaction(ts, ts + 5, ((key, raw),), request, Answer(200, b"1", "", ts, 0))
+    return Transaction(ts, ts + 5, ((key, raw),), request, QueryResponse(200, b"1", "", ts, 0))
 
 
-def apply_log(kv: KeyValue, entries: list[LogEntry]) -> Bookkeeping:
-    """Apply a log and return the bookkeeping."""
-    machine = Machine(kv)
+def apply_log(kv: KeyValue, entries: list[LogEntry]) -> StateMetadata:
+    """Apply `entries` to `kv` and return the resulting state metadata."""
+    machine = StateMachine(kv)
     machine.apply(entries)
     return machine.record
 
 
-def pairs_of(kv: KeyValue) -> list[Pair]:
-    """Return all pairs but the bookkeeping."""
+def state_pairs(kv: KeyValue) -> list[Pair]:
+    """Return all key-value pairs except the state metadata."""
     with kv.read() as reader:
         return [*reader.scan(b"", keys.META), *reader.scan(keys.REQUESTS, None)]
 
 
-def manifest_of(record: Bookkeeping, parts: tuple[Part, ...] = (), pairs: int = 0) -> Manifest:
-    """Return a manifest of a state."""
+def make_manifest(record: StateMetadata, parts: tuple[Part, ...] = (), pairs: int = 0) -> Manifest:
+    """Return a backup manifest for the state that `record` describes."""
     return Manifest(
         cluster_id=CLUSTER_ID,
         incarnation=1,
@@ -95,22 +102,22 @@ def manifest_of(record: Bookkeeping, parts: tuple[Part, ...] = (), pairs: int = 
     )
 
 
-def part_of(pairs: list[Pair], number: int = 1) -> tuple[Part, bytes]:
-    """Return one part that holds `pairs`, and its object."""
+def make_part(pairs: list[Pair], number: int = 1) -> tuple[Part, bytes]:
+    """Encode `pairs` as one part, and return its manifest entry and its bytes."""
     writer = PartWriter(number, "0a1b2c3d")
     writer.add(pairs)
     part, block = writer.finish()
     return part, bytes(block)
 
 
-class CopyGiver:
-    """Gives the copy of a state that lies in `copy`; `take.Giver`."""
+class FileSnapshotSource:
+    """A `SnapshotSource` that serves the LMDB file at `copy` instead of contacting a member."""
 
-    def __init__(self, copy: Path, record: Bookkeeping) -> None:
+    def __init__(self, copy: Path, record: StateMetadata) -> None:
         self._copy, self._record = copy, record
         self.fetches = 0
 
-    async def fetch(self, folder: Path, progress: Progress) -> Fetched:
+    async def fetch(self, folder: Path, progress: Progress) -> FetchedSnapshot:
         self.fetches += 1
         data = self._copy.read_bytes()
         (folder / DATA_NAME).write_bytes(data)
@@ -122,56 +129,56 @@ class CopyGiver:
             "cluster_feature_level": 1,
         }
         term, index = self._record.applied
-        return Fetched(Candidate("orders-2:8444", report), term, index, len(data))
+        return FetchedSnapshot(Candidate("orders-2:8444", report), term, index, len(data))
 
 
 class Killed(BaseException):
-    """The process is gone; nothing may catch it."""
+    """A simulated process kill. It is a `BaseException` so that error handlers do not catch it."""
 
 
-class DyingObjects:
-    """A folder whose user dies in its n-th writing operation, before it or right after it."""
+class CrashingObjectStore:
+    """A folder store that raises `Killed` before or after write operation number `crash_at`."""
 
-    def __init__(self, root: Path, dies_in: int, *, after: bool) -> None:
-        self._objects: Objects = FolderObjects(root)
-        self._left, self._after = dies_in, after
+    def __init__(self, root: Path, crash_at: int, *, after: bool) -> None:
+        self._objects: ObjectStore = FolderObjectStore(root)
+        self._remaining, self._after = crash_at, after
 
     def put(self, key: str, data: bytes | bytearray) -> None:
-        self._do(lambda: self._objects.put(key, data))
+        self._run_write(lambda: self._objects.put(key, data))
 
     def put_new(self, key: str, data: bytes | bytearray) -> None:
-        self._do(lambda: self._objects.put_new(key, data))
+        self._run_write(lambda: self._objects.put_new(key, data))
 
     def delete(self, key: str) -> None:
-        self._do(lambda: self._objects.delete(key))
+        self._run_write(lambda: self._objects.delete(key))
 
     def get(self, key: str, bytes_max: int) -> memoryview:
         return self._objects.get(key, bytes_max)
 
-    def list(self, prefix: str) -> Iterator[Stored]:
+    def list(self, prefix: str) -> Iterator[StoredObject]:
         return self._objects.list(prefix)
 
-    def _do(self, operation: Callable[[], None]) -> None:
-        self._left -= 1
-        if self._left == 0 and not self._after:
+    def _run_write(self, operation: Callable[[], None]) -> None:
+        self._remaining -= 1
+        if self._remaining == 0 and not self._after:
             raise Killed
         operation()
-        if self._left == 0:
+        if self._remaining == 0:
             raise Killed
 
 
 class FailingFiles(DirectoryFiles):
-    """The real file system; operation number `fails_at` raises OSError."""
+    """The real file system, except that operation number `fails_at` raises `OSError`."""
 
     def __init__(self, root: Path, fails_at: int = 0) -> None:
         super().__init__(root)
         self._fails_at = fails_at
         self.operations = 0
 
-    def step(self, what: str) -> None:
+    def step(self, operation: str) -> None:
         self.operations += 1
         if self.operations == self._fails_at:
-            raise OSError(5, what)
+            raise OSError(5, operation)
 
     def open(self, path: str, *, create: bool = False) -> DirectoryFile:
         self.step(f"open {path}")

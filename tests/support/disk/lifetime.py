@@ -1,10 +1,10 @@
-"""A life of a member's storage in which everything happens that its code can do."""
+"""A workload that exercises every storage operation, for crash and fault-injection tests."""
 
 from support.disk.member import StoredMember
 
 
-def far_ahead(storage: StoredMember) -> StoredMember:
-    """Bring a storage so far that a snapshot of it can be installed; return it."""
+def prepare_leader(storage: StoredMember) -> StoredMember:
+    """Give `storage` a snapshot that is ahead of the log of `run_workload`, and return it."""
     storage.open()
     for _ in range(30):
         storage.append(3)
@@ -13,15 +13,18 @@ def far_ahead(storage: StoredMember) -> StoredMember:
     return storage
 
 
-def life(storage: StoredMember, leader: StoredMember) -> None:
-    """Everything that a member's storage does, twice over a stop in between."""
+def run_workload(storage: StoredMember, leader: StoredMember) -> None:
+    """Run every storage operation twice, with a clean restart in between.
+
+    Then install a snapshot from `leader` and restart again. The storage is left open.
+    """
     storage.open()
     storage.vote()
     for round_ in range(2):
         storage.append(2)
         storage.append(3, large=700)
         storage.replace_tail()
-        storage.opened.wal.prepare_spare()
+        storage.opened.wal.preallocate_segment()
         storage.commit_and_apply()
         storage.snapshot()
         storage.vote()

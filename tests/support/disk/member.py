@@ -1,8 +1,9 @@
-"""A member's storage without a member: writes, applies, snapshots, and knows what it was told.
+"""A test driver that uses a data directory as a member would, without running Raft.
 
-`StoredMember` keeps beside the real code a model of the log. After a crash `check` compares what
-recovery found with the model: everything reported persisted is there, and nothing that was never
-written. `Storage` is one on a simulated disk.
+`StoredMember` writes, applies and takes snapshots through the real storage code, and keeps a model
+of the log alongside. After a crash, `check` compares the recovered log with the model: it must
+contain everything that was reported as durable, and nothing that was never written. `Storage` is a
+`StoredMember` on a simulated disk.
 """
 
 from collections.abc import Callable
@@ -14,7 +15,7 @@ from faunadb.disk.boot_id import Boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.ports import Description, Engines
-from faunadb.disk.snapshot_transfer import Receiver, Source
+from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.wal.writer import WalLimits
 from faunadb.ports import Files, Identity, LogRestart
 from faunadb.raft.entries import (
@@ -42,7 +43,7 @@ _DESCRIPTION = b"\x00description"
 
 
 def describe(reader: Reader) -> Description:
-    """Read what `Storage.apply` wrote."""
+    """Read the description that `StoredMember.apply` stored in the state."""
     block = reader.get(_DESCRIPTION)
     return Description() if block is None else msgspec.msgpack.decode(block, type=Description)
 
@@ -61,8 +62,8 @@ def describe_pairs(at: EntryId) -> list[tuple[bytes, bytes]]:
     ]
 
 
-class Logged(msgspec.Struct, frozen=True):
-    """A log as the model knows it."""
+class LogModel(msgspec.Struct, frozen=True):
+    """The expected contents of a log: its starting point, entry IDs and hard state."""
 
     start: EntryId = EntryId(Term(0), Index(0))
     ids: tuple[EntryId, ...] = ()
@@ -72,33 +73,34 @@ class Logged(msgspec.Struct, frozen=True):
     def last_index(self) -> int:
         return self.ids[-1].index if self.ids else self.start.index
 
-    def after(self, write: Write | LogRestart) -> "Logged":
+    def after(self, write: Write | LogRestart) -> "LogModel":
         if isinstance(write, LogRestart):
-            return Logged(write.id, (), self.hard_state)
+            return LogModel(write.id, (), self.hard_state)
         ids = self.ids
         if write.truncate_from is not None:
             ids = tuple(i for i in ids if i.index < write.truncate_from)
         ids += tuple(e.id for e in write.entries)
-        return Logged(self.start, ids, write.hard_state or self.hard_state)
+        return LogModel(self.start, ids, write.hard_state or self.hard_state)
 
 
 class StoredMember:
-    """Opens a directory and uses it as a member would; `boot` says which life of the machine."""
+    """A data directory together with a model of its log. `boot` returns the current boot ID."""
 
     def __init__(
         self,
         files: Files,
         engines: Engines,
         boot: Callable[[], Boot],
-        chance: Random,
+        rng: Random,
         *,
         member_id: int = 1,
         limits: WalLimits = LIMITS,
     ) -> None:
         self.files, self.engines, self._boot, self._limits = files, engines, boot, limits
-        self.chance, self.member_id = chance, member_id
-        self.reported = Logged()  # what somebody was told
-        self.pending: tuple[Logged, ...] = ()  # what may be there besides
+        self.rng, self.member_id = rng, member_id
+        self.reported = LogModel()  # The log as last reported durable.
+        # Other logs that recovery may find, because a write was in progress.
+        self.pending: tuple[LogModel, ...] = ()
         self.applied = 0
         self.tokens = 0
         self.directory: DataDirectory | None = None
@@ -108,13 +110,13 @@ class StoredMember:
         assert self.directory is not None
         return self.directory
 
-    # ------------------------------------------------------------ life
+    # ------------------------------------------------------------ lifecycle
 
-    def draw(self, count: int) -> bytes:
-        return self.chance.randbytes(count)
+    def random_bytes(self, count: int) -> bytes:
+        return self.rng.randbytes(count)
 
     def open(self) -> DataDirectory:
-        """Start the member; its first start makes it one."""
+        """Open the directory and check it against the model. The first call creates IDENTITY."""
         if read_identity(self.files) is None:
             create_identity(
                 self.files,
@@ -123,7 +125,7 @@ class StoredMember:
                 incarnation=1,
                 incarnation_salt=SALT,
                 created_us=0,
-                draw=self.draw,
+                random_bytes=self.random_bytes,
             )
         directory = open_data_directory(
             self.files,
@@ -131,7 +133,7 @@ class StoredMember:
             None,
             boot=self._boot(),
             describe=describe,
-            draw=self.draw,
+            random_bytes=self.random_bytes,
             pause=lambda: None,
             limits=self._limits,
         )
@@ -145,40 +147,44 @@ class StoredMember:
         self.directory = None
 
     def crash(self) -> None:
-        """End as kill -9 does."""
+        """Close the directory without a clean shutdown, as SIGKILL would."""
         self.opened.close()
         self.directory = None
 
-    def noted(self) -> None:
-        """`reported` or `pending` has just changed."""
+    def on_model_changed(self) -> None:
+        """Let a subclass react to a change of `reported` or `pending`."""
 
     def identity(self) -> Identity:
         return self.opened.identity
 
-    # ------------------------------------------------------------ work
+    # ------------------------------------------------------------ operations
 
     def write(self, *writes: Write | LogRestart) -> None:
-        """Write one frame and sync it; then it counts as reported."""
-        logged = self.reported
+        """Write and sync one frame, then record it as reported."""
+        model = self.reported
         for write in writes:
-            logged = logged.after(write)
-        self.pending = (logged,)
-        self.noted()
+            model = model.after(write)
+        self.pending = (model,)
+        self.on_model_changed()
         self.opened.wal.write(writes)
         self.opened.wal.sync()
-        self.reported, self.pending = logged, ()
-        self.noted()
+        self.reported, self.pending = model, ()
+        self.on_model_changed()
 
     def token(self) -> Token:
         self.tokens += 1
         return Token(self.reported.hard_state.term, self.tokens)
 
     def append(self, count: int = 1, *, commit: int | None = None, large: int = 0) -> None:
-        """Append entries of the present term, with a new commit index if asked."""
+        """Append `count` entries in the current term.
+
+        `commit` also sets the commit index. If `large` is not 0, each payload is that many random
+        bytes.
+        """
         state = self.reported.hard_state
         term = max(1, state.term)
         first = self.reported.last_index + 1
-        payload = self.chance.randbytes(large) if large else None
+        payload = self.rng.randbytes(large) if large else None
         entries = tuple(entry(i, term, payload) for i in range(first, first + count))
         hard_state = None
         if commit is not None:
@@ -186,20 +192,22 @@ class StoredMember:
         self.write(Write(self.token(), hard_state, None, entries))
 
     def vote(self) -> None:
-        """Enter a new term."""
+        """Start a new term with a random vote."""
         old = self.reported.hard_state
-        state = HardState(Term(old.term + 1), MemberId(self.chance.randrange(4)), old.commit)
+        state = HardState(Term(old.term + 1), MemberId(self.rng.randrange(4)), old.commit)
         self.write(Write(self.token(), state, None, ()))
 
     def replace_tail(self) -> None:
-        """Truncate what is not committed, and append something else in the same write."""
+        """Replace the uncommitted entries with two new ones, in a single write."""
         state = self.reported.hard_state
         start = max(state.commit, self.applied) + 1
         fresh = (entry(start, state.term), entry(start + 1, state.term))
         self.write(Write(self.token(), None, Index(start), fresh))
 
     def apply(self, through: int) -> None:
-        """Commit and apply entries; what was applied is never truncated."""
+        """Apply the entries up to index `through`. `replace_tail` never truncates them
+        afterwards.
+        """
         if through <= self.applied:
             return
         at = next(i for i in self.reported.ids if i.index == through)
@@ -218,13 +226,13 @@ class StoredMember:
 
     def snapshot(self) -> None:
         self.opened.snapshots.take(self.opened.engine)
-        self.cut()
+        self.compact_log()
 
-    def cut(self) -> None:
-        self.opened.wal.cut(self.opened.snapshots.cut_index())
+    def compact_log(self) -> None:
+        self.opened.wal.compact(self.opened.snapshots.compaction_index())
 
     def install_from(self, leader: "StoredMember") -> None:
-        """Receive the leader's newest snapshot and swap it in."""
+        """Receive the leader's newest snapshot and replace the state with it."""
         received = self.receive_from(leader)
         if received is not None:
             directory = self.opened
@@ -232,12 +240,15 @@ class StoredMember:
             directory.remove_old()
 
     def receive_from(self, leader: "StoredMember") -> EntryId | None:
-        """Receive the leader's newest snapshot and record it in the log, if it is ahead of that."""
+        """Receive the leader's newest snapshot and restart the log at it.
+
+        Returns the snapshot's entry ID, or None if the snapshot is not ahead of the log.
+        """
         snapshot = leader.opened.snapshots.newest()
         assert snapshot is not None
         if snapshot.id.index <= self.reported.last_index:
             return None
-        source = Source(leader.files, snapshot)
+        source = ChunkReader(leader.files, snapshot)
         directory = self.opened
         receiver = Receiver(
             self.files, self.engines, directory.identity, directory.snapshots, describe
@@ -245,64 +256,68 @@ class StoredMember:
         at = receiver.begin(source.manifest_block, source.digest)
         while at < source.data_bytes:
             at = receiver.add(at, source.chunk(at))
-        installed = Logged(snapshot.id, (), self.reported.hard_state)
+        installed = LogModel(snapshot.id, (), self.reported.hard_state)
         self.pending = (installed,)
-        self.noted()
+        self.on_model_changed()
         received = receiver.finish()
         self.write(LogRestart(self.token(), received.id))
         self.applied = received.id.index
         return received.id
 
-    # ------------------------------------------------------------ judgement
+    # ------------------------------------------------------------ verification
 
     def check(self) -> None:
-        """Compare what recovery found with the model, and go on from what it found."""
-        found = self.opened.recovered
-        last = found.entries[-1].index if found.entries else _start_of(found.snapshot)
-        for logged in (self.reported, *self.pending):
-            if last == logged.last_index and _agrees(found.entries, logged):
+        """Assert that the recovered log matches the model, then reset the model to it."""
+        recovered = self.opened.recovered
+        last = (
+            recovered.entries[-1].index
+            if recovered.entries
+            else _snapshot_index(recovered.snapshot)
+        )
+        for model in (self.reported, *self.pending):
+            if last == model.last_index and _matches_model(recovered.entries, model):
                 break
         else:
-            raise AssertionError(f"found {last}, told {self.reported.last_index}")
+            raise AssertionError(f"the log ends at {last}, expected {self.reported.last_index}")
         votes = {(s.term, s.vote) for s in self._hard_states()}
-        assert (found.hard_state.term, found.hard_state.vote) in votes
-        assert found.hard_state.commit >= self.reported.hard_state.commit
+        assert (recovered.hard_state.term, recovered.hard_state.vote) in votes
+        assert recovered.hard_state.commit >= self.reported.hard_state.commit
         if self.reported.ids or self.reported.start.index:
-            assert found.joined
+            assert recovered.joined
         with self.opened.engine.read() as reader:
-            self._check_state(reader, found.state_applied)
-        first = found.entries[0].index if found.entries else last + 1
-        assert found.state_applied.index >= max(first - 1, _start_of(found.snapshot))
-        self.reported = Logged(logged.start, logged.ids, found.hard_state)
+            self._check_state(reader, recovered.state_applied)
+        first = recovered.entries[0].index if recovered.entries else last + 1
+        assert recovered.state_applied.index >= max(first - 1, _snapshot_index(recovered.snapshot))
+        self.reported = LogModel(model.start, model.ids, recovered.hard_state)
         self.pending = ()
-        self.applied = found.state_applied.index
-        self.noted()
+        self.applied = recovered.state_applied.index
+        self.on_model_changed()
 
     def _hard_states(self) -> list[HardState]:
-        return [logged.hard_state for logged in (self.reported, *self.pending)]
+        return [model.hard_state for model in (self.reported, *self.pending)]
 
     def _check_state(self, reader: Reader, applied: EntryId) -> None:
         assert applied == describe(reader).applied
         pairs = sum(1 for _ in reader.scan(b"k", b"l"))
-        assert pairs == applied.index, "the state is not what was applied"
+        assert pairs == applied.index, "the state does not match the applied entries"
 
 
 class Storage(StoredMember):
-    """A member's storage on a simulated disk."""
+    """A `StoredMember` on a simulated disk."""
 
     def __init__(
-        self, disk: SimDisk, chance: Random, *, member_id: int = 1, limits: WalLimits = LIMITS
+        self, disk: SimDisk, rng: Random, *, member_id: int = 1, limits: WalLimits = LIMITS
     ) -> None:
         super().__init__(
-            disk, SimEngines(disk), lambda: disk.boot, chance, member_id=member_id, limits=limits
+            disk, SimEngines(disk), lambda: disk.boot, rng, member_id=member_id, limits=limits
         )
         self.disk = disk
 
 
-def _start_of(snapshot: SnapshotMeta | None) -> int:
+def _snapshot_index(snapshot: SnapshotMeta | None) -> int:
     return 0 if snapshot is None else snapshot.id.index
 
 
-def _agrees(entries: tuple[Entry, ...], logged: Logged) -> bool:
-    known = {i.index: i for i in logged.ids}
+def _matches_model(entries: tuple[Entry, ...], model: LogModel) -> bool:
+    known = {i.index: i for i in model.ids}
     return all(known.get(e.index, e.id) == e.id for e in entries)

@@ -1,13 +1,13 @@
-"""A running front for tests that need nothing special of it."""
+"""The `server` fixture: an HTTP server with default limits and a fake database."""
 
 from collections.abc import Iterator
 
 import pytest
 
-from support.http_server import Running, running
+from support.http_server import ServerThread, running_server
 
 
 @pytest.fixture
-def server() -> Iterator[Running]:
-    with running() as started:
+def server() -> Iterator[ServerThread]:
+    with running_server() as started:
         yield started

@@ -1,4 +1,4 @@
-"""The admin port, and that `docs/admin-api.md` says what it does."""
+"""Tests of the admin API server, including the examples in `docs/reference/admin-api.md`."""
 
 import asyncio
 import datetime as dt
@@ -19,20 +19,20 @@ from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import client_context, server_context
 from faunadb.node.admin.models import (
+    AdminError,
     ClusterReport,
     ConfigurationReport,
-    InitAsked,
     InitReport,
+    InitRequest,
     MemberName,
-    MembershipAsked,
-    OpenAsked,
-    Refused,
-    TransferAsked,
+    MembershipRequest,
+    OpenRequest,
+    TransferLeaderRequest,
 )
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
-PAGE = (Path(__file__).parents[4] / "docs/admin-api.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/reference/admin-api.md").read_text()
 EXAMPLES: dict[str, Any] = {
     name: json.loads(body)
     for name, body in re.findall(r"<!-- example: (.*?) -->\n```json\n(.*?)```", PAGE, re.DOTALL)
@@ -46,49 +46,49 @@ def anyio_backend() -> str:
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    home = tmp_path_factory.mktemp("ca")
+    root = tmp_path_factory.mktemp("ca")
     now = dt.datetime.now(dt.UTC)
-    write_dev_ca(home / "ours", CLUSTER, {"m-1": ["localhost"]}, now=now)
-    write_dev_ca(home / "other", "0" * 32, {"m-1": ["localhost"]}, now=now)
-    return home
+    write_dev_ca(root / "ours", CLUSTER, {"m-1": ["localhost"]}, now=now)
+    write_dev_ca(root / "other", "0" * 32, {"m-1": ["localhost"]}, now=now)
+    return root
 
 
 class FakeAdministration:
-    """Answers what the page says, and keeps what it was asked."""
+    """An `Administration` that returns the documented examples and records its requests."""
 
     def __init__(self) -> None:
-        self.asked: list[Any] = []
-        self.refuse: Refused | None = None
+        self.requests: list[Any] = []
+        self.error: AdminError | None = None
         self.reason = ""
         self.closed: list[int] = []
 
-    def _took(self, asked: Any) -> None:
-        self.asked.append(asked)
-        if self.refuse is not None:
-            raise self.refuse
+    def _record(self, request: Any) -> None:
+        self.requests.append(request)
+        if self.error is not None:
+            raise self.error
 
     async def cluster(self) -> ClusterReport:
-        self._took("cluster")
+        self._record("cluster")
         return msgspec.convert(EXAMPLES["cluster leader"], ClusterReport)
 
-    async def init(self, asked: InitAsked) -> InitReport:
-        self._took(asked)
+    async def init(self, request: InitRequest) -> InitReport:
+        self._record(request)
         return msgspec.convert(EXAMPLES["answer init"], InitReport)
 
-    async def open(self, asked: OpenAsked) -> None:
-        self._took(asked)
+    async def open(self, request: OpenRequest) -> None:
+        self._record(request)
 
-    async def membership(self, asked: MembershipAsked) -> ConfigurationReport:
-        self._took(asked)
+    async def membership(self, request: MembershipRequest) -> ConfigurationReport:
+        self._record(request)
         body = EXAMPLES["answer membership"]["configuration"]
         return msgspec.convert(body, ConfigurationReport)
 
-    async def transfer(self, asked: TransferAsked) -> MemberName:
-        self._took(asked)
+    async def transfer(self, request: TransferLeaderRequest) -> MemberName:
+        self._record(request)
         return msgspec.convert(EXAMPLES["answer transfer"]["leader"], MemberName)
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        self._took((offset, digest, fresh))
+        self._record((offset, digest, fresh))
         data = bytes(range(200))
 
         async def chunks() -> AsyncGenerator[bytes, None]:
@@ -100,7 +100,7 @@ class FakeAdministration:
         )
 
     async def log(self, start: int) -> LogStream:
-        self._took(start)
+        self._record(start)
 
         async def chunks() -> AsyncGenerator[bytes, None]:
             yield b"three "
@@ -115,8 +115,8 @@ class FakeAdministration:
         return self.reason
 
 
-class Door:
-    """An admin server on loopback and a session of the operator."""
+class AdminFixture:
+    """An admin server on loopback. `call` uses the operator's certificate by default."""
 
     def __init__(self, folder: Path) -> None:
         self.administration = FakeAdministration()
@@ -147,25 +147,25 @@ class Door:
             data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
             async with session.request(
                 method, self.url + path, data=data, server_hostname="localhost", headers=headers
-            ) as answer:
-                return answer.status, await answer.read(), answer.headers
+            ) as response:
+                return response.status, await response.read(), response.headers
 
 
 @pytest.fixture
-async def door(folder: Path) -> AsyncIterator[Door]:
-    async with opened(folder) as opened_door:
-        yield opened_door
+async def admin(folder: Path) -> AsyncIterator[AdminFixture]:
+    async with running_admin(folder) as fixture:
+        yield fixture
 
 
 @asynccontextmanager
-async def opened(folder: Path) -> AsyncIterator[Door]:
-    made = Door(folder)
-    await made.start()
+async def running_admin(folder: Path) -> AsyncIterator[AdminFixture]:
+    fixture = AdminFixture(folder)
+    await fixture.start()
     try:
-        yield made
+        yield fixture
     finally:
-        await made.close()
-        await asyncio.sleep(0.05)  # sockets of TLS close a turn later
+        await fixture.close()
+        await asyncio.sleep(0.05)  # TLS sockets close in a later iteration of the event loop
 
 
 def anonymous(folder: Path) -> ssl.SSLContext:
@@ -173,15 +173,15 @@ def anonymous(folder: Path) -> ssl.SSLContext:
 
 
 @pytest.mark.parametrize("name", ["cluster leader", "cluster waiting"])
-async def test_reports_of_the_page_are_ours(name: str) -> None:
-    """Both examples of GET /cluster hold every field and no other."""
+async def test_documented_cluster_reports_match_the_model(name: str) -> None:
+    """Both examples of GET /cluster have exactly the fields of `ClusterReport`."""
     report = msgspec.convert(EXAMPLES[name], ClusterReport)
 
     assert EXAMPLES[name] == json.loads(msgspec.json.encode(report))
 
 
 @pytest.mark.parametrize(
-    ("path", "request_name", "answer_name"),
+    ("path", "request_name", "response_name"),
     [
         ("/cluster/init", "request init", "answer init"),
         ("/cluster/open", "request open", "answer open"),
@@ -190,15 +190,15 @@ async def test_reports_of_the_page_are_ours(name: str) -> None:
         ("/cluster/transfer", "request transfer", "answer transfer"),
     ],
 )
-async def test_each_request_of_the_page_gets_its_answer(
-    door: Door, path: str, request_name: str, answer_name: str
+async def test_documented_requests_get_the_documented_responses(
+    admin: AdminFixture, path: str, request_name: str, response_name: str
 ) -> None:
-    """What the page shows is understood whole, and answered as it shows."""
-    status, body, _ = await door.call("POST", path, EXAMPLES[request_name])
+    """Every field of the request must reach the member."""
+    status, body, _ = await admin.call("POST", path, EXAMPLES[request_name])
 
-    assert (200, EXAMPLES[answer_name]) == (status, json.loads(body))
-    asked = json.loads(msgspec.json.encode(door.administration.asked[0]))
-    assert EXAMPLES[request_name] == without_null(asked)
+    assert (200, EXAMPLES[response_name]) == (status, json.loads(body))
+    request = json.loads(msgspec.json.encode(admin.administration.requests[0]))
+    assert EXAMPLES[request_name] == without_null(request)
 
 
 def without_null(value: Any) -> Any:
@@ -207,25 +207,24 @@ def without_null(value: Any) -> Any:
     return value
 
 
-async def test_the_cluster_is_shown(door: Door) -> None:
-    """GET /cluster is the page's example."""
-    status, body, _ = await door.call("GET", "/cluster")
+async def test_get_cluster_returns_the_documented_report(admin: AdminFixture) -> None:
+    status, body, _ = await admin.call("GET", "/cluster")
 
     assert (200, EXAMPLES["cluster leader"]) == (status, json.loads(body))
 
 
 @pytest.mark.parametrize("name", ["error 409", "error 409 configuration_changed"])
-async def test_refusals_are_those_of_the_page(door: Door, name: str) -> None:
-    """A refusal carries the leader or the committed configuration."""
+async def test_conflict_errors_match_the_documentation(admin: AdminFixture, name: str) -> None:
+    """The error includes the leader or the committed configuration."""
     example = EXAMPLES[name]
     leader, configuration = example["leader"], example["configuration"]
-    door.administration.refuse = Refused(
+    admin.administration.error = AdminError(
         example["error"]["code"],
         example["error"]["message"],
         leader=msgspec.convert(leader, MemberName | None),
         configuration=msgspec.convert(configuration, ConfigurationReport | None),
     )
-    status, body, _ = await door.call("POST", "/cluster/open", {"voters": 3})
+    status, body, _ = await admin.call("POST", "/cluster/open", {"voters": 3})
 
     assert (409, example) == (status, json.loads(body))
 
@@ -261,95 +260,97 @@ async def test_refusals_are_those_of_the_page(door: Door, name: str) -> None:
         ("DELETE", "/cluster", None, 405, "method_not_allowed"),
     ],
 )
-async def test_wrong_requests_are_refused(  # noqa: PLR0917 - columns of the table
-    door: Door, method: str, path: str, body: Any, status: int, code: str
+async def test_invalid_requests_are_rejected(  # noqa: PLR0917 - columns of the table
+    admin: AdminFixture, method: str, path: str, body: Any, status: int, code: str
 ) -> None:
-    """Each gets its code, and nothing reaches the member."""
-    got, answer, _ = await door.call(method, path, body)
+    """Each gets its error code, and none reaches the member."""
+    actual_status, response_body, _ = await admin.call(method, path, body)
 
-    assert (status, code) == (got, json.loads(answer)["error"]["code"])
-    assert [] == door.administration.asked
+    assert (status, code) == (actual_status, json.loads(response_body)["error"]["code"])
+    assert [] == admin.administration.requests
 
 
-async def test_without_a_certificate_only_probes_are_answered(door: Door, folder: Path) -> None:
-    """A kubelet may ask whether we live, a Prometheus may scrape; they may not change anything."""
+async def test_only_probes_and_metrics_work_without_a_certificate(
+    admin: AdminFixture, folder: Path
+) -> None:
+    """The kubelet and Prometheus have no client certificate."""
     context = anonymous(folder)
-    assert 200 == (await door.call("GET", "/livez", context=context))[0]
-    assert 200 == (await door.call("GET", "/readyz", context=context))[0]
-    door.administration.reason = "applying"
-    status, body, _ = await door.call("GET", "/readyz", context=context)
+    assert 200 == (await admin.call("GET", "/livez", context=context))[0]
+    assert 200 == (await admin.call("GET", "/readyz", context=context))[0]
+    admin.administration.reason = "applying"
+    status, body, _ = await admin.call("GET", "/readyz", context=context)
     assert (503, b"applying\n") == (status, body)
-    assert 200 == (await door.call("GET", "/metrics", context=context))[0]
+    assert 200 == (await admin.call("GET", "/metrics", context=context))[0]
     for path in ("/cluster", "/snapshot", "/nothing"):
-        status, body, _ = await door.call("GET", path, context=context)
+        status, body, _ = await admin.call("GET", path, context=context)
         assert (403, "certificate_required") == (status, json.loads(body)["error"]["code"])
-    assert [] == door.administration.asked
+    assert [] == admin.administration.requests
 
 
-async def test_a_leaf_of_another_authority_is_refused(door: Door, folder: Path) -> None:
-    """Its handshake fails."""
+async def test_certificate_from_another_ca_fails_the_handshake(
+    admin: AdminFixture, folder: Path
+) -> None:
     context = client_context(folder / "other/m-1")
     context.load_verify_locations(folder / "ours/m-1/ca.crt")
     with pytest.raises((aiohttp.ClientError, ssl.SSLError, ConnectionError)):
-        await door.call("GET", "/cluster", context=context)
+        await admin.call("GET", "/cluster", context=context)
 
 
-async def test_metrics_are_text(door: Door) -> None:
-    """What the member counts is shown as it is."""
-    assert b"faunadb_up 1\n" == (await door.call("GET", "/metrics"))[1]
+async def test_metrics_are_returned_unchanged(admin: AdminFixture) -> None:
+    assert b"faunadb_up 1\n" == (await admin.call("GET", "/metrics"))[1]
 
 
-async def test_a_snapshot_streams_and_resumes(door: Door) -> None:
-    """The whole, then the rest from an offset under the same digest."""
-    status, body, headers = await door.call("GET", "/snapshot")
+async def test_snapshot_download_can_be_resumed(admin: AdminFixture) -> None:
+    """A range request must name the snapshot's digest in If-Match."""
+    status, body, headers = await admin.call("GET", "/snapshot")
     assert (200, bytes(range(200))) == (status, body)
-    assert [0] == door.administration.closed
+    assert [0] == admin.administration.closed
     assert f'"{"ab" * 32}"' == headers["etag"]
     assert ("7", "3") == (headers["x-fauna-snapshot-index"], headers["x-fauna-snapshot-term"])
-    more = {"range": "bytes=150-", "if-match": headers["etag"]}
-    status, body, headers = await door.call("GET", "/snapshot", headers=more)
+    resume_headers = {"range": "bytes=150-", "if-match": headers["etag"]}
+    status, body, headers = await admin.call("GET", "/snapshot", headers=resume_headers)
     assert (206, bytes(range(150, 200))) == (status, body)
     assert "bytes 150-199/200" == headers["content-range"]
-    assert [(0, None, False), (150, "ab" * 32, False)] == door.administration.asked
-    status, _, _ = await door.call("GET", "/snapshot", headers={"range": "bytes=5-"})
+    assert [(0, None, False), (150, "ab" * 32, False)] == admin.administration.requests
+    status, _, _ = await admin.call("GET", "/snapshot", headers={"range": "bytes=5-"})
     assert 400 == status
 
 
-async def test_a_fresh_snapshot_is_asked_for_in_one_way(door: Door) -> None:
-    """`fresh=true` is passed on; with a digest it contradicts itself; other words say nothing."""
-    assert 200 == (await door.call("GET", "/snapshot?fresh=true"))[0]
-    assert [(0, None, True)] == door.administration.asked
+async def test_fresh_snapshot_parameter_is_validated(admin: AdminFixture) -> None:
+    """Only `fresh=true` is accepted, and it cannot be combined with a digest."""
+    assert 200 == (await admin.call("GET", "/snapshot?fresh=true"))[0]
+    assert [(0, None, True)] == admin.administration.requests
     tag = {"if-match": "ab" * 32}
-    assert 400 == (await door.call("GET", "/snapshot?fresh=true", headers=tag))[0]
-    assert 400 == (await door.call("GET", "/snapshot?fresh=yes"))[0]
-    assert 400 == (await door.call("GET", "/snapshot?stale=true"))[0]
+    assert 400 == (await admin.call("GET", "/snapshot?fresh=true", headers=tag))[0]
+    assert 400 == (await admin.call("GET", "/snapshot?fresh=yes"))[0]
+    assert 400 == (await admin.call("GET", "/snapshot?stale=true"))[0]
 
 
-async def test_the_log_streams_from_where_it_is_asked(door: Door) -> None:
-    """The headers say of which incarnation it is, and up to where."""
-    status, body, headers = await door.call("GET", "/log?from=41")
+async def test_log_is_streamed_from_the_requested_index(admin: AdminFixture) -> None:
+    """The response headers give the incarnation and the last index."""
+    status, body, headers = await admin.call("GET", "/log?from=41")
     assert (200, b"three records") == (status, body)
     assert ("2", "cd" * 16) == (headers["x-fauna-incarnation"], headers["x-fauna-incarnation-salt"])
     assert "43" == headers["x-fauna-log-last"]
-    assert [41] == door.administration.asked
-    for wrong in ("", "?from=", "?from=0", "?from=-1", "?from=1&to=2", "?from=" + "9" * 19):
-        assert 400 == (await door.call("GET", f"/log{wrong}"))[0]
+    assert [41] == admin.administration.requests
+    for query in ("", "?from=", "?from=0", "?from=-1", "?from=1&to=2", "?from=" + "9" * 19):
+        assert 400 == (await admin.call("GET", f"/log{query}"))[0]
 
 
-async def test_a_log_that_was_cut_says_where_it_begins(door: Door) -> None:
-    """410 names the first entry that is left."""
-    door.administration.refuse = Refused("log_gone", "the log begins at 4001 here", first=4001)
-    status, body, _ = await door.call("GET", "/log?from=7")
+async def test_compacted_log_returns_410_with_the_first_index(admin: AdminFixture) -> None:
+    admin.administration.error = AdminError(
+        "log_gone", "the log is compacted; the first index is 4001", first=4001
+    )
+    status, body, _ = await admin.call("GET", "/log?from=7")
 
     assert (410, EXAMPLES["error 410 log_gone"]) == (status, json.loads(body))
 
 
-async def test_the_role_backup_may_only_read(door: Door, folder: Path) -> None:
-    """A leaf with a role does what the role allows; the same paths refuse all else."""
+async def test_backup_certificate_is_read_only(admin: AdminFixture, folder: Path) -> None:
     context = client_context(folder / "ours/backup")
     for path in ("/cluster", "/snapshot", "/log?from=1"):
-        assert 200 == (await door.call("GET", path, context=context))[0]
-    asked = len(door.administration.asked)
+        assert 200 == (await admin.call("GET", path, context=context))[0]
+    request_count = len(admin.administration.requests)
     for method, path in (
         ("POST", "/cluster/init"),
         ("POST", "/cluster/membership"),
@@ -358,7 +359,7 @@ async def test_the_role_backup_may_only_read(door: Door, folder: Path) -> None:
         ("POST", "/snapshot"),
         ("GET", "/nothing"),
     ):
-        status, body, _ = await door.call(method, path, {}, context=context)
+        status, body, _ = await admin.call(method, path, {}, context=context)
         assert (403, "role_forbidden") == (status, json.loads(body)["error"]["code"])
-    assert asked == len(door.administration.asked)
-    assert 200 == (await door.call("GET", "/metrics", context=context))[0]
+    assert request_count == len(admin.administration.requests)
+    assert 200 == (await admin.call("GET", "/metrics", context=context))[0]

@@ -1,4 +1,4 @@
-"""A difference of schemas looks on a terminal as the command line is used to."""
+"""Tests of the ANSI colors in schema diffs, which the Fauna CLI prints unchanged."""
 
 import re
 
@@ -71,6 +71,6 @@ TEXTUAL_COLORED = """\
         ("semantic", "", ""),
     ],
 )
-def test_a_line_has_the_color_of_what_it_says(style: str, text: str, expected: str) -> None:
-    """New is green, gone is red, changed is yellow; a title is bold and blue."""
+def test_diff_lines_are_colored_by_kind_of_change(style: str, text: str, expected: str) -> None:
+    """Additions are green, removals red, changes yellow, and titles bold blue."""
     assert expected == re.sub(r"\x1b\[([0-9;]+)m", r"<\1>", colored(text, style))

@@ -1,19 +1,18 @@
-"""`GET /cluster/1`: how a client that has one member finds the others."""
+"""Tests of `GET /cluster/1`, through which a client discovers the other members."""
 
 import json
 
 import httpx
 
-from support.http_server import Running
+from support.http_server import ServerThread
 
 AUTH = {"authorization": "Bearer secret"}
 
 
-def test_a_client_with_a_secret_learns_the_members(server: Running) -> None:
-    """The answer names every member with its endpoint and role."""
-    answer = httpx.get(f"{server.url}/cluster/1", headers=AUTH)
+def test_cluster_route_lists_members_with_endpoint_and_role(server: ServerThread) -> None:
+    response = httpx.get(f"{server.url}/cluster/1", headers=AUTH)
 
-    assert 200 == answer.status_code
+    assert 200 == response.status_code
     assert {
         "cluster_id": "ab" * 16,
         "voters": 1,
@@ -28,21 +27,20 @@ def test_a_client_with_a_secret_learns_the_members(server: Running) -> None:
             }
         ],
         "time_us": 7,
-    } == json.loads(answer.content)
+    } == json.loads(response.content)
 
 
-def test_members_are_no_secret_free_knowledge(server: Running) -> None:
-    """Without a secret there is no answer but 401."""
+def test_cluster_route_requires_a_secret(server: ServerThread) -> None:
     assert 401 == httpx.get(f"{server.url}/cluster/1").status_code
 
 
-def test_a_member_that_waits_does_not_know_the_members(server: Running) -> None:
-    """503, so that the client asks another one."""
+def test_member_that_has_not_joined_returns_503(server: ServerThread) -> None:
+    """The client then tries another member."""
     server.database.cluster = None
 
     assert 503 == httpx.get(f"{server.url}/cluster/1", headers=AUTH).status_code
 
 
-def test_only_get_is_served(server: Running) -> None:
-    """Nothing can be changed over the client port."""
+def test_only_get_is_served(server: ServerThread) -> None:
+    """The membership cannot be changed through the client port."""
     assert 405 == httpx.post(f"{server.url}/cluster/1", headers=AUTH).status_code

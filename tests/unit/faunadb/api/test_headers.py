@@ -1,14 +1,20 @@
-"""Headers and secrets of a request."""
+"""Tests of request header parsing and of authentication by secret."""
 
 import base64
 
 import pytest
 
-from faunadb.api.auth.header import Authenticator, own_request, parse_secret
+from faunadb.api.auth.header import Authenticator, parse_secret, scope_request_id
 from faunadb.api.headers import Options, read_feed_options, read_options
 from faunadb.api.ports import Secret
 from faunadb.errors import InvalidRequest, Unauthorized
-from faunadb.fql.auth.credentials import Claim, claim_of, key_secret, secret_hash, token_secret
+from faunadb.fql.auth.credentials import (
+    SecretClaim,
+    decode_secret,
+    key_secret,
+    secret_hash,
+    token_secret,
+)
 from faunadb.fql.wire.tagged import Format
 from faunadb.model.codec import RequestId
 from faunadb.node.query.request import Caller
@@ -16,13 +22,12 @@ from faunadb.node.query.request import Caller
 KEY = key_secret(7, b"r" * 20)
 
 
-def test_without_headers_everything_has_its_default() -> None:
-    """Simple format, two minutes, five attempts."""
+def test_options_have_defaults_without_headers() -> None:
+    """The defaults are the simple format, a two-minute timeout and five attempts."""
     assert Options(Format.SIMPLE, None, 0, 120_000, 5, "", None) == read_options({})
 
 
-def test_headers_are_read() -> None:
-    """Each header has its field."""
+def test_each_header_sets_its_option() -> None:
     headers = {
         "x-format": "tagged",
         "x-typecheck": "TRUE",
@@ -48,14 +53,14 @@ def test_headers_are_read() -> None:
     ) == read_options(headers)
 
 
-@pytest.mark.parametrize(("said", "attempt"), [(None, 2), ("1", 1), ("7", 7)])
-def test_who_names_a_request_and_does_not_say_may_be_sending_it_again(
-    said: str | None, attempt: int
+@pytest.mark.parametrize(("attempt_header", "attempt"), [(None, 2), ("1", 1), ("7", 7)])
+def test_request_id_without_attempt_counts_as_a_retry(
+    attempt_header: str | None, attempt: int
 ) -> None:
-    """Without a name there is nothing to find again, so it is the first (SAFETY 5)."""
+    """A request without an ID is a first attempt (safety rule 5 in docs/internals/safety.md)."""
     headers = {"x-fauna-request-id": f"17-{'0f' * 16}"}
-    if said:
-        headers["x-fauna-request-attempt"] = said
+    if attempt_header:
+        headers["x-fauna-request-attempt"] = attempt_header
 
     assert attempt == read_options(headers).attempt
     assert 1 == read_options({}).attempt
@@ -86,21 +91,20 @@ def test_who_names_a_request_and_does_not_say_may_be_sending_it_again(
         ("x-fauna-request-id", "17", "Invalid request id '17'."),
     ],
 )
-def test_a_bad_header_is_named(header: str, value: str, reason: str) -> None:
-    """The refusal names the header and says what it must be."""
-    with pytest.raises(InvalidRequest) as refused:
+def test_error_names_the_invalid_header(header: str, value: str, reason: str) -> None:
+    with pytest.raises(InvalidRequest) as caught:
         read_options({header: value})
-    assert f"Invalid header '{header}': {reason}" == str(refused.value)
+    assert f"Invalid header '{header}': {reason}" == str(caught.value)
 
 
-def test_a_page_of_events_knows_fewer_headers() -> None:
-    """What is for queries alone is not looked at; refusals have words of their own."""
+def test_feed_request_ignores_query_only_headers() -> None:
+    """Its header errors also have a different prefix."""
     headers = {"x-query-timeout-ms": "7", "x-format": "xml", "x-last-txn-ts": "9"}
     assert Options(timeout_ms=7, last_txn_ts=9) == read_feed_options(headers)
-    with pytest.raises(InvalidRequest) as refused:
+    with pytest.raises(InvalidRequest) as caught:
         read_feed_options({"x-query-timeout-ms": "0"})
-    said = "Invalid headers: Invalid header 'x-query-timeout-ms': Must be greater than 0."
-    assert said == str(refused.value)
+    message = "Invalid headers: Invalid header 'x-query-timeout-ms': Must be greater than 0."
+    assert message == str(caught.value)
 
 
 def basic(text: str) -> str:
@@ -133,17 +137,19 @@ def basic(text: str) -> str:
         ("Bearer " + "a" * 20_000, None),
     ],
 )
-def test_a_secret_is_taken_apart(header: str | None, secret: Secret | None) -> None:
-    """Key, database and role; anything else is no secret."""
+def test_secret_is_parsed_into_key_database_and_role(
+    header: str | None, secret: Secret | None
+) -> None:
+    """An invalid header gives None."""
     assert secret == parse_secret(header)
 
 
-def test_the_root_secret_may_act_as_any_role() -> None:
-    """The root is admin unless it says less."""
-    door = Authenticator("secret")
+def test_root_secret_may_act_as_any_role() -> None:
+    """The default role is admin."""
+    authenticator = Authenticator("secret")
 
-    assert Caller("admin") == door.caller("Bearer secret")
-    assert Caller("@role/Buyer") == door.caller("Bearer secret:@role/Buyer")
+    assert Caller("admin") == authenticator.caller("Bearer secret")
+    assert Caller("@role/Buyer") == authenticator.caller("Bearer secret:@role/Buyer")
 
 
 @pytest.mark.parametrize(
@@ -151,40 +157,44 @@ def test_the_root_secret_may_act_as_any_role() -> None:
     [None, "Bearer wrong", "Bearer secret:Child", "Bearer secret:a b:admin", "Bearer é",
      "Bearer eyJhbGciOiJSUzI1NiJ9.e30.AAAA"],
 )  # fmt: skip
-def test_what_no_secret_looks_like_opens_nothing(header: str | None) -> None:
-    """Tokens of access providers are for `bearers`: here 401 like any other."""
+def test_invalid_secret_is_unauthorized(header: str | None) -> None:
+    """A JWT is rejected here too, because `JwtAuthenticator` handles those."""
     with pytest.raises(Unauthorized, match="Access token required"):
         Authenticator("secret").caller(header)
 
 
-def test_of_a_key_only_its_claim_goes_on() -> None:
-    """The secret stays here; without proof a caller has no role at all."""
-    door = Authenticator("secret")
+def test_caller_carries_only_the_hash_of_a_key_secret() -> None:
+    """The caller has no role until the claim is verified against the database."""
+    authenticator = Authenticator("secret")
 
-    claim = Claim("key", 7, secret_hash(b"r" * 20))
-    assert Caller("", claim=claim) == door.caller(f"Bearer {KEY}")
-    assert Caller("", claim=claim, asked="@doc/A/1") == door.caller(f"Bearer {KEY}:@doc/A/1")
-    token = Claim("token", 7, secret_hash(b"r" * 20), 3)
-    assert Caller("", claim=token) == door.caller(f"Bearer {token_secret(7, 3, b'r' * 20)}")
-    assert KEY not in repr(door.caller(f"Bearer {KEY}"))
-
-
-def test_a_path_goes_on_as_names() -> None:
-    """Whether there are such databases is known where the query is evaluated."""
-    door = Authenticator("secret")
-    assert Caller("server", path=("a", "b")) == door.caller("Bearer secret:a/b:server")
-    claim = claim_of(KEY)
-    found = door.caller(f"Bearer {KEY}:a:admin")
-    assert Caller("", path=("a",), claim=claim, asked="admin") == found
+    claim = SecretClaim("key", 7, secret_hash(b"r" * 20))
+    assert Caller("", claim=claim) == authenticator.caller(f"Bearer {KEY}")
+    assert Caller("", claim=claim, requested_role="@doc/A/1") == authenticator.caller(
+        f"Bearer {KEY}:@doc/A/1"
+    )
+    token = SecretClaim("token", 7, secret_hash(b"r" * 20), 3)
+    assert Caller("", claim=token) == authenticator.caller(
+        f"Bearer {token_secret(7, 3, b'r' * 20)}"
+    )
+    assert KEY not in repr(authenticator.caller(f"Bearer {KEY}"))
 
 
-def test_a_request_id_is_its_callers() -> None:
-    """Whoever learns an id, or draws the same one, does not get the answer that is kept for it."""
-    door, drawn = Authenticator("secret"), RequestId(17, b"n" * 16)
+def test_database_path_is_passed_on_unresolved() -> None:
+    """The path is resolved where the query is evaluated."""
+    authenticator = Authenticator("secret")
+    assert Caller("server", path=("a", "b")) == authenticator.caller("Bearer secret:a/b:server")
+    claim = decode_secret(KEY)
+    caller = authenticator.caller(f"Bearer {KEY}:a:admin")
+    assert Caller("", path=("a",), claim=claim, requested_role="admin") == caller
+
+
+def test_request_id_is_scoped_to_its_caller() -> None:
+    """Another caller that uses the same ID must not receive the stored response."""
+    authenticator, request_id = Authenticator("secret"), RequestId(17, b"n" * 16)
     secrets = ["secret", "secret:a:admin", "secret:b:admin", "secret:server", KEY, f"{KEY}:a:admin"]
-    callers = [door.caller(f"Bearer {secret}") for secret in secrets]
-    found = {own_request(caller, drawn) for caller in callers}
-    assert len(callers) == len(found)
-    assert own_request(callers[0], drawn) in found
-    assert own_request(callers[0], RequestId(17, b"m" * 16)) not in found
-    assert own_request(callers[0], None) is None
+    callers = [authenticator.caller(f"Bearer {secret}") for secret in secrets]
+    scoped_ids = {scope_request_id(caller, request_id) for caller in callers}
+    assert len(callers) == len(scoped_ids)
+    assert scope_request_id(callers[0], request_id) in scoped_ids
+    assert scope_request_id(callers[0], RequestId(17, b"m" * 16)) not in scoped_ids
+    assert scope_request_id(callers[0], None) is None

@@ -1,28 +1,28 @@
-"""Paths and bodies of the client port."""
+"""Tests of the routes and response bodies of the client API."""
 
 import httpx
 import pytest
 
 from faunadb.errors import Contended, DeadlineExceeded, OutcomeUnknown, QueryError, TooManyPending
-from faunadb.model.codec import Answer
-from support.http_server import Running, query_body
+from faunadb.model.codec import QueryResponse
+from support.http_server import ServerThread, query_body
 
 AUTH = {"authorization": "Bearer secret"}
 
 
-def test_ping_says_which_scope_is_well(server: Running) -> None:
-    """GET and HEAD; a scope that is not well is 503."""
-    answer = httpx.get(f"{server.url}/ping")
-    assert (200, {"resource": "Scope Write is OK"}) == (answer.status_code, answer.json())
-    answer = httpx.get(f"{server.url}/ping?scope=node&timeout=10")
-    assert {"resource": "Scope Node is OK"} == answer.json()
-    answer = httpx.head(f"{server.url}/ping")
-    assert (200, b"") == (answer.status_code, answer.content)
+def test_ping_reports_the_health_of_the_requested_scope(server: ServerThread) -> None:
+    """GET and HEAD are supported. An unhealthy scope returns 503."""
+    response = httpx.get(f"{server.url}/ping")
+    assert (200, {"resource": "Scope Write is OK"}) == (response.status_code, response.json())
+    response = httpx.get(f"{server.url}/ping?scope=node&timeout=10")
+    assert {"resource": "Scope Node is OK"} == response.json()
+    response = httpx.head(f"{server.url}/ping")
+    assert (200, b"") == (response.status_code, response.content)
     server.database.scopes = {"node"}
     assert 503 == httpx.get(f"{server.url}/ping?scope=read").status_code
     for options in ("scope=moon", "&".join("abcdefghijk")):
-        answer = httpx.get(f"{server.url}/ping?{options}")
-        assert {"resource": "Scope Node is OK"} == answer.json()
+        response = httpx.get(f"{server.url}/ping?{options}")
+        assert {"resource": "Scope Node is OK"} == response.json()
 
 
 @pytest.mark.parametrize(
@@ -37,64 +37,64 @@ def test_ping_says_which_scope_is_well(server: Running) -> None:
         ("GET", "/export/1", 400, "disabled_feature"),
     ],
 )
-def test_other_paths_say_what_they_are(
-    server: Running, method: str, path: str, status: int, code: str
+def test_invalid_routes_have_distinct_error_codes(
+    server: ServerThread, method: str, path: str, status: int, code: str
 ) -> None:
-    """Unknown paths, wrong methods and what is not built are told apart."""
-    answer = httpx.request(method, server.url + path, headers=AUTH)
+    """Covers unknown paths, wrong methods, missing bodies and unsupported features."""
+    response = httpx.request(method, server.url + path, headers=AUTH)
 
-    assert (status, code) == (answer.status_code, answer.json()["error"]["code"])
+    assert (status, code) == (response.status_code, response.json()["error"]["code"])
 
 
-def test_without_a_secret_there_is_only_ping(server: Running) -> None:
-    """401 names the scheme, for every path that is not ping."""
+def test_requests_without_a_secret_get_401(server: ServerThread) -> None:
+    """The response names the Bearer scheme."""
     invalid = "Invalid token, unable to authenticate request"
-    said = {"/query/1": "Access token required", "/stream/1": invalid, "/feed/1": invalid}
-    for path, message in said.items():
-        answer = httpx.post(server.url + path, content=query_body("1"))
-        assert (401, "Bearer") == (answer.status_code, answer.headers["www-authenticate"])
-        assert {"error": {"code": "unauthorized", "message": message}} == answer.json()
+    messages = {"/query/1": "Access token required", "/stream/1": invalid, "/feed/1": invalid}
+    for path, message in messages.items():
+        response = httpx.post(server.url + path, content=query_body("1"))
+        assert (401, "Bearer") == (response.status_code, response.headers["www-authenticate"])
+        assert {"error": {"code": "unauthorized", "message": message}} == response.json()
 
 
-def test_editors_are_told_names_and_types(server: Running) -> None:
-    """The environment has its schema's version; its errors have no wrapper."""
+def test_environment_route_returns_names_and_types(server: ServerThread) -> None:
+    """The response includes the schema version. Its errors are not wrapped in an `error` object."""
     url = f"{server.url}/environment/1"
-    server.database.outcome = Answer(200, b'{"globals":{},"types":{}}', "", 1, 7)
-    told = httpx.get(url, headers=AUTH).json()
-    assert {"schema_version": 7, "environment": {"globals": {}, "types": {}}} == told
+    server.database.outcome = QueryResponse(200, b'{"globals":{},"types":{}}', "", 1, 7)
+    body = httpx.get(url, headers=AUTH).json()
+    assert {"schema_version": 7, "environment": {"globals": {}, "types": {}}} == body
 
-    server.database.outcome = Answer(403, b'{"message":"Access denied"}', "", 1, 7)
-    answer = httpx.get(url, headers=AUTH)
-    assert (403, "forbidden") == (answer.status_code, answer.json()["code"])
-    answer = httpx.get(url)
-    assert (401, "unauthorized") == (answer.status_code, answer.json()["code"])
+    server.database.outcome = QueryResponse(403, b'{"message":"Access denied"}', "", 1, 7)
+    response = httpx.get(url, headers=AUTH)
+    assert (403, "forbidden") == (response.status_code, response.json()["code"])
+    response = httpx.get(url)
+    assert (401, "unauthorized") == (response.status_code, response.json()["code"])
 
 
-def test_a_browser_may_ask_first(server: Running) -> None:
-    """A preflight names the page, Fauna's headers, and others that were asked for."""
-    asked = {
+def test_cors_preflight_is_answered(server: ServerThread) -> None:
+    """It allows the origin, Fauna's headers and any other requested headers."""
+    headers = {
         "access-control-request-headers": "x-format, Authorization, x-mine",
         "origin": "https://app.example",
     }
-    answer = httpx.options(f"{server.url}/query/1", headers=asked)
+    response = httpx.options(f"{server.url}/query/1", headers=headers)
 
-    assert (200, b"") == (answer.status_code, answer.content)
-    assert "https://app.example" == answer.headers["access-control-allow-origin"]
-    assert "GET, POST, PUT, PATCH, DELETE" == answer.headers["access-control-allow-methods"]
-    assert "86400" == answer.headers["access-control-max-age"]
-    allowed = answer.headers["access-control-allow-headers"].split(", ")
+    assert (200, b"") == (response.status_code, response.content)
+    assert "https://app.example" == response.headers["access-control-allow-origin"]
+    assert "GET, POST, PUT, PATCH, DELETE" == response.headers["access-control-allow-methods"]
+    assert "86400" == response.headers["access-control-max-age"]
+    allowed = response.headers["access-control-allow-headers"].split(", ")
     assert ["x-typecheck", "x-performance-hints", "x-mine"] == allowed[-3:]
     assert len(set(allowed)) == len(allowed)
     assert "*" == httpx.options(server.url).headers["access-control-allow-origin"]
 
 
-def test_a_page_may_read_the_answer(server: Running) -> None:
-    """A browser gives an answer only to the page that it names, errors included."""
+def test_responses_allow_the_requesting_origin(server: ServerThread) -> None:
+    """Error responses need the CORS headers too, or the browser hides them from the page."""
     headers = AUTH | {"origin": "https://app.example"}
     for body in (query_body("1"), b""):
-        answer = httpx.post(f"{server.url}/query/1", headers=headers, content=body)
-        assert "https://app.example" == answer.headers["access-control-allow-origin"]
-        assert "true" == answer.headers["access-control-allow-credentials"]
+        response = httpx.post(f"{server.url}/query/1", headers=headers, content=body)
+        assert "https://app.example" == response.headers["access-control-allow-origin"]
+        assert "true" == response.headers["access-control-allow-credentials"]
     assert "access-control-allow-origin" not in httpx.get(f"{server.url}/ping").headers
 
 
@@ -102,7 +102,7 @@ TRACE = "0af7651916cd43dd8448eb211c80319c"
 
 
 @pytest.mark.parametrize(
-    ("asked", "goes_on"),
+    ("traceparent", "continues_trace"),
     [
         (f"00-{TRACE}-b7ad6b7169203331-01", True),
         (f"00-{TRACE.upper()}-b7ad6b7169203331-00", True),
@@ -111,26 +111,27 @@ TRACE = "0af7651916cd43dd8448eb211c80319c"
         ("", False),
     ],
 )
-def test_an_answer_belongs_to_the_trace_of_its_request(
-    server: Running, asked: str, *, goes_on: bool
+def test_response_continues_the_trace_of_its_request(
+    server: ServerThread, traceparent: str, *, continues_trace: bool
 ) -> None:
-    """It has a span of its own; who names no trace is told a new one."""
-    found = []
+    """Each response has a new span ID. Without a valid traceparent, it starts a new trace."""
+    traceparents = []
     for http2 in (False, True):
         with httpx.Client(http1=not http2, http2=http2) as client:
-            answer = client.post(server.url + "/query/1", headers=AUTH | {"traceparent": asked})
-        found.append(answer.headers["traceparent"].split("-"))
+            response = client.post(
+                server.url + "/query/1", headers=AUTH | {"traceparent": traceparent}
+            )
+        traceparents.append(response.headers["traceparent"].split("-"))
 
-    assert [["00", "00"]] * 2 == [[parts[0], parts[3]] for parts in found]
-    assert [goes_on] * 2 == [parts[1] == TRACE for parts in found]
-    assert 2 == len({parts[2] for parts in found} - {"b7ad6b7169203331"})
+    assert [["00", "00"]] * 2 == [[parts[0], parts[3]] for parts in traceparents]
+    assert [continues_trace] * 2 == [parts[1] == TRACE for parts in traceparents]
+    assert 2 == len({parts[2] for parts in traceparents} - {"b7ad6b7169203331"})
 
 
-def test_an_empty_body_is_told(server: Running) -> None:
-    """A query without a body has its own sentence."""
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH)
+def test_empty_query_body_has_a_specific_error(server: ServerThread) -> None:
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH)
 
-    assert "No request body provided" == answer.json()["error"]["message"]
+    assert "No request body provided" == response.json()["error"]["message"]
 
 
 @pytest.mark.parametrize(
@@ -141,74 +142,73 @@ def test_an_empty_body_is_told(server: Running) -> None:
         (Contended("again"), 409, "contended_transaction"),
     ],
 )
-def test_refusals_have_their_status(
-    server: Running, error: TooManyPending, status: int, code: str
+def test_error_type_determines_the_http_status(
+    server: ServerThread, error: TooManyPending, status: int, code: str
 ) -> None:
-    """The family of an error decides its status, here and only here."""
     server.database.outcome = error
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
 
     assert (status, {"error": {"code": code, "message": str(error)}}) == (
-        answer.status_code,
-        answer.json(),
+        response.status_code,
+        response.json(),
     )
 
 
-def test_a_deadline_below_a_second_is_called_aggressive(server: Running) -> None:
-    """The words are Fauna's."""
+def test_deadline_below_a_second_is_reported_as_aggressive(server: ServerThread) -> None:
+    """The message matches Fauna's."""
     server.database.outcome = DeadlineExceeded("late")
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
 
-    error = answer.json()["error"]
-    assert (440, "time_out") == (answer.status_code, error["code"])
+    error = response.json()["error"]
+    assert (440, "time_out") == (response.status_code, error["code"])
     assert error["message"].startswith(
         "Client set aggressive deadline: query needs 1000, timed out within "
     )
 
 
-def test_nothing_is_done_in_less_than_ten_milliseconds(server: Running) -> None:
-    """As with Fauna, which committed in steps of that length: tests of timeouts rely on it."""
+def test_timeout_below_ten_milliseconds_always_expires(server: ServerThread) -> None:
+    """Fauna committed in 10 ms steps, and tests of timeouts rely on this behaviour."""
     headers = {**AUTH, "x-query-timeout-ms": "9"}
-    answer = httpx.post(f"{server.url}/query/1", headers=headers, content=query_body("1"))
+    response = httpx.post(f"{server.url}/query/1", headers=headers, content=query_body("1"))
 
-    assert 440 == answer.status_code
-    assert [] == server.database.asked
+    assert 440 == response.status_code
+    assert [] == server.database.queries
 
 
-def test_a_failed_query_is_400_with_a_summary(server: Running) -> None:
-    """Errors of the language carry code, message, summary and stats."""
+def test_a_failed_query_is_400_with_a_summary(server: ServerThread) -> None:
+    """An FQL error includes its code, message and summary, and the query tags."""
     server.database.outcome = QueryError("abort", "Query aborted.", abort=[1])
     headers = AUTH | {"x-format": "tagged", "x-query-tags": "a=b"}
-    answer = httpx.post(f"{server.url}/query/1", headers=headers, content=query_body("1"))
-    body = answer.json()
+    response = httpx.post(f"{server.url}/query/1", headers=headers, content=query_body("1"))
+    body = response.json()
 
-    assert 400 == answer.status_code
+    assert 400 == response.status_code
     assert {"code": "abort", "message": "Query aborted.", "abort": [{"@int": "1"}]} == body["error"]
     assert body["summary"].startswith("error: Query aborted.")
     assert "a=b" == body["query_tags"]
 
 
-def test_an_answer_says_how_long_it_took(server: Running) -> None:
-    """Who evaluates has no clock; nothing takes no time at all."""
+def test_response_reports_the_query_time(server: ServerThread) -> None:
+    """The evaluator has no clock, so the HTTP layer fills in the time, which is at least 1 ms."""
     stats = b'{"read_ops":1,"query_time_ms":0}'
-    server.database.outcome = Answer(200, b"1", "", 17, 5, stats)
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
+    server.database.outcome = QueryResponse(200, b"1", "", 17, 5, stats)
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
 
-    assert 1 <= answer.json()["stats"]["query_time_ms"] < 10_000
+    assert 1 <= response.json()["stats"]["query_time_ms"] < 10_000
 
 
-def test_a_failed_transaction_keeps_its_time(server: Running) -> None:
-    """An error that a leader answered is sent as it was rendered there."""
-    server.database.outcome = Answer(
+def test_failed_transaction_keeps_its_timestamp_and_stats(server: ServerThread) -> None:
+    """An error that the leader rendered is passed on unchanged."""
+    server.database.outcome = QueryResponse(
         400, b'{"code":"abort","message":"m"}', "s", 17, 5, b'{"read_ops":1}'
     )
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1"))
 
-    assert 400 == answer.status_code
+    assert 400 == response.status_code
     assert {
         "error": {"code": "abort", "message": "m"},
         "summary": "s",
         "txn_ts": 17,
         "stats": {"read_ops": 1},
         "schema_version": 5,
-    } == answer.json()
+    } == response.json()

@@ -1,4 +1,4 @@
-"""Streams over both HTTPs: what a client gets, and when it gets no more."""
+"""Tests of event streams over HTTP/1.1 and HTTP/2: delivery, flow control and termination."""
 
 import contextlib
 import json
@@ -17,9 +17,9 @@ import pytest
 from faunadb.api.limits import Limits
 from faunadb.errors import InvalidRequest, TooManyPending
 from faunadb.fql.wire.event_cursors import encode_position
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.store.changes import ORDINAL_MAX
-from support.http_server import Running, running
+from support.http_server import ServerThread, running_server
 
 HANG_S = 20.0
 AUTH = {"authorization": "Bearer secret"}
@@ -34,16 +34,16 @@ REQUEST = (
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
-    give_up = time.monotonic() + HANG_S
+    deadline = time.monotonic() + HANG_S
     while not condition():
-        assert time.monotonic() < give_up
+        assert time.monotonic() < deadline
         time.sleep(0.002)
 
 
-class Lines:
-    """Events of a stream over HTTP/1.1, read when they are asked for."""
+class Http1Stream:
+    """An HTTP/1.1 stream client that reads from the socket only when `next` is called."""
 
-    def __init__(self, server: Running, buffer_bytes: int | None = None) -> None:
+    def __init__(self, server: ServerThread, buffer_bytes: int | None = None) -> None:
         self._sock = socket.socket()
         if buffer_bytes is not None:
             self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
@@ -52,19 +52,19 @@ class Lines:
         self._sock.sendall(REQUEST)
         self._file = self._sock.makefile("rb")
         self.head = b"".join(iter(self._file.readline, b"\r\n")).decode()
-        self._rest = b""
+        self._buffer = b""
 
     def next(self) -> Any:
-        """Return the next event, None at the end; raises EOFError when it was broken off."""
-        while b"\r\n" not in self._rest:
+        """Return the next event, or None at a clean end. Raise `EOFError` if the stream aborts."""
+        while b"\r\n" not in self._buffer:
             size = self._file.readline()
             if not size:
                 raise EOFError
             chunk = self._file.read(int(size, 16) + 2)[:-2]
             if not chunk:
                 return None
-            self._rest += chunk
-        line, _, self._rest = self._rest.partition(b"\r\n")
+            self._buffer += chunk
+        line, _, self._buffer = self._buffer.partition(b"\r\n")
         return json.loads(line)
 
     def close(self) -> None:
@@ -73,93 +73,91 @@ class Lines:
 
 
 @contextlib.contextmanager
-def listening(server: Running, buffer_bytes: int | None = None) -> Iterator[Lines]:
-    lines = Lines(server, buffer_bytes)
+def open_stream(server: ServerThread, buffer_bytes: int | None = None) -> Iterator[Http1Stream]:
+    reader = Http1Stream(server, buffer_bytes)
     try:
-        assert "status" == lines.next()["type"]
-        yield lines
+        assert "status" == reader.next()["type"]
+        yield reader
     finally:
-        lines.close()
+        reader.close()
 
 
-def happen(server: Running, ts: int, *doc_ids: int) -> None:
-    server.on_loop(lambda: server.database.happens(ts, *doc_ids))
+def write_documents(server: ServerThread, ts: int, *doc_ids: int) -> None:
+    server.on_loop(lambda: server.database.apply_write(ts, *doc_ids))
 
 
-def looked_back(server: Running) -> None:
-    """The only stream was opened, asked for its history, and for nothing since."""
-    wait_until(lambda: len(server.database.asked) >= 2)
-    assert 2 == len(server.database.asked)
+def assert_only_initial_queries(server: ServerThread) -> None:
+    """Assert that the stream sent exactly two queries: one to open and one for its history."""
+    wait_until(lambda: len(server.database.queries) >= 2)
+    assert 2 == len(server.database.queries)
 
 
-def test_a_stream_begins_with_its_place_and_goes_on_with_events(server: Running) -> None:
-    """History first, then each transaction in its order; chunks, and a name of its own."""
+def test_stream_sends_status_then_history_then_live_events(server: ServerThread) -> None:
+    """The response is chunked and has a stream ID."""
     server.database.history = [(1001, 0, 5)]
     server.database.applied = 1001
-    lines = Lines(server)
-    first = lines.next()
+    reader = Http1Stream(server)
+    first = reader.next()
 
-    assert "transfer-encoding: chunked" in lines.head
-    assert "x-fauna-stream-id: " in lines.head
-    assert "traceparent: 00-" in lines.head
+    assert "transfer-encoding: chunked" in reader.head
+    assert "x-fauna-stream-id: " in reader.head
+    assert "traceparent: 00-" in reader.head
     assert ("status", 1000, encode_position(1000, ORDINAL_MAX)) == (
         first["type"],
         first["txn_ts"],
         first["cursor"],
     )
-    assert {"type": "add", "data": "5", "txn_ts": 1001} == lines.next()
-    happen(server, 1002, 7, 6)
-    happen(server, 1003, 8)
-    assert ["6", "7", "8"] == [lines.next()["data"] for _ in range(3)]
-    lines.close()
+    assert {"type": "add", "data": "5", "txn_ts": 1001} == reader.next()
+    write_documents(server, 1002, 7, 6)
+    write_documents(server, 1003, 8)
+    assert ["6", "7", "8"] == [reader.next()["data"] for _ in range(3)]
+    reader.close()
 
 
-def test_history_ends_where_what_was_heard_begins(server: Running) -> None:
-    """A transaction that is applied between the look back and its answer is told once."""
-    with listening(server) as lines:
+def test_write_during_a_pending_read_is_delivered_once(server: ServerThread) -> None:
+    """The second transaction is applied while the events of the first are still being read."""
+    with open_stream(server) as reader:
         held: list[Any] = []
 
         def hold() -> None:
             server.database.held = held
-            server.database.happens(1001, 1)
+            server.database.apply_write(1001, 1)
 
         server.on_loop(hold)
         wait_until(lambda: len(held) == 1)
-        happen(server, 1002, 2)
-        server.answer_held()
-        assert ["1", "2"] == [lines.next()["data"], lines.next()["data"]]
+        write_documents(server, 1002, 2)
+        server.release_held()
+        assert ["1", "2"] == [reader.next()["data"], reader.next()["data"]]
 
 
-def test_nobody_is_woken_for_another_collection(server: Running) -> None:
-    """Its transactions cost a stream nothing."""
-    with listening(server) as lines:
-        looked_back(server)
+def test_write_to_another_collection_causes_no_query(server: ServerThread) -> None:
+    with open_stream(server) as reader:
+        assert_only_initial_queries(server)
         key = b"d" + bytes(4) + (1025).to_bytes(4, "big") + bytes(16)
-        server.on_loop(lambda: server.database.followers.applied(1001, [(key, b"")]))
-        looked_back(server)
-        happen(server, 1002, 3)
-        assert "3" == lines.next()["data"]
+        server.on_loop(lambda: server.database.subscriptions.applied(1001, [(key, b"")]))
+        assert_only_initial_queries(server)
+        write_documents(server, 1002, 3)
+        assert "3" == reader.next()["data"]
 
 
-def test_a_client_that_leaves_leaves_nothing(server: Running) -> None:
-    """Its stream is forgotten, and what it watched with it."""
-    with listening(server):
-        assert 1 == server.front.hub.streams.count
-        looked_back(server)
-    wait_until(lambda: server.front.hub.streams.count == 0)
-    happen(server, 1001, 1)
-    looked_back(server)
+def test_disconnect_removes_the_stream_and_its_subscription(server: ServerThread) -> None:
+    with open_stream(server):
+        assert 1 == server.http_server.state.streams.count
+        assert_only_initial_queries(server)
+    wait_until(lambda: server.http_server.state.streams.count == 0)
+    write_documents(server, 1001, 1)
+    assert_only_initial_queries(server)
 
 
-def test_a_client_that_does_not_read_is_cut_and_slows_nobody() -> None:
-    """Its changes wait until there are too many; then it is told, others have all of theirs."""
-    with running(Limits(stream_changes_max=10)) as server:
+def test_slow_client_overflows_without_delaying_others() -> None:
+    """Its changes queue up to the limit, and its stream then ends with `stream_overflow`."""
+    with running_server(Limits(stream_changes_max=10)) as server:
         server.database.padding = 200_000
-        with listening(server, 4096) as slow, listening(server) as quick:
+        with open_stream(server, 4096) as slow, open_stream(server) as fast:
             for number in range(60):
-                happen(server, 1001 + number, number)
-                assert str(number) == quick.next()["data"].strip()
-            wait_until(lambda: server.front.hub.streams.count == 1)
+                write_documents(server, 1001 + number, number)
+                assert str(number) == fast.next()["data"].strip()
+            wait_until(lambda: server.http_server.state.streams.count == 1)
             events = list(iter(slow.next, None))
             assert "stream_overflow" == events[-1]["error"]["code"]
             numbers = [int(event["data"]) for event in events[:-1]]
@@ -167,84 +165,86 @@ def test_a_client_that_does_not_read_is_cut_and_slows_nobody() -> None:
             assert len(numbers) < 60
 
 
-def test_rights_that_are_lost_end_the_stream(server: Running) -> None:
-    """They are asked for at every event."""
-    with listening(server) as lines:
-        server.database.outcome = Answer(401, b"{}", "", 0, 0)
-        happen(server, 1001, 1)
-        event = lines.next()
+def test_loss_of_privileges_ends_the_stream(server: ServerThread) -> None:
+    """Privileges are checked for every event."""
+    with open_stream(server) as reader:
+        server.database.outcome = QueryResponse(401, b"{}", "", 0, 0)
+        write_documents(server, 1001, 1)
+        event = reader.next()
         assert ("error", "permission_loss") == (event["type"], event["error"]["code"])
-        assert lines.next() is None
+        assert reader.next() is None
 
 
-def test_a_program_that_is_refused_ends_the_stream(server: Running) -> None:
-    """As when its collection is deleted."""
-    with listening(server) as lines:
+def test_invalid_stream_query_ends_the_stream(server: ServerThread) -> None:
+    """This happens when its collection is deleted, for example."""
+    with open_stream(server) as reader:
         server.database.outcome = InvalidRequest("gone")
-        happen(server, 1001, 1)
-        assert "gone" == lines.next()["error"]["message"]
-        assert lines.next() is None
+        write_documents(server, 1001, 1)
+        assert "gone" == reader.next()["error"]["message"]
+        assert reader.next() is None
 
 
-def test_a_member_that_is_too_busy_breaks_off(server: Running) -> None:
-    """The driver comes back by itself; an error it would raise."""
-    with listening(server) as lines:
+def test_overloaded_member_aborts_the_stream(server: ServerThread) -> None:
+    """Drivers reconnect after an abort, but would raise an error event to the application."""
+    with open_stream(server) as reader:
         server.database.outcome = TooManyPending("later")
-        happen(server, 1001, 1)
+        write_documents(server, 1001, 1)
         with pytest.raises(EOFError):
-            lines.next()
+            reader.next()
 
 
-def test_a_member_without_a_leader_breaks_off_at_once(server: Running) -> None:
-    """Neither driver repeats a 429 of a stream, both repeat what was cut."""
+def test_member_without_leader_aborts_a_new_stream(server: ServerThread) -> None:
+    """Drivers retry an aborted stream, but not one that is rejected with 429."""
     server.database.outcome = TooManyPending("no leader")
-    lines = Lines(server)
+    reader = Http1Stream(server)
     with pytest.raises(EOFError):
-        lines.next()
-    lines.close()
-    with flows(server) as client:
-        stream = client.ask()
+        reader.next()
+    reader.close()
+    with h2_client(server) as client:
+        stream = client.start_stream()
         while stream not in client.ended:
             client.receive()
         assert h2.errors.ErrorCodes.INTERNAL_ERROR == client.ended[stream]
 
 
-def test_another_state_breaks_streams_off(server: Running) -> None:
-    """What happened in between is found by the cursor."""
-    with listening(server) as lines:
-        server.on_loop(server.database.followers.swapped)
+def test_state_replacement_aborts_streams(server: ServerThread) -> None:
+    """The client reconnects with its cursor and receives the events that it missed."""
+    with open_stream(server) as reader:
+        server.on_loop(server.database.subscriptions.state_replaced)
         with pytest.raises(EOFError):
-            lines.next()
-    assert 0 == server.front.hub.streams.count
+            reader.next()
+    assert 0 == server.http_server.state.streams.count
 
 
-def test_a_member_that_stops_breaks_streams_off() -> None:
-    """And does not wait for them."""
-    with running() as server, listening(server) as lines:
+def test_shutdown_aborts_streams() -> None:
+    with running_server() as server, open_stream(server) as reader:
         server.drain()
         with pytest.raises(EOFError):
-            lines.next()
+            reader.next()
 
 
-def test_a_quiet_stream_says_how_far_it_is() -> None:
-    """So that its cursor never gets too old."""
-    with running(Limits(stream_status_s=0.1)) as server, listening(server) as lines:
+def test_idle_stream_sends_status_events() -> None:
+    """They advance the client's cursor so that it does not expire."""
+    with running_server(Limits(stream_status_s=0.1)) as server, open_stream(server) as reader:
         server.database.applied = 5000
-        wait_until(lambda: lines.next()["cursor"] == encode_position(5000, ORDINAL_MAX))
+        wait_until(lambda: reader.next()["cursor"] == encode_position(5000, ORDINAL_MAX))
 
 
-def test_too_many_streams_are_refused() -> None:
-    """With a status that drivers retry on; a place becomes free when one ends."""
-    with running(Limits(streams_max=1)) as server:
-        with listening(server):
-            refused = httpx.post(server.url + "/stream/1", content=BODY, headers=AUTH)
-            assert (429, "limit_exceeded") == (refused.status_code, refused.json()["error"]["code"])
-        wait_until(lambda: server.front.hub.streams.count == 0)
-        with listening(server):
+def test_streams_over_the_limit_are_rejected() -> None:
+    """A slot becomes free when a stream ends."""
+    with running_server(Limits(streams_max=1)) as server:
+        with open_stream(server):
+            response = httpx.post(server.url + "/stream/1", content=BODY, headers=AUTH)
+            assert (429, "limit_exceeded") == (
+                response.status_code,
+                response.json()["error"]["code"],
+            )
+        wait_until(lambda: server.http_server.state.streams.count == 0)
+        with open_stream(server):
             pass
 
 
-REFUSED = [
+INVALID_REQUESTS = [
     (b"", "No request body provided", "No request body provided"),
     (b"{}", "Invalid request body: Object missing required field `token`", None),
     (
@@ -276,25 +276,25 @@ REFUSED = [
 ]
 
 
-@pytest.mark.parametrize(("body", "feed", "stream"), REFUSED)
-def test_what_is_wrong_with_a_request_is_said(
-    server: Running, body: bytes, feed: str, stream: str | None
+@pytest.mark.parametrize(("body", "feed", "stream"), INVALID_REQUESTS)
+def test_invalid_feed_or_stream_request_is_rejected(
+    server: ServerThread, body: bytes, feed: str, stream: str | None
 ) -> None:
-    """In the words of Fauna v10; a stream knows no page size."""
+    """The messages match those of Fauna v10. A stream request has no page size."""
     for path, text in (("/feed/1", feed), ("/stream/1", feed if stream is None else stream)):
         if text:
-            answer = httpx.post(server.url + path, content=body, headers=AUTH)
-            said = {"error": {"code": "invalid_request", "message": text}}
-            assert (400, said) == (answer.status_code, answer.json())
+            response = httpx.post(server.url + path, content=body, headers=AUTH)
+            expected = {"error": {"code": "invalid_request", "message": text}}
+            assert (400, expected) == (response.status_code, response.json())
 
 
 # ---------------------------------------------------------------- HTTP/2
 
 
-class Flows:
-    """A client of HTTP/2 whose windows open only as far as it says."""
+class H2StreamClient:
+    """An HTTP/2 stream client with manual control of its flow-control windows."""
 
-    def __init__(self, sock: socket.socket, window: int = 65535, *, offers: bool = False) -> None:
+    def __init__(self, sock: socket.socket, window: int = 65535, *, upgrade: bool = False) -> None:
         self.sock = sock
         self.h2 = h2.connection.H2Connection(h2.config.H2Configuration(client_side=True))
         code = h2.settings.SettingCodes.INITIAL_WINDOW_SIZE
@@ -302,14 +302,14 @@ class Flows:
         self.data: dict[int, bytes] = {}
         self.frames: list[bytes] = []
         self.ended: dict[int, Any] = {}
-        if offers:
-            self._offer(self.h2.initiate_upgrade_connection() or b"")
+        if upgrade:
+            self._upgrade(self.h2.initiate_upgrade_connection() or b"")
         else:
             self.h2.initiate_connection()
 
-    def _offer(self, settings: bytes) -> None:
-        """Ask in HTTP/1.1, and go on in HTTP/2 after a 101."""
-        self.sock.sendall(offering(settings))
+    def _upgrade(self, settings: bytes) -> None:
+        """Send an HTTP/1.1 upgrade request, and switch to HTTP/2 after the 101 response."""
+        self.sock.sendall(upgrade_request(settings))
         head = b""
         while not head.endswith(b"\r\n\r\n"):
             head += self.sock.recv(1)
@@ -317,7 +317,7 @@ class Flows:
         self.data[1] = b""
         self.flush()
 
-    def ask(self) -> int:
+    def start_stream(self) -> int:
         stream = int(self.h2.get_next_available_stream_id())
         names = (":method", ":path", ":scheme", ":authority", "authorization")
         values = ("POST", "/stream/1", "http", "x", "Bearer secret")
@@ -330,13 +330,13 @@ class Flows:
     def flush(self) -> None:
         self.sock.sendall(self.h2.data_to_send())
 
-    def receive(self, *, take: bool = True) -> None:
+    def receive(self, *, acknowledge: bool = True) -> None:
         for event in self.h2.receive_data(self.sock.recv(65536)):
             match event:
                 case h2.events.DataReceived(data=data, stream_id=stream):
                     self.data[stream] += data or b""
                     self.frames.append(data or b"")
-                    if take:
+                    if acknowledge:
                         count = event.flow_controlled_length or 0
                         self.h2.acknowledge_received_data(count, stream)
                 case h2.events.StreamEnded(stream_id=stream):
@@ -346,105 +346,106 @@ class Flows:
         self.flush()
 
     def events(self, stream: int, count: int) -> list[Any]:
-        """Return the first `count` events of a stream, once they are there."""
+        """Wait for the first `count` events of a stream and return them."""
         while self.data[stream].count(b"\r\n") < count:
             self.receive()
         return [json.loads(line) for line in self.data[stream].split(b"\r\n")[:count]]
 
 
 @contextlib.contextmanager
-def flows(server: Running, window: int = 65535, *, offers: bool = False) -> Iterator[Flows]:
+def h2_client(
+    server: ServerThread, window: int = 65535, *, upgrade: bool = False
+) -> Iterator[H2StreamClient]:
     with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
-        yield Flows(sock, window, offers=offers)
+        yield H2StreamClient(sock, window, upgrade=upgrade)
 
 
-def offering(settings: bytes) -> bytes:
-    """Return a request for a stream that offers to go on in HTTP/2."""
-    offer = b"connection: upgrade, http2-settings\r\nupgrade: h2c\r\nhttp2-settings: %s\r\n"
-    return REQUEST.replace(b"\r\n", b"\r\n" + offer % settings, 1)
+def upgrade_request(settings: bytes) -> bytes:
+    """Return an HTTP/1.1 stream request that offers an upgrade to HTTP/2."""
+    headers = b"connection: upgrade, http2-settings\r\nupgrade: h2c\r\nhttp2-settings: %s\r\n"
+    return REQUEST.replace(b"\r\n", b"\r\n" + headers % settings, 1)
 
 
-def test_an_offer_of_http2_is_taken_for_a_stream(server: Running) -> None:
-    """Each event is a frame of its own: Fauna's driver for the JVM reads one of all that come."""
-    with flows(server, offers=True) as client:
+def test_http2_upgrade_is_accepted_for_a_stream(server: ServerThread) -> None:
+    """Each event has its own frame, because Fauna's JVM driver reads only one event per frame."""
+    with h2_client(server, upgrade=True) as client:
         assert "status" == client.events(1, 1)[0]["type"]
-        happen(server, 1001, 1, 2, 3)
+        write_documents(server, 1001, 1, 2, 3)
         assert ["1", "2", "3"] == [event["data"] for event in client.events(1, 4)[1:]]
         assert 4 == len(client.frames)
-        assert "status" == client.events(client.ask(), 1)[0]["type"]
-        assert 2 == server.front.hub.streams.count
-    wait_until(lambda: server.front.hub.streams.count == 0)
+        assert "status" == client.events(client.start_stream(), 1)[0]["type"]
+        assert 2 == server.http_server.state.streams.count
+    wait_until(lambda: server.http_server.state.streams.count == 0)
 
 
 @pytest.mark.parametrize("settings", [b"A", b"AAAA", b"AAIAAAAJ"])
-def test_an_offer_with_broken_settings_is_declined(server: Running, settings: bytes) -> None:
-    """Its stream comes in chunks."""
+def test_upgrade_with_invalid_settings_is_declined(server: ServerThread, settings: bytes) -> None:
+    """The stream is served over HTTP/1.1 instead."""
     with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
-        sock.sendall(offering(settings))
+        sock.sendall(upgrade_request(settings))
         assert sock.recv(65536).startswith(b"HTTP/1.1 200 ")
 
 
-def test_an_offer_counts_for_its_own_request(server: Running) -> None:
-    """The next one on the connection did not make it."""
-    asked = offering(b"AAMAAABk").replace(b"/stream/1", b"/query/1")
+def test_upgrade_offer_does_not_apply_to_the_next_request(server: ServerThread) -> None:
+    request = upgrade_request(b"AAMAAABk").replace(b"/stream/1", b"/query/1")
     with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
-        sock.sendall(asked)
+        sock.sendall(request)
         assert sock.recv(65536).startswith(b"HTTP/1.1 ")
         sock.sendall(REQUEST)
         assert sock.recv(65536).startswith(b"HTTP/1.1 200 ")
 
 
-def test_streams_share_a_connection(server: Running) -> None:
-    """Both hear everything; one that is cancelled is forgotten, the other goes on."""
-    with flows(server) as client:
-        one, other = client.ask(), client.ask()
-        client.events(one, 1)
-        client.events(other, 1)
-        happen(server, 1001, 1)
-        assert ["1", "1"] == [client.events(each, 2)[1]["data"] for each in (one, other)]
-        client.h2.reset_stream(one)
+def test_streams_share_a_connection(server: ServerThread) -> None:
+    """Both streams receive every event, and cancelling one does not affect the other."""
+    with h2_client(server) as client:
+        first, second = client.start_stream(), client.start_stream()
+        client.events(first, 1)
+        client.events(second, 1)
+        write_documents(server, 1001, 1)
+        assert ["1", "1"] == [client.events(each, 2)[1]["data"] for each in (first, second)]
+        client.h2.reset_stream(first)
         client.flush()
-        wait_until(lambda: server.front.hub.streams.count == 1)
-        happen(server, 1002, 2)
-        assert "2" == client.events(other, 3)[2]["data"]
+        wait_until(lambda: server.http_server.state.streams.count == 1)
+        write_documents(server, 1002, 2)
+        assert "2" == client.events(second, 3)[2]["data"]
 
 
-def test_a_window_that_stays_shut_holds_one_stream_only() -> None:
-    """Its changes wait, are too many, and it ends with an error when the window opens."""
-    with running(Limits(stream_changes_max=5)) as server, flows(server, 300) as client:
+def test_stream_with_exhausted_window_overflows() -> None:
+    """The client receives the overflow error once it opens the window again."""
+    with running_server(Limits(stream_changes_max=5)) as server, h2_client(server, 300) as client:
         server.database.padding = 200
-        shut = client.ask()
-        while not client.data[shut].endswith(b"\r\n"):
-            client.receive(take=False)
+        blocked = client.start_stream()
+        while not client.data[blocked].endswith(b"\r\n"):
+            client.receive(acknowledge=False)
         for number in range(10):
-            happen(server, 1001 + number, number)
-        wait_until(lambda: server.front.hub.streams.count == 0)
-        client.h2.increment_flow_control_window(100_000, shut)
+            write_documents(server, 1001 + number, number)
+        wait_until(lambda: server.http_server.state.streams.count == 0)
+        client.h2.increment_flow_control_window(100_000, blocked)
         client.flush()
-        while shut not in client.ended:
+        while blocked not in client.ended:
             client.receive()
-        assert b"stream_overflow" in client.data[shut]
-        assert "ended" == client.ended[shut]
+        assert b"stream_overflow" in client.data[blocked]
+        assert "ended" == client.ended[blocked]
 
 
-def test_an_answer_is_broken_off_by_a_reset(server: Running) -> None:
-    """An error of ours, not a clean end: drivers come back."""
-    with flows(server) as client:
-        stream = client.ask()
+def test_aborted_http2_stream_is_reset(server: ServerThread) -> None:
+    """Drivers reconnect after INTERNAL_ERROR, but not after a clean end."""
+    with h2_client(server) as client:
+        stream = client.start_stream()
         client.events(stream, 1)
-        server.on_loop(server.database.followers.swapped)
+        server.on_loop(server.database.subscriptions.state_replaced)
         while stream not in client.ended:
             client.receive()
         assert h2.errors.ErrorCodes.INTERNAL_ERROR == client.ended[stream]
 
 
-def test_an_error_is_the_last_line_of_a_complete_answer(server: Running) -> None:
-    """Drivers read it before they see the end."""
-    with flows(server) as client:
-        stream = client.ask()
+def test_error_event_is_followed_by_a_clean_end(server: ServerThread) -> None:
+    """Drivers must be able to read the error before the stream ends."""
+    with h2_client(server) as client:
+        stream = client.start_stream()
         client.events(stream, 1)
         server.database.outcome = InvalidRequest("gone")
-        happen(server, 1001, 1)
+        write_documents(server, 1001, 1)
         assert "gone" == client.events(stream, 2)[1]["error"]["message"]
         while stream not in client.ended:
             client.receive()

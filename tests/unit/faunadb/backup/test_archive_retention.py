@@ -1,26 +1,33 @@
-"""The archive loses what leads nowhere, and nothing else."""
+"""Tests that archive retention deletes only the segments that no restore can use."""
 
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from faunadb.backup.archive_format import Gap, Incarnation, encode_gap, folder_of_log, gap_key, held
+from faunadb.backup.archive_format import (
+    Gap,
+    Incarnation,
+    archive_folder,
+    encode_gap,
+    gap_key,
+    parse_listing,
+)
 from faunadb.backup.archive_retention import trim
 from faunadb.backup.manifest import encode_manifest
-from faunadb.backup.object_store import FolderObjects
+from faunadb.backup.object_store import FolderObjectStore
 from faunadb.errors import Corrupt
-from support.backup import CLUSTER_ID, SALT, apply_log, log_of, manifest_of
+from support.backup import CLUSTER_ID, SALT, apply_log, make_log, make_manifest
 from support.store import MemoryKeyValue
 
-MANIFEST = manifest_of(apply_log(MemoryKeyValue(), log_of(20)))
-FOLDER = folder_of_log(CLUSTER_ID, Incarnation(1, SALT))
+MANIFEST = make_manifest(apply_log(MemoryKeyValue(), make_log(20)))
+FOLDER = archive_folder(CLUSTER_ID, Incarnation(1, SALT))
 RANGES = [(1, 5), (6, 9), (10, 14), (13, 16)]
 
 
 @pytest.fixture(name="store")
-def _store(tmp_path: Path) -> FolderObjects:
-    store = FolderObjects(tmp_path)
+def _store(tmp_path: Path) -> FolderObjectStore:
+    store = FolderObjectStore(tmp_path)
     for first, last in RANGES:
         store.put(f"{FOLDER}/{first:020d}-{last:020d}-{'0' * 64}.zst", b"x")
     gap = Gap(1, 1)
@@ -28,49 +35,49 @@ def _store(tmp_path: Path) -> FolderObjects:
     return store
 
 
-def backup(store: FolderObjects, index: int, *, incarnation: int = 1) -> None:
+def put_backup(store: FolderObjectStore, index: int, *, incarnation: int = 1) -> None:
     manifest = msgspec.structs.replace(
         MANIFEST, backup_id=f"b{index}", index=index, incarnation=incarnation
     )
     store.put(f"{CLUSTER_ID}/b{index}/manifest.json", encode_manifest(manifest))
 
 
-def left(store: FolderObjects) -> list[tuple[int, int]]:
-    found = held(stored.key for stored in store.list(FOLDER))
-    assert [] == found.holes()
-    return [(segment.first, segment.last) for segment in found.segments]
+def remaining_ranges(store: FolderObjectStore) -> list[tuple[int, int]]:
+    listing = parse_listing(stored.key for stored in store.list(FOLDER))
+    assert [] == listing.holes()
+    return [(segment.first, segment.last) for segment in listing.segments]
 
 
 @pytest.mark.parametrize(
-    ("backups", "first_left"),
+    ("backups", "first_kept"),
     [([], 0), ([4], 0), ([5, 20], 1), ([9], 2), ([12, 13], 2), ([15], 3), ([30], 3)],
 )
-def test_what_lies_before_the_oldest_backup_goes(
-    store: FolderObjects, backups: list[int], first_left: int
+def test_segments_before_the_oldest_backup_are_deleted(
+    store: FolderObjectStore, backups: list[int], first_kept: int
 ) -> None:
-    """Each entry behind it is still there, and so is the newest segment."""
+    """All later entries are kept, and so is the newest segment."""
     for index in backups:
-        backup(store, index)
+        put_backup(store, index)
     removed = trim(store, CLUSTER_ID)
 
-    assert RANGES[first_left:] == left(store)
-    assert first_left + bool(backups) == removed
+    assert RANGES[first_kept:] == remaining_ranges(store)
+    assert first_kept + bool(backups) == removed
     assert 0 == trim(store, CLUSTER_ID)
 
 
-def test_a_backup_of_another_incarnation_says_nothing(store: FolderObjects) -> None:
-    """Its history may be another one."""
-    backup(store, 14, incarnation=2)
+def test_backup_of_another_incarnation_is_ignored(store: FolderObjectStore) -> None:
+    """Its history may differ from the archived one."""
+    put_backup(store, 14, incarnation=2)
 
     assert 0 == trim(store, CLUSTER_ID)
-    assert RANGES == left(store)
+    assert RANGES == remaining_ranges(store)
 
 
-def test_with_a_damaged_manifest_everything_stays(store: FolderObjects) -> None:
-    """It may be the oldest."""
-    backup(store, 14)
+def test_nothing_is_deleted_if_a_manifest_is_corrupt(store: FolderObjectStore) -> None:
+    """The corrupt manifest could belong to the oldest backup."""
+    put_backup(store, 14)
     store.put(f"{CLUSTER_ID}/b1/manifest.json", b"{}")
 
     with pytest.raises(Corrupt):
         trim(store, CLUSTER_ID)
-    assert RANGES == left(store)
+    assert RANGES == remaining_ranges(store)

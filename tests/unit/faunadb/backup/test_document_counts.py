@@ -1,20 +1,23 @@
-"""What a manifest says of the databases in it."""
+"""Tests of the per-collection document counts in a backup manifest."""
 
-from faunadb.backup.document_counts import Census
+from faunadb.backup.document_counts import DocumentCounts
 from faunadb.model.schema import SystemCollection
 from faunadb.store.keyspace import keys
 from faunadb.store.transaction import QueryView
-from support.store import LEADER_TERM, World
+from support.store import LEADER_TERM, StoreHarness
 
 
-def make(view: QueryView, name: str) -> None:
-    number = view.next_definition_id(SystemCollection.DATABASE)
-    view.put_definition(SystemCollection.DATABASE, number, {"name": name})
+def create_database(view: QueryView, name: str) -> None:
+    number = view.catalog.next_definition_id(SystemCollection.DATABASE)
+    view.catalog.put_definition(SystemCollection.DATABASE, number, {"name": name})
 
 
 def test_documents_are_counted_by_database() -> None:
-    """With its path; a collection that is gone has its number, a database that is gone nothing."""
-    world = World()
+    """Keys include the database path. A deleted collection is listed by its ID.
+
+    The collections of a deleted database are omitted.
+    """
+    world = StoreHarness()
 
     def run(program: object, *path: str) -> None:
         view: QueryView | None = world.view()
@@ -26,17 +29,17 @@ def test_documents_are_counted_by_database() -> None:
         world.commit(view.effects(world.overlay.last, LEADER_TERM))
 
     def fill(view: QueryView) -> None:
-        for doc_id in range(len(view.above) + 1):
+        for doc_id in range(len(view.ancestors) + 1):
             view.put(view.schema.collections[1024], doc_id, {}, None)
 
     for path in ((), ("a",), ("a", "b"), ("c",)):
         if path:
-            run(lambda view, name=path[-1]: make(view, name), *path[:-1])
-        run(lambda view: view.put_definition(1, 1024, {"name": "Thing"}), *path)
+            run(lambda view, name=path[-1]: create_database(view, name), *path[:-1])
+        run(lambda view: view.catalog.put_definition(1, 1024, {"name": "Thing"}), *path)
         run(fill, *path)
-    run(lambda view: view.delete_definition(SystemCollection.DATABASE, 3))
-    run(lambda view: view.delete_definition(1, 1024))
+    run(lambda view: view.catalog.delete_definition(SystemCollection.DATABASE, 3))
+    run(lambda view: view.catalog.delete_definition(1, 1024))
     with world.kv.read() as reader:
-        census = Census(reader, world.now_us)
-        census.add(reader.scan(keys.DOCUMENTS, keys.successor(keys.DOCUMENTS)))
-    assert {"1024": 1, "a/Thing": 2, "a/b/Thing": 3} == census.documents()
+        counts = DocumentCounts(reader, world.now_us)
+        counts.add(reader.scan(keys.DOCUMENTS, keys.successor(keys.DOCUMENTS)))
+    assert {"1024": 1, "a/Thing": 2, "a/b/Thing": 3} == counts.documents()

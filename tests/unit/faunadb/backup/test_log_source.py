@@ -1,4 +1,4 @@
-"""Asking members for their log, over the admin API as it is served."""
+"""Tests of the archiver's log source against a real admin API server."""
 
 import datetime as dt
 import json
@@ -19,23 +19,23 @@ from faunadb.backup.log_source import LogGone, LogSource, MemberFailed
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import server_context
 from faunadb.node.admin.models import (
+    AdminError,
     ClusterReport,
     ConfigurationReport,
-    InitAsked,
     InitReport,
+    InitRequest,
     MemberName,
-    MembershipAsked,
-    OpenAsked,
+    MembershipRequest,
+    OpenRequest,
     PeerReport,
-    Refused,
-    TransferAsked,
+    TransferLeaderRequest,
 )
 from faunadb.raft.entries import Entry, EntryKind, Index, Term
 from faunadb.raft.records import encode_records
 
 pytestmark = pytest.mark.anyio
 CLUSTER, SALT = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", "5a" * 16
-PAGE = (Path(__file__).parents[4] / "docs/admin-api.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/reference/admin-api.md").read_text()
 REPORT: dict[str, Any] = json.loads(
     re.findall(r"<!-- example: cluster leader -->\n```json\n(.*?)```", PAGE, re.DOTALL)[0]
 )
@@ -48,10 +48,10 @@ def anyio_backend() -> str:
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    home = tmp_path_factory.mktemp("ca")
+    folder = tmp_path_factory.mktemp("ca")
     hosts = ["127.0.0.1", "127.0.0.2"]
-    write_dev_ca(home / "tls", CLUSTER, {"m": hosts}, now=dt.datetime.now(dt.UTC))
-    return home / "tls"
+    write_dev_ca(folder / "tls", CLUSTER, {"m": hosts}, now=dt.datetime.now(dt.UTC))
+    return folder / "tls"
 
 
 def entries(first: int, last: int) -> list[Entry]:
@@ -60,13 +60,13 @@ def entries(first: int, last: int) -> list[Entry]:
     ]
 
 
-class Member:
-    """An administration that has a log; `block` is what it sends instead."""
+class FakeMember:
+    """A fake `Administration` with a log. If `block` is set, it is sent in place of the log."""
 
     def __init__(self) -> None:
         self.commit, self.first = 40, 1
         self.block: bytes | None = None
-        self.refuse: Refused | None = None
+        self.error: AdminError | None = None
         self.report = {**REPORT, "cluster_id": CLUSTER, "incarnation": 3, "incarnation_salt": SALT}
         self.configuration: ConfigurationReport | None = None
 
@@ -77,10 +77,10 @@ class Member:
         )
 
     async def log(self, start: int) -> LogStream:
-        if self.refuse is not None:
-            raise self.refuse
+        if self.error is not None:
+            raise self.error
         if start < self.first:
-            raise Refused("log_gone", "cut", first=self.first)
+            raise AdminError("log_gone", "compacted", first=self.first)
 
         async def chunks() -> AsyncGenerator[bytes, None]:
             if self.block is not None:
@@ -91,17 +91,17 @@ class Member:
 
         return LogStream(3, SALT, self.commit, chunks())
 
-    async def init(self, asked: InitAsked) -> InitReport:
-        raise AssertionError(asked)
+    async def init(self, request: InitRequest) -> InitReport:
+        raise AssertionError(request)
 
-    async def open(self, asked: OpenAsked) -> None:
-        raise AssertionError(asked)
+    async def open(self, request: OpenRequest) -> None:
+        raise AssertionError(request)
 
-    async def membership(self, asked: MembershipAsked) -> ConfigurationReport:
-        raise AssertionError(asked)
+    async def membership(self, request: MembershipRequest) -> ConfigurationReport:
+        raise AssertionError(request)
 
-    async def transfer(self, asked: TransferAsked) -> MemberName:
-        raise AssertionError(asked)
+    async def transfer(self, request: TransferLeaderRequest) -> MemberName:
+        raise AssertionError(request)
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         raise AssertionError(offset, digest, fresh)
@@ -118,52 +118,52 @@ Start = Callable[..., Any]
 
 @pytest.fixture
 async def start(tls: Path) -> AsyncIterator[Start]:
-    """Start a member's admin port on a host; return its port."""
+    """Provide a function that serves a member's admin API and returns the port."""
     async with AsyncExitStack() as stack:
 
-        async def one(member: Member, host: str = "127.0.0.1", port: int = 0) -> int:
+        async def start_member(member: FakeMember, host: str = "127.0.0.1", port: int = 0) -> int:
             server = AdminServer(member, CLUSTER)
             context = server_context(tls / "m", anonymous=True)
             bound = await server.start(host, port, context)
             stack.push_async_callback(server.close)
             return bound
 
-        yield one
+        yield start_member
 
 
-async def test_the_log_is_read_in_pieces(start: Start, tls: Path) -> None:
-    """As much as was asked, at least, and of which incarnation."""
-    member = Member()
+async def test_log_is_read_in_batches(start: Start, tls: Path) -> None:
+    """A batch has at least the requested size, if available, and names its incarnation."""
+    member = FakeMember()
     address = f"127.0.0.1:{await start(member)}"
     async with LogSource([address], tls / "backup", CLUSTER) as source:
-        whole = await source.read(address, 7, 1 << 30)
-        part = await source.read(address, 7, 5000)
-        none = await source.read(address, 41, 5000)
+        full = await source.read(address, 7, 1 << 30)
+        partial = await source.read(address, 7, 5000)
+        empty = await source.read(address, 41, 5000)
 
-    assert (Incarnation(3, SALT), 40, entries(7, 40)) == tuple(whole)
-    assert 5 <= len(part.entries)
-    assert part.entries == entries(7, 40)[: len(part.entries)]
-    assert (40, []) == (none.last, none.entries)
+    assert (Incarnation(3, SALT), 40, entries(7, 40)) == tuple(full)
+    assert 5 <= len(partial.entries)
+    assert partial.entries == entries(7, 40)[: len(partial.entries)]
+    assert (40, []) == (empty.last, empty.entries)
 
 
-async def test_an_entry_that_is_larger_than_a_piece_is_a_piece(start: Start, tls: Path) -> None:
-    """Half of it would be asked for again for ever, and the archive end there."""
-    member = Member()
+async def test_entry_larger_than_the_batch_size_is_returned(start: Start, tls: Path) -> None:
+    """Otherwise the archiver would request it forever and make no progress."""
+    member = FakeMember()
     large = Entry.make(Term(1), Index(7), EntryKind.DATA, bytes(3_000_000))
     member.block = encode_records([large, *entries(8, 40)])
     address = f"127.0.0.1:{await start(member)}"
     async with LogSource([address], tls / "backup", CLUSTER) as source:
-        piece = await source.read(address, 7, 5000)
+        batch = await source.read(address, 7, 5000)
 
-    assert [large] == piece.entries[:1]
+    assert [large] == batch.entries[:1]
 
 
-async def test_what_a_member_cannot_give_is_said(start: Start, tls: Path) -> None:
-    """Cut, refused, not reached, or not what a log is: another member may have it."""
-    member = Member()
+async def test_read_failures_raise_log_gone_or_member_failed(start: Start, tls: Path) -> None:
+    """Covers a compacted log, an invalid stream, an error response and a refused connection."""
+    member = FakeMember()
     address = f"127.0.0.1:{await start(member)}"
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        nobody = f"127.0.0.1:{taken.getsockname()[1]}"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        closed_address = f"127.0.0.1:{listener.getsockname()[1]}"
     async with LogSource([address], tls / "backup", CLUSTER) as source:
         member.first = 30
         with pytest.raises(LogGone) as caught:
@@ -172,16 +172,16 @@ async def test_what_a_member_cannot_give_is_said(start: Start, tls: Path) -> Non
         member.block = b"\xff" * 100
         with pytest.raises(MemberFailed, match="record"):
             await source.read(address, 30, 1 << 20)
-        member.refuse = Refused("waiting", "the directory is empty")
+        member.error = AdminError("waiting", "the directory is empty")
         with pytest.raises(MemberFailed, match="the directory is empty"):
             await source.read(address, 30, 1 << 20)
         with pytest.raises(MemberFailed):
-            await source.read(nobody, 30, 1 << 20)
+            await source.read(closed_address, 30, 1 << 20)
 
 
-async def test_a_follower_tells_who_leads(start: Start, tls: Path) -> None:
-    """Who was given followers only finds the leader, before the followers are gone."""
-    follower, leader = Member(), Member()
+async def test_leader_is_discovered_through_a_follower(start: Start, tls: Path) -> None:
+    """The configured addresses may all be followers that are later replaced."""
+    follower, leader = FakeMember(), FakeMember()
     port = await start(follower)
     assert port == await start(leader, "127.0.0.2", port)
     follower.report["leader"] = {"id": 2, "name": "127.0.0.2:7500"}
@@ -189,19 +189,21 @@ async def test_a_follower_tells_who_leads(start: Start, tls: Path) -> None:
         first = await source.survey()
         second = await source.survey()
 
-    assert [f"127.0.0.1:{port}"] == [seen.address for seen in first.seen]
+    assert [f"127.0.0.1:{port}"] == [status.address for status in first.members]
     both = [f"127.0.0.1:{port}", f"127.0.0.2:{port}"]
-    assert both == [seen.address for seen in second.seen]
+    assert both == [status.address for status in second.members]
 
 
 async def test_members_are_learned_from_the_leader(start: Start, tls: Path) -> None:
-    """The configuration names hosts; all have their admin port where the first one has it."""
-    leader, other = Member(), Member()
+    """The configuration has no admin ports, so all members are assumed to use the same one."""
+    leader, other = FakeMember(), FakeMember()
     port = await start(leader)
     assert port == await start(other, "127.0.0.2", port)
-    named = msgspec.convert(REPORT["configuration"], ConfigurationReport)
+    configuration = msgspec.convert(REPORT["configuration"], ConfigurationReport)
     peers = tuple(PeerReport(at, f"127.0.0.{at}:7500", None) for at in (1, 2, 3))
-    leader.configuration = msgspec.structs.replace(named, voters=peers[:2], learners=peers[2:])
+    leader.configuration = msgspec.structs.replace(
+        configuration, voters=peers[:2], learners=peers[2:]
+    )
     async with LogSource(["127.0.0.1"], tls / "backup", CLUSTER) as source:
         first = await source.survey()
     async with LogSource([f"127.0.0.1:{port}"], tls / "backup", CLUSTER) as source:
@@ -211,9 +213,9 @@ async def test_members_are_learned_from_the_leader(start: Start, tls: Path) -> N
         fourth = await source.survey()
 
     assert ((), ("127.0.0.1:8444",)) == first
-    assert [f"127.0.0.1:{port}"] == [seen.address for seen in second.seen]
+    assert [f"127.0.0.1:{port}"] == [status.address for status in second.members]
     both = [f"127.0.0.1:{port}", f"127.0.0.2:{port}"]
-    assert both == [seen.address for seen in third.seen]
-    assert (f"127.0.0.3:{port}",) == third.silent
-    assert (Incarnation(3, SALT), 40, True) == third.seen[0][1:]
-    assert both[:1] == [seen.address for seen in fourth.seen]
+    assert both == [status.address for status in third.members]
+    assert (f"127.0.0.3:{port}",) == third.unreachable
+    assert (Incarnation(3, SALT), 40, True) == third.members[0][1:]
+    assert both[:1] == [status.address for status in fourth.members]

@@ -1,4 +1,4 @@
-"""Stores by their URLs, and a folder that behaves like one. S3 is in `tests/integration`."""
+"""Tests of store URLs, credentials and the folder store. S3 is tested in `tests/integration`."""
 
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -7,11 +7,11 @@ from threading import Thread
 import pytest
 
 from faunadb.backup.object_store import (
-    FolderObjects,
+    FolderObjectStore,
+    InvalidStoreConfig,
     ObjectExists,
     ObjectMissing,
     StoreFailed,
-    StoreMisnamed,
     StoreUrl,
     open_store,
     parse_store_url,
@@ -36,8 +36,7 @@ from faunadb.backup.object_store import (
         ),
     ],
 )
-def test_urls(text: str, expected: StoreUrl) -> None:
-    """What a URL says."""
+def test_store_url_is_parsed(text: str, expected: StoreUrl) -> None:
     assert expected == parse_store_url(text)
 
 
@@ -58,28 +57,27 @@ def test_urls(text: str, expected: StoreUrl) -> None:
         "s3://b?path_style=yes",
     ],
 )
-def test_what_is_no_store(text: str) -> None:
-    """Refused with a sentence; what we do not support is not tried."""
-    with pytest.raises(StoreMisnamed) as caught:
+def test_invalid_or_unsupported_store_url_is_rejected(text: str) -> None:
+    """The error message quotes the URL."""
+    with pytest.raises(InvalidStoreConfig) as caught:
         parse_store_url(text)
     assert repr(text) in str(caught.value)
 
 
-def test_credentials_are_files(tmp_path: Path) -> None:
-    """A folder without a key is refused before anything is asked."""
-    with pytest.raises(StoreMisnamed, match="access-key-id"):
+def test_missing_credential_file_is_rejected_on_open(tmp_path: Path) -> None:
+    with pytest.raises(InvalidStoreConfig, match="access-key-id"):
         open_store("s3://bucket/x", tmp_path)
     (tmp_path / "access-key-id").write_text("a\n")
-    with pytest.raises(StoreMisnamed, match="secret-access-key"):
+    with pytest.raises(InvalidStoreConfig, match="secret-access-key"):
         open_store("s3://bucket/x", tmp_path)
     (tmp_path / "secret-access-key").write_text("b\n")
     open_store("s3://bucket/x", tmp_path)
 
 
 class _Bucket(BaseHTTPRequestHandler):
-    """Takes what comes, and remembers with which key."""
+    """A fake S3 endpoint that accepts every PUT and records its access key ID."""
 
-    keys: list[str] = []  # noqa: RUF012 - of the one test
+    keys: list[str] = []  # noqa: RUF012 - only one test uses this class
 
     def do_PUT(self) -> None:
         self.rfile.read(int(self.headers["content-length"]))
@@ -90,11 +88,11 @@ class _Bucket(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
-        """Nobody reads it."""
+        """Suppress the request log."""
 
 
-def test_a_renewed_secret_is_used(tmp_path: Path) -> None:
-    """An archive runs for months, and a token of a session for hours."""
+def test_rotated_credentials_are_reloaded(tmp_path: Path) -> None:
+    """An archiver runs for months, but a session token expires within hours."""
     (tmp_path / "access-key-id").write_text("old")
     (tmp_path / "secret-access-key").write_text("x")
     with ThreadingHTTPServer(("127.0.0.1", 0), _Bucket) as server:
@@ -109,9 +107,9 @@ def test_a_renewed_secret_is_used(tmp_path: Path) -> None:
     assert ["old", "new"] == _Bucket.keys
 
 
-def test_a_folder_keeps_objects(tmp_path: Path) -> None:
-    """Put, replace, get, list, delete; folders that are empty go with their last object."""
-    objects = FolderObjects(tmp_path / "root")
+def test_folder_store_puts_gets_lists_and_deletes(tmp_path: Path) -> None:
+    """Deleting the last object in a folder also removes the folder."""
+    objects = FolderObjectStore(tmp_path / "root")
     objects.put("a/b/one", b"1")
     objects.put("a/b/one", bytearray(b"one"))
     objects.put_new("a/two", b"two")
@@ -126,9 +124,9 @@ def test_a_folder_keeps_objects(tmp_path: Path) -> None:
     assert [] == list(objects.list("nothing"))
 
 
-def test_what_goes_while_a_folder_is_listed(tmp_path: Path) -> None:
-    """An archive trims, and backups are deleted, at any time: nobody's listing fails for it."""
-    objects = FolderObjects(tmp_path)
+def test_listing_tolerates_concurrent_deletion(tmp_path: Path) -> None:
+    """Archive retention and backup deletion can run at any time."""
+    objects = FolderObjectStore(tmp_path)
     for name in ("a/1", "a/2", "b/3", "b/4"):
         objects.put(name, b"x")
     listed = objects.list("")
@@ -138,16 +136,16 @@ def test_what_goes_while_a_folder_is_listed(tmp_path: Path) -> None:
     assert [] == list(listed)
 
 
-def test_a_folder_that_cannot_be_read_is_not_empty(tmp_path: Path) -> None:
-    """An archive that saw nothing would begin again, and name no gap."""
+def test_unreadable_folder_is_an_error_not_an_empty_listing(tmp_path: Path) -> None:
+    """Given an empty listing, the archiver would start over without recording a gap."""
     (tmp_path / "a").write_bytes(b"a file where a folder should be")
     with pytest.raises(StoreFailed):
-        list(FolderObjects(tmp_path).list("a"))
+        list(FolderObjectStore(tmp_path).list("a"))
 
 
-def test_what_a_folder_refuses(tmp_path: Path) -> None:
-    """Missing, too large, there already: each has its own error."""
-    objects = FolderObjects(tmp_path)
+def test_folder_store_raises_distinct_errors(tmp_path: Path) -> None:
+    """Covers a missing object, an oversized one, an existing one and an invalid path."""
+    objects = FolderObjectStore(tmp_path)
     objects.put("x", b"12")
     with pytest.raises(ObjectMissing):
         objects.get("y", 10)
@@ -161,12 +159,12 @@ def test_what_a_folder_refuses(tmp_path: Path) -> None:
         objects.put("file/below", b"1")
 
 
-def test_what_a_killed_put_left_is_no_object_of_that_name(tmp_path: Path) -> None:
-    """The bytes lie under another name until they are synced; a listing shows them for removal."""
-    objects = FolderObjects(tmp_path)
+def test_interrupted_put_does_not_create_the_object(tmp_path: Path) -> None:
+    """The data has a temporary name until it is synced. It is listed so that it can be deleted."""
+    objects = FolderObjectStore(tmp_path)
     (tmp_path / ".x.tmp").write_bytes(b"half")
     with pytest.raises(ObjectMissing):
         objects.get("x", 10)
-    assert [".x.tmp"] == [found.key for found in objects.list("")]
+    assert [".x.tmp"] == [stored.key for stored in objects.list("")]
     objects.put("x", b"whole")
     assert [("x", 5)] == list(objects.list(""))

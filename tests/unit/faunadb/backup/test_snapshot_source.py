@@ -1,4 +1,4 @@
-"""Whom a backup asks, and that what it downloads is whole."""
+"""Tests of how a backup chooses a member and downloads its snapshot."""
 
 import asyncio
 import datetime as dt
@@ -17,20 +17,20 @@ from faunadb.backup.progress import Progress
 from faunadb.backup.snapshot_source import (
     Candidate,
     MemberRefused,
-    NoMember,
+    MemberSnapshotSource,
+    NoMemberAvailable,
     Prefer,
-    Source,
-    address_of,
-    choose,
+    admin_address,
+    rank_candidates,
 )
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import server_context
-from faunadb.node.admin.models import ClusterReport, DiskReport, Refused
+from faunadb.node.admin.models import AdminError, ClusterReport, DiskReport
 
 pytestmark = pytest.mark.anyio
 CLUSTER = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 HANG_S = 30.0
-DATA = bytes(range(256)) * 40_000  # 10 MB: more than a connection swallows at once
+DATA = bytes(range(256)) * 40_000  # 10 MB, more than the socket buffers hold
 
 
 @pytest.fixture
@@ -40,12 +40,12 @@ def anyio_backend() -> str:
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    home = tmp_path_factory.mktemp("ca")
-    write_dev_ca(home, CLUSTER, {"m": ["127.0.0.1"]}, now=dt.datetime.now(dt.UTC))
-    return home
+    folder = tmp_path_factory.mktemp("ca")
+    write_dev_ca(folder, CLUSTER, {"m": ["127.0.0.1"]}, now=dt.datetime.now(dt.UTC))
+    return folder
 
 
-def report(member: int, **says: Any) -> ClusterReport:
+def report(member: int, **overrides: Any) -> ClusterReport:
     return ClusterReport(
         **{
             "version": "0",
@@ -73,36 +73,38 @@ def report(member: int, **says: Any) -> ClusterReport:
             "disk": DiskReport(1, 1, 1),
             "configuration": None,
             "members": None,
-            **says,
+            **overrides,
         }
     )
 
 
 class FakeMember:
-    """Gives `DATA`; each entry of `breaks` ends one download after so many bytes."""
+    """A member that serves `DATA`. Each offset in `disconnect_at` interrupts one download."""
 
-    def __init__(self, said: ClusterReport, *, breaks: list[int] | None = None) -> None:
-        self.said, self.breaks = said, breaks or []
-        self.refusals: list[Refused] = []
+    def __init__(
+        self, cluster_report: ClusterReport, *, disconnect_at: list[int] | None = None
+    ) -> None:
+        self.cluster_report, self.disconnect_at = cluster_report, disconnect_at or []
+        self.errors: list[AdminError] = []
         self.digest = "ab" * 32
         self.incarnation = 1, "00" * 16
-        self.gone_after = 0
-        self.takes_s, self.is_frozen = 0.0, False
-        self.asked: list[tuple[int, str | None, bool]] = []
+        self.replace_on_disconnect = 0
+        self.delay_s, self.is_frozen = 0.0, False
+        self.requests: list[tuple[int, str | None, bool]] = []
 
     async def cluster(self) -> ClusterReport:
-        if self.asked and self.is_frozen:
+        if self.requests and self.is_frozen:
             await asyncio.sleep(HANG_S)
-        return self.said
+        return self.cluster_report
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
-        self.asked.append((offset, digest, fresh))
-        await asyncio.sleep(self.takes_s)
-        if self.refusals:
-            raise self.refusals.pop(0)
+        self.requests.append((offset, digest, fresh))
+        await asyncio.sleep(self.delay_s)
+        if self.errors:
+            raise self.errors.pop(0)
         if digest not in {None, self.digest}:
-            raise Refused("snapshot_gone", "replaced")
-        until = self.breaks.pop(0) if self.breaks else len(DATA)
+            raise AdminError("snapshot_gone", "replaced")
+        until = self.disconnect_at.pop(0) if self.disconnect_at else len(DATA)
         number, salt = self.incarnation
         return SnapshotStream(
             self.digest, 2, 7, number, salt, len(DATA), self._chunks(offset, until), lambda: None
@@ -113,26 +115,26 @@ class FakeMember:
             yield DATA[at : min(until, at + (1 << 16))]
             await asyncio.sleep(0)
         if until < len(DATA):
-            if self.gone_after:
+            if self.replace_on_disconnect:
                 self.digest = "cd" * 32
-            raise ConnectionError("the network is gone")
+            raise ConnectionError("connection lost")
 
     def ready(self) -> str:
         return ""
 
 
 @asynccontextmanager
-async def serving(tls: Path, *members: FakeMember) -> AsyncIterator[Source]:
-    """Serve each member on a port of its own; yield the source that knows them all."""
+async def serving(tls: Path, *members: FakeMember) -> AsyncIterator[MemberSnapshotSource]:
+    """Serve each member on its own port, and yield a source with all their addresses."""
     servers, addresses = [], []
     for member in members:
-        administration: Administration = member  # type: ignore[assignment]  # what is asked of it
+        administration: Administration = member  # type: ignore[assignment]  # partial fake
         server = AdminServer(administration, CLUSTER)
         port = await server.start("127.0.0.1", 0, server_context(tls / "m", anonymous=True))
         servers.append(server)
         addresses.append(f"127.0.0.1:{port}")
     try:
-        yield Source(tuple(addresses), tls / "backup", CLUSTER, "follower")
+        yield MemberSnapshotSource(tuple(addresses), tls / "backup", CLUSTER, "follower")
     finally:
         for server in servers:
             await server.close()
@@ -140,105 +142,112 @@ async def serving(tls: Path, *members: FakeMember) -> AsyncIterator[Source]:
 
 @pytest.fixture
 def progress() -> Iterator[Progress]:
-    with Progress(lambda _event, **_facts: None) as made:
-        yield made
+    with Progress(lambda _event, **_facts: None) as progress:
+        yield progress
 
 
-async def test_a_broken_download_goes_on_where_it_broke(
+async def test_interrupted_download_resumes_at_its_offset(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """Three broken connections cost three requests for the rest; the bytes are the member's."""
-    member = FakeMember(report(2), breaks=[3_000_000, 3_000_001, 9_000_000])
+    """Three lost connections cause three more requests, each for the rest of the same snapshot."""
+    member = FakeMember(report(2), disconnect_at=[3_000_000, 3_000_001, 9_000_000])
     async with serving(tls, member) as source:
         fetched = await source.fetch(tmp_path, progress)
 
     assert DATA == (tmp_path / "data.mdb").read_bytes()
     assert (2, 7, len(DATA)) == (fetched.term, fetched.index, fetched.size_bytes)
-    assert (0, None, True) == member.asked[0]
-    offsets = [offset for offset, _, _ in member.asked]
+    assert (0, None, True) == member.requests[0]
+    offsets = [offset for offset, _, _ in member.requests]
     assert sorted(offsets) == offsets
-    assert all((member.digest, False) == (digest, fresh) for _, digest, fresh in member.asked[1:])
-    assert 4 == len(member.asked)
+    assert all(
+        (member.digest, False) == (digest, fresh) for _, digest, fresh in member.requests[1:]
+    )
+    assert 4 == len(member.requests)
 
 
-async def test_a_snapshot_that_is_gone_begins_again(
+async def test_download_restarts_if_the_snapshot_was_replaced(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """Bytes of two snapshots are never mixed: another digest starts at 0."""
-    member = FakeMember(report(2), breaks=[3_000_000])
-    member.gone_after = 1
+    """Bytes from two different snapshots must never be mixed."""
+    member = FakeMember(report(2), disconnect_at=[3_000_000])
+    member.replace_on_disconnect = 1
     async with serving(tls, member) as source:
         await source.fetch(tmp_path, progress)
 
     assert DATA == (tmp_path / "data.mdb").read_bytes()
-    assert (0, None, True) == member.asked[-1]
+    assert (0, None, True) == member.requests[-1]
 
 
-async def test_a_state_of_another_incarnation_is_not_taken(
+async def test_snapshot_of_another_incarnation_is_rejected(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """A survivor began a new one after it was asked: the backup would lead to no later moment."""
+    """If the incarnation changed after the survey, the backup would not match the log archive."""
     member = FakeMember(report(2))
     member.incarnation = 2, "11" * 16
     async with serving(tls, member) as source:
-        with pytest.raises(NoMember, match="in incarnation 2 now"):
+        with pytest.raises(NoMemberAvailable, match="in incarnation 2 now"):
             await source.fetch(tmp_path, progress)
 
 
-async def test_not_now_is_asked_again(tls: Path, tmp_path: Path, progress: Progress) -> None:
-    """A member without a leader or without room may have both a moment later."""
+async def test_unavailable_member_is_retried(tls: Path, tmp_path: Path, progress: Progress) -> None:
+    """A missing leader or a lack of disk space may be temporary."""
     member = FakeMember(report(2))
-    member.refusals = [Refused("unavailable", "no leader")] * 2
+    member.errors = [AdminError("unavailable", "no leader")] * 2
     async with serving(tls, member) as source:
         await source.fetch(tmp_path, progress)
-    assert 3 == len(member.asked)
+    assert 3 == len(member.requests)
 
 
-async def test_a_large_state_is_waited_for(tls: Path, tmp_path: Path, progress: Progress) -> None:
-    """Taking the snapshot may last for as long as the member answers."""
+async def test_slow_snapshot_does_not_time_out_while_member_responds(
+    tls: Path, tmp_path: Path, progress: Progress
+) -> None:
     member = FakeMember(report(2))
-    member.takes_s = 3.0
+    member.delay_s = 3.0
     async with serving(tls, member) as source:
-        await replace(source, silent_s_max=1.0).fetch(tmp_path, progress)
-    assert 1 == len(member.asked)
+        await replace(source, idle_timeout_s=1.0).fetch(tmp_path, progress)
+    assert 1 == len(member.requests)
 
 
-async def test_a_frozen_member_is_given_up(tls: Path, tmp_path: Path, progress: Progress) -> None:
-    """It holds the connection and says nothing any more: the next one is asked."""
+async def test_frozen_member_is_abandoned_for_the_next(
+    tls: Path, tmp_path: Path, progress: Progress
+) -> None:
+    """The member keeps its connections open but stops responding."""
     frozen, other = FakeMember(report(2, applied=9)), FakeMember(report(3))
-    frozen.takes_s, frozen.is_frozen = HANG_S, True
+    frozen.delay_s, frozen.is_frozen = HANG_S, True
     async with serving(tls, frozen, other) as source:
-        fetched = await replace(source, silent_s_max=0.5).fetch(tmp_path, progress)
-    assert (5, 1) == (len(frozen.asked), len(other.asked))
+        fetched = await replace(source, idle_timeout_s=0.5).fetch(tmp_path, progress)
+    assert (5, 1) == (len(frozen.requests), len(other.requests))
     assert "m-3" == fetched.candidate.report["name"]
 
 
-async def test_a_refusal_is_not_repeated(tls: Path, tmp_path: Path, progress: Progress) -> None:
-    """What the member will say again is the answer."""
+async def test_permanent_error_is_not_retried(
+    tls: Path, tmp_path: Path, progress: Progress
+) -> None:
     member = FakeMember(report(2))
-    member.refusals = [Refused("invalid_request", "no")]
+    member.errors = [AdminError("invalid_request", "no")]
     async with serving(tls, member) as source:
         with pytest.raises(MemberRefused) as caught:
             await source.fetch(tmp_path, progress)
     assert "invalid_request" == caught.value.code
 
 
-async def test_nobody_gives_anything(tls: Path, tmp_path: Path, progress: Progress) -> None:
-    """The message says what each of them said."""
+async def test_error_lists_why_each_member_is_unusable(
+    tls: Path, tmp_path: Path, progress: Progress
+) -> None:
     member = FakeMember(report(2, state="waiting"))
     async with serving(tls, member) as source:
-        lost = msgspec.structs.replace(report(1), cluster_id="0" * 32)
-        async with serving(tls, FakeMember(lost)) as other:
-            both = Source(
+        foreign = msgspec.structs.replace(report(1), cluster_id="0" * 32)
+        async with serving(tls, FakeMember(foreign)) as other:
+            both = MemberSnapshotSource(
                 (*source.members, *other.members, "127.0.0.1:1"), tls / "backup", CLUSTER, "any"
             )
-            with pytest.raises(NoMember) as caught:
+            with pytest.raises(NoMemberAvailable) as caught:
                 await both.fetch(tmp_path, progress)
-    for word in ("waiting of cluster", f"member of cluster {'0' * 32}", "127.0.0.1:1"):
-        assert word in str(caught.value)
+    for fragment in ("waiting of cluster", f"member of cluster {'0' * 32}", "127.0.0.1:1"):
+        assert fragment in str(caught.value)
 
 
-def found(*members: tuple[str, str, int, int]) -> list[Candidate]:
+def make_candidates(*members: tuple[str, str, int, int]) -> list[Candidate]:
     return [
         Candidate(
             name, {"state": "member", "cluster_id": CLUSTER, "role": role, "applied": applied,
@@ -252,40 +261,42 @@ def found(*members: tuple[str, str, int, int]) -> list[Candidate]:
     ("prefer", "expected"),
     [("follower", ["b", "a", "l"]), ("leader", ["l", "b", "a"]), ("any", ["l", "b", "a"])],
 )
-def test_who_is_asked_first(prefer: Prefer, expected: list[str]) -> None:
-    """A follower spares the leader; of two, the one that has applied more."""
-    asked = found(("l", "leader", 9, 1), ("a", "follower", 5, 1), ("b", "learner", 6, 1))
-    assert expected == [each.address for each in choose(asked, CLUSTER, prefer)]
+def test_candidates_are_ranked_by_role_and_applied_index(
+    prefer: Prefer, expected: list[str]
+) -> None:
+    """Preferring a follower keeps the load off the leader."""
+    candidates = make_candidates(
+        ("l", "leader", 9, 1), ("a", "follower", 5, 1), ("b", "learner", 6, 1)
+    )
+    assert expected == [each.address for each in rank_candidates(candidates, CLUSTER, prefer)]
 
 
-def test_only_the_latest_incarnation_counts() -> None:
-    """A member that was left behind by a recovery may have applied more; it means nothing."""
-    asked = found(("old", "leader", 99, 1), ("new", "follower", 5, 2))
-    assert ["new"] == [each.address for each in choose(asked, CLUSTER, "follower")]
-    asked[1].report["state"] = "removed"
-    assert ["old"] == [each.address for each in choose(asked, CLUSTER, "follower")]
-    assert [] == choose(asked, "0" * 32, "follower")
+def test_only_the_latest_incarnation_is_considered() -> None:
+    """A member left behind by a recovery is ignored, even if it has applied more entries."""
+    candidates = make_candidates(("old", "leader", 99, 1), ("new", "follower", 5, 2))
+    assert ["new"] == [each.address for each in rank_candidates(candidates, CLUSTER, "follower")]
+    candidates[1].report["state"] = "removed"
+    assert ["old"] == [each.address for each in rank_candidates(candidates, CLUSTER, "follower")]
+    assert [] == rank_candidates(candidates, "0" * 32, "follower")
 
 
-def test_addresses() -> None:
-    """The admin port may be left out."""
-    assert "a.b:8444" == address_of(" a.b ")
-    assert "127.0.0.1:9" == address_of("127.0.0.1:9")
+def test_admin_port_is_optional_in_addresses() -> None:
+    assert "a.b:8444" == admin_address(" a.b ")
+    assert "127.0.0.1:9" == admin_address("127.0.0.1:9")
 
 
-async def test_snapshots_that_are_replaced_for_ever_end(
+async def test_download_fails_if_snapshots_keep_being_replaced(
     tls: Path, tmp_path: Path, progress: Progress
 ) -> None:
-    """A member whose snapshots never live as long as a download is given up."""
 
-    class Restless(FakeMember):
+    class SnapshotReplacingMember(FakeMember):
         async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
             stream = await super().snapshot(offset, digest, fresh=fresh)
-            self.digest = f"{len(self.asked):064x}"
+            self.digest = f"{len(self.requests):064x}"
             return stream
 
-    member = Restless(report(2), breaks=[100_000] * 50)
+    member = SnapshotReplacingMember(report(2), disconnect_at=[100_000] * 50)
     async with serving(tls, member) as source:
-        with pytest.raises(NoMember, match="replaced faster"):
+        with pytest.raises(NoMemberAvailable, match="replaced faster"):
             await source.fetch(tmp_path, progress)
     assert not (tmp_path / "data.mdb").exists()

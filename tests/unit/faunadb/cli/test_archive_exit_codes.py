@@ -1,4 +1,4 @@
-"""How `faunadb archive` ends when it cannot begin."""
+"""Tests of how `faunadb archive` exits when it cannot start."""
 
 import json
 import subprocess
@@ -8,23 +8,23 @@ from pathlib import Path
 from faunadb.server.exit_codes import IO_ERROR
 
 
-def test_a_store_that_cannot_be_read(tmp_path: Path) -> None:
-    """One line of JSON and the exit code for it; the trace of a group helps nobody."""
+def test_unreadable_store_exits_with_io_error(tmp_path: Path) -> None:
+    """The error is logged as one line of JSON, without an exception group's traceback."""
     (tmp_path / "store").write_text("no folder")
-    words = [
+    arguments = [
         *("archive", "--members", "127.0.0.1:1", "--cluster-id", "ab" * 16),
         *("--tls-dir", str(tmp_path), "--store", f"file://{tmp_path}/store"),
         *("--listen", "127.0.0.1:0"),
     ]
 
-    done = subprocess.run(
-        [sys.executable, "-P", "-m", "faunadb", *words],
+    process = subprocess.run(
+        [sys.executable, "-P", "-m", "faunadb", *arguments],
         capture_output=True,
         text=True,
         timeout=60,
         check=False,
     )
 
-    last = json.loads(done.stderr.rstrip().rpartition("\n")[2])
-    assert (IO_ERROR, "store") == (done.returncode, last["reason"])
-    assert "Traceback" not in done.stderr
+    last = json.loads(process.stderr.rstrip().rpartition("\n")[2])
+    assert (IO_ERROR, "store") == (process.returncode, last["reason"])
+    assert "Traceback" not in process.stderr

@@ -1,4 +1,4 @@
-"""States that kill whoever reads them, or cannot be opened: they are built anew, not fatal."""
+"""Tests that a state which crashes its reader or cannot be opened is rebuilt at startup."""
 
 import subprocess
 import sys
@@ -16,17 +16,17 @@ from faunadb.errors import Corrupt
 from support.disk.member import StoredMember
 
 BOOT = Boot("one boot", "pod")
-DIE = """
+CRASH_SCRIPT = """
 import os, pathlib, signal, sys
-from faunadb.disk.crash_marker import report_crashes
-report_crashes(pathlib.Path(sys.argv[1]))
+from faunadb.disk.crash_marker import enable_crash_marker
+enable_crash_marker(pathlib.Path(sys.argv[1]))
 os.kill(os.getpid(), getattr(signal, sys.argv[2]))
 """
 
 
 @pytest.fixture
 def member(tmp_path: Path) -> Iterator[StoredMember]:
-    """A member on real files that has applied something and was killed."""
+    """Provide a member on real files that has applied entries and then crashed."""
     files = DirectoryFiles(tmp_path)
     member = StoredMember(files, LmdbEngines(tmp_path), lambda: BOOT, Random(1))
     member.open()
@@ -44,30 +44,30 @@ def member(tmp_path: Path) -> Iterator[StoredMember]:
 @pytest.mark.parametrize(
     ("name", "rebuilt"), [("SIGBUS", True), ("SIGABRT", True), ("SIGKILL", False)]
 )
-def test_a_state_that_kills_is_built_anew(
+def test_state_is_rebuilt_after_fatal_signal(
     member: StoredMember, tmp_path: Path, name: str, *, rebuilt: bool
 ) -> None:
-    """After a signal like SIGBUS its marks are not believed, once; kill -9 says nothing of it."""
-    done = subprocess.run(
-        [sys.executable, "-c", DIE, str(tmp_path), name],
+    """A signal such as SIGBUS causes one rebuild. SIGKILL does not suggest a corrupt state."""
+    process = subprocess.run(
+        [sys.executable, "-c", CRASH_SCRIPT, str(tmp_path), name],
         env={"PYTHONPATH": ":".join(sys.path)},
         capture_output=True,
         check=False,
         timeout=60,
     )
-    assert done.returncode < 0
+    assert process.returncode < 0
     notes = member.open().notes
     member.crash()
-    again = member.open().notes
+    second_notes = member.open().notes
     member.crash()
 
-    assert rebuilt == ("a process died of a signal while it used the state: rebuilding" in notes)
-    assert () == again
+    assert rebuilt == ("the previous process crashed while using the state: rebuilding" in notes)
+    assert () == second_notes
     assert 0 == (tmp_path / CRASHED).stat().st_size
 
 
-def test_a_state_that_cannot_be_opened_is_built_anew(member: StoredMember, tmp_path: Path) -> None:
-    """Log and snapshot have everything: it is no reason to refuse."""
+def test_state_that_cannot_be_opened_is_rebuilt(member: StoredMember, tmp_path: Path) -> None:
+    """The log and the snapshot hold all the data, so startup succeeds."""
     data = next(tmp_path.glob("state-*/data.mdb"))
     data.write_bytes(bytes(8192) + data.read_bytes()[8192:])
 
@@ -77,8 +77,8 @@ def test_a_state_that_cannot_be_opened_is_built_anew(member: StoredMember, tmp_p
     assert ["rebuilding"] == [note.rpartition(": ")[2] for note in notes]
 
 
-def test_a_broken_page_is_corruption(member: StoredMember, tmp_path: Path) -> None:
-    """What LMDB notices by itself is told as `Corrupt`, by readers of any kind."""
+def test_invalid_page_raises_corrupt(member: StoredMember, tmp_path: Path) -> None:
+    """Errors that LMDB detects itself are raised as `Corrupt`, by both `get` and `scan`."""
     path = next(tmp_path.glob("state-*"))
     engine = LmdbEngine(tmp_path, path.name)
     with engine.write() as writer:
@@ -87,7 +87,7 @@ def test_a_broken_page_is_corruption(member: StoredMember, tmp_path: Path) -> No
     data = path / "data.mdb"
     block = bytearray(data.read_bytes())
     for at in range(3 * 4096, len(block), 4096):
-        block[at + 10] = 0x40  # no kind of page
+        block[at + 10] = 0x40  # not a valid page type
     data.write_bytes(block)
     engine = LmdbEngine(tmp_path, path.name)
 

@@ -1,6 +1,7 @@
-"""The n-th operation fails, for every n; then the member always finds what it promised.
+"""Fault injection at each disk operation of a workload. Acknowledged writes must survive.
 
-SQLite's two loops: fail each I/O in turn, then crash with a random part of what was not synced.
+The method follows SQLite's tests: fail each I/O operation in turn, then crash and keep a random
+part of the unsynced data. "Safety rule" refers to docs/internals/safety.md.
 """
 
 import errno
@@ -10,29 +11,29 @@ from random import Random
 import pytest
 
 from faunadb.disk.space import LAST_RESERVE_BYTES
-from faunadb.disk.wal.writer import SPARE_TMP
+from faunadb.disk.wal.writer import PREALLOCATED_TMP
 from faunadb.errors import Corrupt
 from faunadb_sim.disk import PowerLoss, SimDisk
-from support.disk.lifetime import far_ahead, life
+from support.disk.lifetime import prepare_leader, run_workload
 from support.disk.member import LIMITS, Storage
 
-STRIDE = int(os.environ.get("FAULT_STRIDE", "4"))  # 1 fails every operation in every way
+STRIDE = int(os.environ.get("FAULT_STRIDE", "4"))  # 1 injects each fault at every operation
 
 
-LEADER = far_ahead(Storage(SimDisk(Random(99)), Random(99), member_id=2))
+LEADER = prepare_leader(Storage(SimDisk(Random(99)), Random(99), member_id=2))
 
 
 def count_operations() -> int:
     storage = Storage(SimDisk(Random(1)), Random(1))
-    life(storage, LEADER)
+    run_workload(storage, LEADER)
     return storage.disk.operations
 
 
 OPERATIONS = count_operations()
 
 
-def run_with(kind: str, number: int, chance: Random) -> Storage:
-    """Live until operation `number` fails in this way."""
+def run_until_fault(kind: str, number: int, rng: Random) -> Storage:
+    """Run the workload with a fault of type `kind` injected at operation `number`."""
 
     def plan(count: int, operation: str, path: str) -> None:
         if count != number:
@@ -42,20 +43,20 @@ def run_with(kind: str, number: int, chance: Random) -> Storage:
         code = errno.EIO if kind == "eio" else errno.ENOSPC
         raise OSError(code, f"{operation} of {path}")
 
-    storage = Storage(SimDisk(chance, plan=plan), Random(1))
+    storage = Storage(SimDisk(rng, plan=plan), Random(1))
     try:
-        life(storage, LEADER)
+        run_workload(storage, LEADER)
     except (PowerLoss, OSError):
         storage.directory = None
-    except Corrupt as problem:  # a snapshot that cannot be read
-        if not isinstance(problem.__cause__, OSError):
+    except Corrupt as error:  # an I/O error while reading a snapshot
+        if not isinstance(error.__cause__, OSError):
             raise
         storage.directory = None
     return storage
 
 
-def go_on(storage: Storage, chance: Random) -> None:
-    """Start, work, lose power at once, start again: twice over."""
+def restart_and_write(storage: Storage, rng: Random) -> None:
+    """Restart, write and lose power, twice. Each restart checks the log against the model."""
     for _ in range(2):
         storage.open()
         storage.vote()
@@ -63,7 +64,7 @@ def go_on(storage: Storage, chance: Random) -> None:
         storage.commit_and_apply()
         storage.directory = None
         storage.disk.lose_power()
-        if chance.random() < 0.5:
+        if rng.random() < 0.5:
             storage.open()
             storage.directory = None
             storage.disk.crash_process()
@@ -72,14 +73,14 @@ def go_on(storage: Storage, chance: Random) -> None:
 @pytest.mark.parametrize("kind", ["power", "eio", "enospc"])
 @pytest.mark.parametrize("restart", ["process", "power", "both"])
 def test_fail_every_operation(kind: str, restart: str) -> None:
-    """Whatever operation fails, and however it ends, nothing that was promised is missing.
+    """No acknowledged write is lost, for any failed operation and any kind of restart.
 
-    "both": the process is started again on its page cache, reads what the disk never got, and
-    then power is lost (SAFETY 14).
+    With "both", the process restarts with its page cache intact and reads data that never reached
+    the disk. Power is lost after that (safety rule 14).
     """
     for number in range(1 + len(kind + restart) % STRIDE, OPERATIONS + 1, STRIDE):
-        chance = Random(f"{kind}-{restart}-{number}")
-        storage = run_with(kind, number, chance)
+        rng = Random(f"{kind}-{restart}-{number}")
+        storage = run_until_fault(kind, number, rng)
         if kind == "power" or restart == "power":
             storage.disk.lose_power()
         else:
@@ -88,45 +89,47 @@ def test_fail_every_operation(kind: str, restart: str) -> None:
             storage.open()
             storage.directory = None
             storage.disk.lose_power()
-        go_on(storage, chance)
+        restart_and_write(storage, rng)
 
 
-def test_the_life_covers_what_it_should() -> None:
-    """The story above rolls, recycles, cuts and installs; else it would prove little."""
-    seen: set[str] = set()
-    disk = SimDisk(Random(1), plan=lambda _n, operation, path: seen.add(f"{operation} {path}"))
-    life(Storage(disk, Random(1)), LEADER)
+def test_workload_rolls_compacts_and_installs() -> None:
+    """Without these operations, the fault-injection test would prove little."""
+    operations: set[str] = set()
+    disk = SimDisk(
+        Random(1), plan=lambda _n, operation, path: operations.add(f"{operation} {path}")
+    )
+    run_workload(Storage(disk, Random(1)), LEADER)
 
-    assert "rename wal/spare.wal" in seen
-    assert any(step.startswith("remove wal/") for step in seen)
-    assert any(step.startswith("rename snap.receiving") for step in seen)
-    assert any(step.startswith("remove state-1") for step in seen)
-    assert any(step.startswith("remove snap-") for step in seen)
+    assert "rename wal/spare.wal" in operations
+    assert any(step.startswith("remove wal/") for step in operations)
+    assert any(step.startswith("rename snap.receiving") for step in operations)
+    assert any(step.startswith("remove state-1") for step in operations)
+    assert any(step.startswith("remove snap-") for step in operations)
 
 
-def test_a_spare_leaves_the_last_reserve_alone() -> None:
-    """Deletes may use it on a nearly full disk; the log goes on in small segments (SAFETY 21)."""
+def test_preallocation_does_not_use_the_last_reserve() -> None:
+    """The reserve is kept for deletes, and the log continues in small segments (safety rule 21)."""
     disk = SimDisk(Random(1))
     storage = Storage(disk, Random(1))
     wal = storage.open().wal
     used = disk.capacity_bytes - disk.free_bytes()
-    room = LIMITS.segment_bytes + LAST_RESERVE_BYTES
+    required_bytes = LIMITS.segment_bytes + LAST_RESERVE_BYTES
 
-    disk.capacity_bytes = used + room - 1
-    wal.prepare_spare()
-    assert wal.needs_spare()
+    disk.capacity_bytes = used + required_bytes - 1
+    wal.preallocate_segment()
+    assert wal.needs_preallocation()
 
     def full(_: int, operation: str, path: str) -> None:
-        if (operation, path) == ("pwrite", SPARE_TMP):
+        if (operation, path) == ("pwrite", PREALLOCATED_TMP):
             raise OSError(errno.ENOSPC, "full")
 
-    disk.capacity_bytes = used + room
-    disk.plan = full  # somebody else was faster
-    wal.prepare_spare()
-    assert wal.needs_spare()
+    disk.capacity_bytes = used + required_bytes
+    disk.plan = full  # another writer took the space after the check
+    wal.preallocate_segment()
+    assert wal.needs_preallocation()
     assert "spare.tmp" not in disk.list("wal")
     storage.append(50)
     disk.plan = None
-    disk.capacity_bytes = used + 2 * room
-    wal.prepare_spare()
-    assert not wal.needs_spare()
+    disk.capacity_bytes = used + 2 * required_bytes
+    wal.preallocate_segment()
+    assert not wal.needs_preallocation()

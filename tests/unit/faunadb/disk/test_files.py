@@ -1,4 +1,4 @@
-"""A large file that is removed is freed piece by piece, and never under somebody who reads it."""
+"""Tests that removing a large file truncates it in steps, unless it is still in use."""
 
 import os
 from contextlib import closing
@@ -21,27 +21,30 @@ def large(tmp_path: Path) -> Path:
 
 
 def bytes_left_by_removal(path: Path) -> int:
-    """A descriptor of `O_PATH` sees the size of a file and is no reader of it."""
-    witness = os.open(path, os.O_PATH)
+    """Remove the file's directory and return the size that the unlinked file still has.
+
+    An `O_PATH` descriptor can report the size without counting as a reader of the file.
+    """
+    fd = os.open(path, os.O_PATH)
     try:
         with closing(DirectoryFiles(path.parent.parent)) as files:
             files.remove(path.parent.name)
         assert not path.parent.exists()
-        return os.fstat(witness).st_size
+        return os.fstat(fd).st_size
     finally:
-        os.close(witness)
+        os.close(fd)
 
 
-def test_a_large_file_is_freed_before_its_last_close(large: Path) -> None:
+def test_large_file_is_truncated_on_removal(large: Path) -> None:
     assert 0 == bytes_left_by_removal(large)
 
 
-def test_a_snapshot_that_is_being_sent_stays_whole(large: Path) -> None:
+def test_file_that_is_being_read_is_not_truncated(large: Path) -> None:
     with large.open("rb"):
         assert SIZE_BYTES == bytes_left_by_removal(large)
 
 
-def test_a_file_with_another_name_stays_whole(large: Path, tmp_path: Path) -> None:
+def test_file_with_hard_link_is_not_truncated(large: Path, tmp_path: Path) -> None:
     (tmp_path / "kept").hardlink_to(large)
 
     assert SIZE_BYTES == bytes_left_by_removal(large)

@@ -1,4 +1,7 @@
-"""A lone survivor goes on as the only voter of a later incarnation (SAFETY 25)."""
+"""Tests of recovery from quorum loss, in which one survivor starts a new incarnation.
+
+The survivor becomes the only voter. See safety rule 25 in docs/internals/safety.md.
+"""
 
 import contextlib
 import errno
@@ -10,17 +13,17 @@ import pytest
 
 from faunadb.disk.directory import (
     DataDirectory,
-    Expected,
+    ExpectedIdentity,
     open_data_directory,
     recover_single,
 )
 from faunadb.disk.identity import read_identity
-from faunadb.disk.incarnation import Begin
+from faunadb.disk.incarnation import BeginIncarnation
 from faunadb.disk.snapshot_transfer import Receiver
-from faunadb.disk.snapshots import Manifest, digest_of, encode_manifest
+from faunadb.disk.snapshots import Manifest, encode_manifest, manifest_digest
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import Identity
-from faunadb.raft.core import recovered_cluster, restore
+from faunadb.raft.core import force_new_cluster, restore
 from faunadb.raft.entries import (
     Configuration,
     Entry,
@@ -37,9 +40,9 @@ from faunadb.raft.events import Write
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
 from support.disk.member import CLUSTER, LIMITS, Storage, describe
 
-STRIDE = int(os.environ.get("FAULT_STRIDE", "4"))  # 1 fails every operation in every way
+STRIDE = int(os.environ.get("FAULT_STRIDE", "4"))  # 1 injects each fault at every operation
 ME = Peer(MemberId(1), "a", b"n" * 16)
-THREE = Configuration(
+THREE_VOTERS = Configuration(
     voters=(ME, Peer(MemberId(2), "b", b"o" * 16), Peer(MemberId(6), "c", b"p" * 16)),
     highest_member_id=MemberId(7),
 )
@@ -48,48 +51,52 @@ THREE = Configuration(
 def begin(
     hard_state: HardState, last: Index, highest: MemberId
 ) -> tuple[HardState, tuple[Entry, ...]]:
-    return recovered_cluster(ME, hard_state, last, highest, [b"closed"])
+    return force_new_cluster(ME, hard_state, last, highest, [b"closed"])
 
 
 def open_as(
-    disk: SimDisk, incarnation: int, how: Begin | None = begin, *, draw: Random | None = None
+    disk: SimDisk,
+    incarnation: int,
+    begin_incarnation: BeginIncarnation | None = begin,
+    *,
+    rng: Random | None = None,
 ) -> DataDirectory:
     directory = open_data_directory(
         disk,
         SimEngines(disk),
-        Expected(CLUSTER, MemberId(1), incarnation),
+        ExpectedIdentity(CLUSTER, MemberId(1), incarnation),
         boot=disk.boot,
         describe=describe,
-        draw=(draw or Random(5)).randbytes,
+        random_bytes=(rng or Random(5)).randbytes,
         pause=lambda: None,
-        begin=how,
+        begin=begin_incarnation,
         limits=LIMITS,
     )
     assert directory is not None
     return directory
 
 
-def recover(disk: SimDisk, source: int = 1, target: int = 2, *, draw: int = 5) -> DataDirectory:
-    """Do what `faunadb serve --recover-single` does."""
+def recover(disk: SimDisk, source: int = 1, target: int = 2, *, seed: int = 5) -> DataDirectory:
+    """Run the equivalent of `faunadb serve --recover-single`."""
     recover_single(
         disk,
-        Expected(CLUSTER, MemberId(1), target),
+        ExpectedIdentity(CLUSTER, MemberId(1), target),
         source,
         open_as=lambda expected: open_as(disk, expected.incarnation),
-        draw=Random(draw).randbytes,
+        random_bytes=Random(seed).randbytes,
         created_us=0,
     )
     return open_as(disk, target)
 
 
-def survivor(chance: int = 7) -> Storage:
-    """Return one of three members, crashed with a tail that it does not know to be committed."""
-    storage = Storage(SimDisk(Random(chance)), Random(chance))
+def survivor(seed: int = 7) -> Storage:
+    """Return one of three voters, crashed with a log tail that is not known to be committed."""
+    storage = Storage(SimDisk(Random(seed)), Random(seed))
     storage.open()
     storage.append(2)
-    payload = encode_configuration(THREE)
-    at = Entry.make(Term(1), Index(3), EntryKind.CONFIGURATION, payload)
-    storage.write(Write(storage.token(), None, None, (at,)))
+    payload = encode_configuration(THREE_VOTERS)
+    configuration_entry = Entry.make(Term(1), Index(3), EntryKind.CONFIGURATION, payload)
+    storage.write(Write(storage.token(), None, None, (configuration_entry,)))
     storage.append(2)
     storage.commit_and_apply()
     storage.snapshot()
@@ -100,37 +107,37 @@ def survivor(chance: int = 7) -> Storage:
     return storage
 
 
-def identity_of(disk: SimDisk) -> Identity:
+def stored_identity(disk: SimDisk) -> Identity:
     identity = read_identity(disk)
     assert identity is not None
     return identity
 
 
-def check_begun(storage: Storage, directory: DataDirectory) -> None:
-    """Everything that was in the log is there, and the incarnation begins behind it, once."""
-    found, old = directory.recovered, storage.reported
-    assert [*old.ids] == [entry.id for entry in found.entries[: len(old.ids)]]
-    begun = found.entries[len(old.ids) :]
-    assert [EntryKind.CONFIGURATION, EntryKind.DATA] == [entry.kind for entry in begun]
-    assert {old.hard_state.term + 1} == {entry.term for entry in begun}
-    alone = Configuration(voters=(ME,), highest_member_id=THREE.highest_member_id)
-    assert alone == decode_configuration(begun[0].payload)
-    state = HardState(Term(old.hard_state.term + 1), ME.id, begun[-1].index)
-    assert state == found.hard_state
+def check_new_incarnation(storage: Storage, directory: DataDirectory) -> None:
+    """Assert that the old log is intact and followed once by the new incarnation's entries."""
+    recovered, old = directory.recovered, storage.reported
+    assert [*old.ids] == [entry.id for entry in recovered.entries[: len(old.ids)]]
+    new_entries = recovered.entries[len(old.ids) :]
+    assert [EntryKind.CONFIGURATION, EntryKind.DATA] == [entry.kind for entry in new_entries]
+    assert {old.hard_state.term + 1} == {entry.term for entry in new_entries}
+    single_voter = Configuration(voters=(ME,), highest_member_id=THREE_VOTERS.highest_member_id)
+    assert single_voter == decode_configuration(new_entries[0].payload)
+    state = HardState(Term(old.hard_state.term + 1), ME.id, new_entries[-1].index)
+    assert state == recovered.hard_state
 
 
-# ---------------------------------------------------------------- what comes of it
+# ---------------------------------------------------------------- results
 
 
-def test_everything_is_kept_and_the_survivor_is_the_only_voter() -> None:
-    """Its whole log counts, the tail too; the ids that were given out are never used again."""
+def test_survivor_keeps_its_log_and_becomes_the_only_voter() -> None:
+    """The uncommitted tail is kept too, and earlier member IDs are never reused."""
     storage = survivor()
-    old = identity_of(storage.disk)
+    old = stored_identity(storage.disk)
     directory = recover(storage.disk)
-    new = identity_of(storage.disk)
-    found = directory.recovered
+    new = stored_identity(storage.disk)
+    recovered = directory.recovered
 
-    check_begun(storage, directory)
+    check_new_incarnation(storage, directory)
     assert (2, old.nonce, old.member_id) == (new.incarnation, new.nonce, new.member_id)
     assert old.incarnation_salt != new.incarnation_salt
     assert (
@@ -138,27 +145,30 @@ def test_everything_is_kept_and_the_survivor_is_the_only_voter() -> None:
         in (directory.notes[-1])
     )
     core = restore(
-        found.hard_state, found.snapshot, found.entries, applied=found.state_applied.index
+        recovered.hard_state,
+        recovered.snapshot,
+        recovered.entries,
+        applied=recovered.state_applied.index,
     )
     assert core.hard_state.commit == core.entries[-1].index
 
 
-def test_a_recovered_member_starts_as_any_other() -> None:
-    """The options may stay: with them and without, the next start changes nothing."""
+def test_restart_after_recovery_changes_nothing() -> None:
+    """This holds with and without the recovery options, so they can stay on the command line."""
     storage = survivor()
     recover(storage.disk).close()
-    salt = identity_of(storage.disk).incarnation_salt
+    salt = stored_identity(storage.disk).incarnation_salt
     storage.disk.crash_process()
-    recover(storage.disk, draw=99).close()
+    recover(storage.disk, seed=99).close()
     directory = open_as(storage.disk, 2)
 
-    check_begun(storage, directory)
-    assert salt == identity_of(storage.disk).incarnation_salt
+    check_new_incarnation(storage, directory)
+    assert salt == stored_identity(storage.disk).incarnation_salt
     assert () == directory.notes
 
 
-def test_a_recovered_member_may_be_recovered_again() -> None:
-    """Incarnations follow each other in one log, also when the second was never begun."""
+def test_recovered_member_can_be_recovered_again() -> None:
+    """One log can hold several incarnations, even if an intermediate one never ran."""
     storage = survivor()
     recover(storage.disk).close()
     directory = recover(storage.disk, 2, 4)
@@ -168,53 +178,53 @@ def test_a_recovered_member_may_be_recovered_again() -> None:
     assert [3, 4] == sorted({entry.term for entry in directory.recovered.entries[-4:]})
 
 
-def refused(disk: SimDisk, source: int, target: int) -> str:
+def recovery_error(disk: SimDisk, source: int, target: int) -> str:
     with pytest.raises(Corrupt) as caught:
         recover(disk, source, target)
     return f"{caught.value.reason}: {caught.value.detail}"
 
 
-def test_it_acts_only_on_what_it_was_told() -> None:
-    """Another incarnation, another member, an empty directory, an empty log: refused, as it was."""
+def test_recovery_rejects_wrong_incarnation_or_missing_data() -> None:
+    """A rejected recovery leaves the directory unchanged."""
     storage = survivor()
-    nobody = SimDisk(Random(1))
+    empty_disk = SimDisk(Random(1))
     fresh = Storage(SimDisk(Random(2)), Random(2))
     fresh.open()
     fresh.directory = None
     fresh.disk.crash_process()
 
-    assert "identity: the directory is of incarnation 1" == refused(storage.disk, 2, 3)
+    assert "identity: the directory belongs to incarnation 1" == recovery_error(storage.disk, 2, 3)
     assert "identity: the directory is empty: there is nothing to recover" == (
-        refused(nobody, 1, 2)
+        recovery_error(empty_disk, 1, 2)
     )
-    assert "log: the log is empty: this member never had anything to recover" == (
-        refused(fresh.disk, 1, 2)
+    assert "log: the log is empty: this member has no data to recover" == (
+        recovery_error(fresh.disk, 1, 2)
     )
-    assert 1 == identity_of(storage.disk).incarnation == identity_of(fresh.disk).incarnation
+    assert 1 == stored_identity(storage.disk).incarnation == stored_identity(fresh.disk).incarnation
     open_as(storage.disk, 1)
 
 
-def test_a_damaged_survivor_stays_what_it_was() -> None:
-    """Proof comes before the commit point: another survivor may be better."""
+def test_corrupt_survivor_keeps_its_incarnation() -> None:
+    """The log is verified before the commit point, so another survivor can still be chosen."""
     storage = survivor()
     segment = next(path for path in storage.disk.list("wal") if path.endswith(".wal"))
     storage.disk.flip_bit(f"wal/{segment}", 514)
 
-    assert refused(storage.disk, 1, 2).startswith("frame: ")
-    assert 1 == identity_of(storage.disk).incarnation
+    assert recovery_error(storage.disk, 1, 2).startswith("frame: ")
+    assert 1 == stored_identity(storage.disk).incarnation
 
 
-def test_the_former_incarnation_is_over() -> None:
-    """A start that still says the former incarnation is refused (exit 78)."""
+def test_start_with_previous_incarnation_is_rejected() -> None:
+    """The server reports this error with exit code 78."""
     storage = survivor()
     recover(storage.disk).close()
     with pytest.raises(Corrupt) as caught:
         open_as(storage.disk, 1)
 
-    assert "the directory is of incarnation 2" == caught.value.detail
+    assert "the directory belongs to incarnation 2" == caught.value.detail
 
 
-# ---------------------------------------------------------------- killed at every step
+# ---------------------------------------------------------------- fault injection
 
 
 def count_operations() -> int:
@@ -230,33 +240,33 @@ OPERATIONS = count_operations()
 @pytest.mark.parametrize("kind", ["power", "eio", "enospc"])
 @pytest.mark.parametrize("restart", ["process", "power", "both"])
 def test_fail_every_operation(kind: str, restart: str) -> None:
-    """Whatever step it dies at, the next start finishes it: nothing is lost, nothing is twofold.
+    """After a fault at any step, the next start completes the recovery exactly once.
 
-    The second start may come without the options when the first one reached the commit point.
-    "both": a start on the page cache, and then the power goes.
+    If the first attempt reached the commit point, the next start does not need the recovery
+    options. With "both", the process restarts with its page cache intact and then loses power.
     """
     for number in range(1 + len(kind + restart) % STRIDE, OPERATIONS + 1, STRIDE):
         storage = survivor()
-        salt = interrupted(storage.disk, kind, number)
+        salt = recover_until_fault(storage.disk, kind, number)
         if kind == "power" or restart == "power":
             storage.disk.lose_power()
         else:
             storage.disk.crash_process()
         if restart == "both":
-            recover(storage.disk, draw=number)
+            recover(storage.disk, seed=number)
             storage.disk.lose_power()
-        if identity_of(storage.disk).incarnation == 2 and number % 2:
+        if stored_identity(storage.disk).incarnation == 2 and number % 2:
             directory = open_as(storage.disk, 2)
         else:
-            directory = recover(storage.disk, draw=number)
+            directory = recover(storage.disk, seed=number)
 
-        check_begun(storage, directory)
+        check_new_incarnation(storage, directory)
         if salt is not None and kind != "power" and restart != "power":
             assert salt == directory.identity.incarnation_salt
 
 
-def interrupted(disk: SimDisk, kind: str, number: int) -> bytes | None:
-    """Recover until operation `number` fails; return the salt if IDENTITY had it by then."""
+def recover_until_fault(disk: SimDisk, kind: str, number: int) -> bytes | None:
+    """Fail operation `number` of a recovery. Return the new salt if it reached IDENTITY."""
     end = disk.operations + number
 
     def plan(count: int, operation: str, path: str) -> None:
@@ -271,73 +281,73 @@ def interrupted(disk: SimDisk, kind: str, number: int) -> bytes | None:
     with contextlib.suppress(PowerLoss, OSError):
         recover(disk)
     disk.plan = lambda _count, _operation, _path: None
-    identity = identity_of(disk)
+    identity = stored_identity(disk)
     return identity.incarnation_salt if identity.incarnation == 2 else None
 
 
-# ---------------------------------------------------------------- snapshots of the former one
+# ---------------------------------------------------------------- snapshots
 
 
-def test_the_state_is_rebuilt_from_a_snapshot_of_the_former_incarnation() -> None:
-    """The own log goes on from it, so it is as good as before; nobody else is sent it."""
+def test_state_is_rebuilt_from_snapshot_of_previous_incarnation() -> None:
+    """The local log continues from that snapshot. It is not offered to other members."""
     storage = survivor()
     directory = recover(storage.disk)
-    kept = directory.snapshots.newest()
-    assert kept is not None
-    assert 1 == kept.manifest.incarnation
+    snapshot = directory.snapshots.newest()
+    assert snapshot is not None
+    assert 1 == snapshot.manifest.incarnation
     assert directory.snapshots.find(Index(1)) is None
     storage.disk.lose_power()
     rebuilt = open_as(storage.disk, 2)
 
-    assert kept.id == rebuilt.recovered.state_applied
-    assert [kept.path] == [found.path for found in rebuilt.snapshots.all()]
+    assert snapshot.id == rebuilt.recovered.state_applied
+    assert [snapshot.path] == [each.path for each in rebuilt.snapshots.all()]
 
 
-def test_a_snapshot_of_another_history_is_not_believed() -> None:
-    """The same number with another salt, or a later one: it is named and given up."""
+def test_snapshot_from_another_history_is_deleted() -> None:
+    """It has either the same incarnation with a different salt, or a later incarnation."""
     storage = survivor()
-    kept = open_as(storage.disk, 1).snapshots.newest()
-    assert kept is not None
-    for number, salt in ((1, b"x" * 16), (9, kept.manifest.incarnation_salt)):
-        foreign = replaced(kept.manifest, number, salt)
-        file = storage.disk.open(f"{kept.path}/MANIFEST")
+    snapshot = open_as(storage.disk, 1).snapshots.newest()
+    assert snapshot is not None
+    for number, salt in ((1, b"x" * 16), (9, snapshot.manifest.incarnation_salt)):
+        foreign = with_incarnation(snapshot.manifest, number, salt)
+        file = storage.disk.open(f"{snapshot.path}/MANIFEST")
         file.truncate(0)
         file.pwrite(encode_manifest(foreign), 0)
         directory = open_as(storage.disk, 1)
 
         assert () == directory.snapshots.all()
-        assert kept.path not in storage.disk.list("")
+        assert snapshot.path not in storage.disk.list("")
         storage = survivor()
 
 
-def test_a_snapshot_of_another_incarnation_is_not_received() -> None:
-    """Two operators recovered two survivors to one number: the salt tells them apart."""
+def test_receiver_rejects_snapshot_of_another_incarnation() -> None:
+    """If two survivors were recovered to the same incarnation, the salt distinguishes them."""
     directory = recover(survivor().disk)
-    kept = directory.snapshots.newest()
-    assert kept is not None
+    snapshot = directory.snapshots.newest()
+    assert snapshot is not None
     disk = SimDisk(Random(3))
     receiver = Receiver(disk, SimEngines(disk), directory.identity, directory.snapshots, describe)
-    for number, salt in ((1, kept.manifest.incarnation_salt), (2, b"x" * 16)):
-        block = encode_manifest(replaced(kept.manifest, number, salt))
+    for number, salt in ((1, snapshot.manifest.incarnation_salt), (2, b"x" * 16)):
+        block = encode_manifest(with_incarnation(snapshot.manifest, number, salt))
         with pytest.raises(Malformed, match="another cluster or incarnation"):
-            receiver.begin(block, digest_of(block))
+            receiver.begin(block, manifest_digest(block))
 
 
-def replaced(manifest: Manifest, number: int, salt: bytes) -> Manifest:
+def with_incarnation(manifest: Manifest, number: int, salt: bytes) -> Manifest:
     return msgspec.structs.replace(manifest, incarnation=number, incarnation_salt=salt)
 
 
-def test_a_log_of_an_earlier_incarnation_needs_somebody_who_begins() -> None:
-    """Without a way to begin, a directory whose log lags behind its IDENTITY is refused."""
+def test_log_of_earlier_incarnation_requires_begin_callback() -> None:
+    """Without the callback, a log whose incarnation is older than IDENTITY's is rejected."""
     storage = survivor()
     recover_single(
         storage.disk,
-        Expected(CLUSTER, MemberId(1), 2),
+        ExpectedIdentity(CLUSTER, MemberId(1), 2),
         1,
         open_as=lambda expected: open_as(storage.disk, expected.incarnation),
-        draw=Random(1).randbytes,
+        random_bytes=Random(1).randbytes,
         created_us=0,
     )
     with pytest.raises(Corrupt, match="the log ends in incarnation 1"):
         open_as(storage.disk, 2, None)
-    check_begun(storage, open_as(storage.disk, 2))
+    check_new_incarnation(storage, open_as(storage.disk, 2))

@@ -1,8 +1,8 @@
-"""Two threads use a data directory: at every disk operation of the one the other does all it can.
+"""Tests of two threads that use one data directory concurrently.
 
-The simulator does not see what lies between the operations of one step; here each of them is a
-moment at which another thread goes on until it has ended or waits for a lock. Then the process is
-killed, or power is lost, and everything that was reported durable must be there.
+The simulator does not interleave threads within a step, so these tests do. At each disk operation
+of the first thread in turn, the second thread runs until it finishes or blocks on a lock. The
+process then crashes or loses power, and everything that was reported durable must be recovered.
 """
 
 import threading
@@ -11,48 +11,50 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.snapshot_transfer import Receiver, Source
+from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb_sim.disk import SimDisk, SimEngines
 from support.disk.member import Storage, describe
 
 HANG_S = 60.0
-WAITS_S = 0.05  # who does not end meanwhile waits for a lock, or is slow, which proves less
+# A thread that is still running after this time is assumed to be blocked on a lock. If it is only
+# slow, the test still passes but covers less.
+BLOCKED_TIMEOUT_S = 0.05
 Work = Callable[[Storage], None]
 
 
 def write(storage: Storage) -> None:
-    """What the writer thread does: frames, votes, new segments."""
+    """Act as the WAL writer thread: write frames and votes, and roll segments."""
     for _ in range(6):
         storage.append(5)
         storage.vote()
 
 
-def fill(storage: Storage) -> None:
-    """What the keeper of the log does when there is no spare segment."""
-    storage.opened.wal.prepare_spare()
+def preallocate(storage: Storage) -> None:
+    """Act as the WAL maintenance thread when there is no preallocated segment."""
+    storage.opened.wal.preallocate_segment()
 
 
-def cut(storage: Storage) -> None:
-    """What it does when a snapshot stands for old segments: one of them is the next spare."""
-    storage.opened.wal.cut(storage.opened.snapshots.cut_index())
+def compact(storage: Storage) -> None:
+    """Act as the WAL maintenance thread after a snapshot. It recycles one of the old segments."""
+    storage.opened.wal.compact(storage.opened.snapshots.compaction_index())
 
 
-def take(storage: Storage) -> None:
-    """What the thread of snapshots does."""
+def take_snapshot(storage: Storage) -> None:
+    """Act as the snapshot thread."""
     snapshots = storage.opened.snapshots
     snapshots.take(storage.opened.engine)
     snapshots.verify_all()
     snapshots.prune()
 
 
-def send(storage: Storage) -> None:
-    """What the thread of transfers does with a snapshot that turns out to be broken."""
+def discard_snapshot(storage: Storage) -> None:
+    """Act as the transfer thread when the snapshot that it is sending is corrupt."""
     for snapshot in storage.opened.snapshots.all()[:1]:
-        storage.opened.snapshots.give_up(snapshot)
+        storage.opened.snapshots.discard(snapshot)
 
 
-def receive(storage: Storage) -> None:
-    """What the thread of transfers does when a leader sends; nothing is installed of it."""
+def receive_snapshot(storage: Storage) -> None:
+    """Act as the transfer thread when the leader sends a snapshot. It is not installed."""
     leader = Storage(SimDisk(Random(3)), Random(4), member_id=2)
     leader.open()
     leader.append(storage.reported.last_index)
@@ -60,7 +62,7 @@ def receive(storage: Storage) -> None:
     leader.snapshot()
     newest = leader.opened.snapshots.newest()
     assert newest is not None
-    source, directory = Source(leader.disk, newest), storage.opened
+    source, directory = ChunkReader(leader.disk, newest), storage.opened
     engines = SimEngines(storage.disk)
     receiver = Receiver(storage.disk, engines, directory.identity, directory.snapshots, describe)
     at = receiver.begin(source.manifest_block, source.digest)
@@ -69,84 +71,83 @@ def receive(storage: Storage) -> None:
     receiver.finish()
 
 
-def lived() -> Storage:
-    """Return a member with two snapshots and whole segments that may be recycled."""
+def storage_with_snapshots() -> Storage:
+    """Return a member with two snapshots and full segments that can be recycled."""
     storage = Storage(SimDisk(Random(1)), Random(2))
     storage.open()
     for _ in range(2):
         for _ in range(9):
-            storage.opened.wal.prepare_spare()
+            storage.opened.wal.preallocate_segment()
             storage.append(10)
         storage.commit_and_apply()
         storage.opened.snapshots.take(storage.opened.engine)
-    while not storage.opened.wal.needs_spare():
+    while not storage.opened.wal.needs_preallocation():
         storage.append(3)
     storage.commit_and_apply()
     return storage
 
 
-class Meanwhile:
-    """Does `work` on a thread of its own at the n-th disk operation from now."""
+class Interleaver:
+    """Runs `work` on another thread at the `at`-th disk operation from now."""
 
     def __init__(self, storage: Storage, work: Work, at: int) -> None:
         self._storage, self._work = storage, work
-        self._left = at
-        self.problems: list[BaseException] = []
+        self._remaining = at
+        self.errors: list[BaseException] = []
         self.thread = threading.Thread(target=self._run)
         storage.disk.plan = self._plan
 
     @property
-    def has_begun(self) -> bool:
+    def has_started(self) -> bool:
         return self.thread.ident is not None
 
     def _plan(self, _: int, operation: str, path: str) -> None:
-        self._left -= 1
-        if self._left == 0:
+        self._remaining -= 1
+        if self._remaining == 0:
             self._storage.disk.plan = None
             self.thread.start()
-            self.thread.join(WAITS_S)
+            self.thread.join(BLOCKED_TIMEOUT_S)
 
     def _run(self) -> None:
         try:
             self._work(self._storage)
-        except BaseException as problem:  # noqa: BLE001 - shown by the test
-            self.problems.append(problem)
+        except BaseException as error:  # noqa: BLE001 - reported by the test
+            self.errors.append(error)
 
 
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("first", "second"),
     [
-        (write, fill),
-        (write, cut),
-        (fill, write),
-        (cut, write),
-        (write, take),
-        (take, write),
-        (take, cut),
-        (take, send),
-        (take, receive),
+        (write, preallocate),
+        (write, compact),
+        (preallocate, write),
+        (compact, write),
+        (write, take_snapshot),
+        (take_snapshot, write),
+        (take_snapshot, compact),
+        (take_snapshot, discard_snapshot),
+        (take_snapshot, receive_snapshot),
     ],
     ids=lambda work: work.__name__,
 )
-def test_two_threads(one: Work, other: Work) -> None:
-    """Whatever the one is at, the other harms nothing, and both can go on."""
+def test_interleaved_threads_keep_the_directory_recoverable(first: Work, second: Work) -> None:
     at = 0
     while True:
         at += 1
-        storage = lived()
-        if one is write:
-            fill(storage)  # it will take the spare
-        meanwhile = Meanwhile(storage, other, at)
-        one(storage)
+        storage = storage_with_snapshots()
+        if first is write:
+            preallocate(storage)  # so that the writer rolls to a preallocated segment
+        interleaver = Interleaver(storage, second, at)
+        first(storage)
         storage.disk.plan = None
-        if not meanwhile.has_begun:
+        if not interleaver.has_started:
             break
-        meanwhile.thread.join(HANG_S)
-        assert [] == meanwhile.problems, f"at operation {at}"
+        interleaver.thread.join(HANG_S)
+        assert [] == interleaver.errors, f"at operation {at}"
         storage.crash()
         if at % 2:
             storage.disk.lose_power()
         storage.open()
         storage.append(1)
 
-    assert at > 3, "the work was next to nothing"
+    assert at > 3, "too few disk operations to interleave"

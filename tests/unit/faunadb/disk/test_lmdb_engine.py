@@ -1,4 +1,8 @@
-"""LMDB behind its port, with real files."""
+"""Tests of the LMDB engine on real files.
+
+The interface tests also run against the simulator's engine. "Safety rule" refers to
+docs/internals/safety.md.
+"""
 
 import os
 import signal
@@ -12,7 +16,13 @@ from random import Random
 import pytest
 from sortedcontainers import SortedDict
 
-from faunadb.disk.lmdb_engine import GROWTH_BYTES_MIN, LmdbEngine, LmdbEngines, check_apart, scrub
+from faunadb.disk.lmdb_engine import (
+    GROWTH_BYTES_MIN,
+    LmdbEngine,
+    LmdbEngines,
+    check_in_subprocess,
+    scrub,
+)
 from faunadb.disk.ports import CopyAborted, Description
 from faunadb.errors import Corrupt
 from faunadb_sim.disk import SimDisk, SimEngine, SimEngines
@@ -30,82 +40,79 @@ def engine(tmp_path: Path) -> Iterator[LmdbEngine]:
 
 
 @pytest.fixture(params=["lmdb", "simulated"])
-def either(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LmdbEngine | SimEngine]:
-    """Product and simulator keep the same port."""
+def any_engine(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LmdbEngine | SimEngine]:
+    """Provide the LMDB engine and the simulated one, which implement the same interface."""
     if request.param == "lmdb":
-        found: LmdbEngine | SimEngine = LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
+        engine: LmdbEngine | SimEngine = LmdbEngines(tmp_path, map_bytes=MAP_BYTES).open("state-1")
     else:
         disk = SimDisk(Random(1))
         disk.make_directory("state-1")
-        found = SimEngines(disk).open("state-1")
-    yield found
-    found.close()
+        engine = SimEngines(disk).open("state-1")
+    yield engine
+    engine.close()
 
 
-def test_it_is_an_ordered_map(either: LmdbEngine | SimEngine) -> None:
+def test_engine_behaves_like_an_ordered_map(any_engine: LmdbEngine | SimEngine) -> None:
     """Random puts, deletes, gets and scans agree with a sorted dictionary."""
-    chance = Random(4)
+    rng = Random(4)
     model: SortedDict[bytes, bytes] = SortedDict()
     for _ in range(60):
-        pairs = [(b"%03d" % chance.randrange(300), chance.randbytes(9)) for _ in range(20)]
-        gone = [b"%03d" % chance.randrange(300) for _ in range(8)]
-        with either.write() as writer:
+        pairs = [(b"%03d" % rng.randrange(300), rng.randbytes(9)) for _ in range(20)]
+        deleted = [b"%03d" % rng.randrange(300) for _ in range(8)]
+        with any_engine.write() as writer:
             writer.put_many(pairs)
-            writer.delete_many(gone)
+            writer.delete_many(deleted)
             model.update(pairs)
-            for key in gone:
+            for key in deleted:
                 model.pop(key, None)
             assert model.get(pairs[0][0]) == writer.get(pairs[0][0])
             assert list(model.items()) == list(writer.scan(b"", None))
-        low, high = sorted((b"%03d" % chance.randrange(300), b"%03d" % chance.randrange(300)))
-        with either.read() as reader:
+        low, high = sorted((b"%03d" % rng.randrange(300), b"%03d" % rng.randrange(300)))
+        with any_engine.read() as reader:
             for start, end in ((low, high), (low, None), (b"", high), (b"", None), (b"x", None)):
                 expected = [(k, model[k]) for k in model.irange(start, end, (True, False))]
                 assert expected == list(reader.scan(start, end))
                 assert expected[::-1] == list(reader.scan(start, end, reverse=True))
                 assert next(iter(expected), None) == reader.first(start, end or b"z")
             assert reader.get(b"nothing") is None
-    assert either.written_bytes() > 0
+    assert any_engine.written_bytes() > 0
 
 
-def test_a_failed_transaction_leaves_nothing(either: LmdbEngine | SimEngine) -> None:
-    """An exception inside undoes puts and deletes."""
-    with either.write() as writer:
+def test_exception_rolls_back_puts_and_deletes(any_engine: LmdbEngine | SimEngine) -> None:
+    with any_engine.write() as writer:
         writer.put_many([(b"a", b"1"), (b"b", b"2")])
     with pytest.raises(KeyError):
-        _fail_halfway(either)
-    with either.read() as reader:
+        _fail_halfway(any_engine)
+    with any_engine.read() as reader:
         assert [(b"a", b"1"), (b"b", b"2")] == list(reader.scan(b"", None))
 
 
-def _fail_halfway(either: LmdbEngine | SimEngine) -> None:
-    with either.write() as writer:
+def _fail_halfway(any_engine: LmdbEngine | SimEngine) -> None:
+    with any_engine.write() as writer:
         writer.put_many([(b"a", b"x"), (b"c", b"3")])
         writer.delete_many([b"b"])
         raise KeyError
 
 
-def test_a_reader_sees_one_state(either: LmdbEngine | SimEngine) -> None:
-    """Commits after it was opened are not seen."""
-    with either.write() as writer:
+def test_reader_does_not_see_later_commits(any_engine: LmdbEngine | SimEngine) -> None:
+    with any_engine.write() as writer:
         writer.put_many([(b"a", b"1")])
-    with either.read() as reader:
-        with either.write() as writer:
+    with any_engine.read() as reader:
+        with any_engine.write() as writer:
             writer.put_many([(b"a", b"2"), (b"b", b"2")])
         assert [(b"a", b"1")] == list(reader.scan(b"", None))
-    with either.read() as reader:
+    with any_engine.read() as reader:
         assert b"2" == reader.get(b"a")
 
 
-def test_an_empty_state_scans(either: LmdbEngine | SimEngine) -> None:
-    """Nothing comes out, in either direction."""
-    with either.read() as reader:
+def test_scan_of_empty_state_returns_nothing(any_engine: LmdbEngine | SimEngine) -> None:
+    with any_engine.read() as reader:
         assert [] == list(reader.scan(b"", None))
         assert [] == list(reader.scan(b"", b"z", reverse=True))
 
 
-def test_a_value_that_rots_is_never_served(engine: LmdbEngine, tmp_path: Path) -> None:
-    """A mismatch of its checksum is `Corrupt` at get, scan, scrub and walk (SAFETY 18)."""
+def test_corrupt_value_is_never_returned(engine: LmdbEngine, tmp_path: Path) -> None:
+    """Reads, scrubbing and the integrity check all raise `Corrupt` (safety rule 18)."""
     with engine.write() as writer:
         writer.put_many([(b"a", b"innocent"), (b"b", b"needle" * 20)])
     engine.force_sync()
@@ -130,22 +137,24 @@ def test_a_value_that_rots_is_never_served(engine: LmdbEngine, tmp_path: Path) -
     damaged.close()
     with pytest.raises(Corrupt):
         LmdbEngines(tmp_path).check("state-1", lambda: None)
-    with pytest.raises(Corrupt, match="ended with 1"):
-        check_apart(tmp_path / "state-1", lambda: None)
+    with pytest.raises(Corrupt, match="exited with 1"):
+        check_in_subprocess(tmp_path / "state-1", lambda: None)
 
 
-def test_a_key_to_which_no_way_leads(engine: LmdbEngine, tmp_path: Path) -> None:
-    """Leaves have checksums in their values, branches have none: each key is looked for, too."""
+def test_integrity_check_detects_unreachable_keys(engine: LmdbEngine, tmp_path: Path) -> None:
+    """Branch pages have no checksums, so the check must also look up every key."""
     keys = [b"k%06d" % number for number in range(3000)]
     with engine.write() as writer:
         writer.put_many([(key, b"v" * 100) for key in keys])
     engine.force_sync()
     engine.close()
     data = tmp_path / "state-1" / "data.mdb"
-    whole = data.read_bytes()
-    page = next(at for at in range(8192, len(whole), 4096) if _is_branch(whole[at : at + 4096]))
-    for byte in range(whole.index(b"k00", page) + 3, page + 4096, 61):
-        damaged = bytearray(whole)
+    original = data.read_bytes()
+    page = next(
+        at for at in range(8192, len(original), 4096) if _is_branch(original[at : at + 4096])
+    )
+    for byte in range(original.index(b"k00", page) + 3, page + 4096, 61):
+        damaged = bytearray(original)
         damaged[byte] ^= 8
         data.write_bytes(damaged)
         try:
@@ -163,21 +172,20 @@ def _is_branch(page: bytes) -> bool:
     return page[10] == 1  # P_BRANCH, in the flags of a page header
 
 
-def test_a_walk_ends_when_it_is_told(engine: LmdbEngine, tmp_path: Path) -> None:
-    """A member that stops has half a minute, and a large copy takes longer."""
+def test_integrity_check_can_be_cancelled(engine: LmdbEngine, tmp_path: Path) -> None:
+    """A member has 30 s to shut down, and checking a large copy takes longer."""
     with engine.write() as writer:
         writer.put_many([(b"%06d" % number, bytes(900)) for number in range(50_000)])
     engine.force_sync()
 
     def stop() -> None:
-        raise CopyAborted("the member stops")
+        raise CopyAborted("the member is shutting down")
 
     with pytest.raises(CopyAborted):
-        check_apart(tmp_path / "state-1", stop)
+        check_in_subprocess(tmp_path / "state-1", stop)
 
 
-def test_scrubbing_goes_in_slices(engine: LmdbEngine) -> None:
-    """Each slice says where the next begins."""
+def test_scrub_returns_the_start_of_the_next_slice(engine: LmdbEngine) -> None:
     with engine.write() as writer:
         writer.put_many([(b"%d" % i, b"") for i in range(10)])
     with engine.read() as reader:
@@ -186,8 +194,7 @@ def test_scrubbing_goes_in_slices(engine: LmdbEngine) -> None:
         assert scrub(reader, b"8", 4) is None
 
 
-def test_what_is_no_state_is_said(tmp_path: Path) -> None:
-    """Garbage in place of the data is `Corrupt`, not a crash."""
+def test_garbage_data_file_raises_corrupt(tmp_path: Path) -> None:
     (tmp_path / "state-1").mkdir()
     (tmp_path / "state-1" / "data.mdb").write_bytes(Random(1).randbytes(100_000))
 
@@ -201,8 +208,7 @@ def test_what_is_no_state_is_said(tmp_path: Path) -> None:
         LmdbEngines(tmp_path).open("state-2/nowhere")
 
 
-def test_a_copy_is_a_state(engine: LmdbEngine, tmp_path: Path) -> None:
-    """It is consistent, and a process of its own walks it."""
+def test_copy_passes_the_integrity_check(engine: LmdbEngine, tmp_path: Path) -> None:
     with engine.write() as writer:
         writer.put_many([(b"%06d" % i, b"v" * 50) for i in range(5000)])
     (tmp_path / "copy").mkdir()
@@ -211,18 +217,20 @@ def test_a_copy_is_a_state(engine: LmdbEngine, tmp_path: Path) -> None:
 
     engines = LmdbEngines(tmp_path, map_bytes=MAP_BYTES)
     assert (
-        5000 == engines.check("copy", lambda: None) == check_apart(tmp_path / "copy", lambda: None)
+        5000
+        == engines.check("copy", lambda: None)
+        == check_in_subprocess(tmp_path / "copy", lambda: None)
     )
     assert (tmp_path / "copy" / "data.mdb").stat().st_size == engine.data_bytes()
     stats = engine.stats()
     assert (5000, 0) == (stats["pairs"], engine.reader_check())
 
 
-def test_a_copy_of_a_state_that_grows_is_given_up(tmp_path: Path) -> None:
-    """A long copy would pin pages (SAFETY 19)."""
+def test_copy_is_aborted_if_the_state_grows_too_much(tmp_path: Path) -> None:
+    """A long-running copy prevents LMDB from reusing pages (safety rule 19)."""
 
     class Growing(LmdbEngine):
-        """Each look finds it a good deal larger."""
+        """An engine that reports a much larger size on every call."""
 
         growth_bytes = 0
 
@@ -239,8 +247,8 @@ def test_a_copy_of_a_state_that_grows_is_given_up(tmp_path: Path) -> None:
     engine.close()
 
 
-def test_a_full_map_is_an_oserror(tmp_path: Path) -> None:
-    """The caller crashes or refuses; LMDB's errors stay inside."""
+def test_full_map_raises_oserror(tmp_path: Path) -> None:
+    """LMDB's own exception types must not reach the caller."""
     engine = LmdbEngines(tmp_path, map_bytes=1 << 16).open("state-1")
     with pytest.raises(OSError, match="state"):
         _put(engine, [(b"%d" % i, bytes(4000)) for i in range(100)])
@@ -252,9 +260,9 @@ def _put(engine: LmdbEngine, pairs: list[tuple[bytes, bytes]]) -> None:
         writer.put_many(pairs)
 
 
-# ---------------------------------------------------------------- killed at every step
+# ---------------------------------------------------------------- process crashes
 
-CHILD = """
+WRITER_SCRIPT = """
 import resource, signal, sys
 from pathlib import Path
 from faunadb.disk.lmdb_engine import LmdbEngine
@@ -280,7 +288,7 @@ while number < 4000:
 
 def spawn(root: Path, limit: int) -> "subprocess.Popen[str]":
     return subprocess.Popen(
-        [sys.executable, "-P", "-c", CHILD, str(root), str(limit)],
+        [sys.executable, "-P", "-c", WRITER_SCRIPT, str(root), str(limit)],
         env={"PYTHONPATH": os.pathsep.join(sys.path)},
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
@@ -289,53 +297,55 @@ def spawn(root: Path, limit: int) -> "subprocess.Popen[str]":
 
 
 def check_after_kill(root: Path, child: "subprocess.Popen[str]") -> int:
-    """The state is exactly the last transaction told, or the one after it."""
+    """Assert that the state is exactly that of the last reported transaction or the next one.
+
+    Returns the number of transactions applied.
+    """
     assert child.stdout is not None
     with child:
-        told = [int(line) for line in child.stdout.read().splitlines() if line.isdigit()]
+        reported = [int(line) for line in child.stdout.read().splitlines() if line.isdigit()]
     engine = LmdbEngine(root, "state-1", map_bytes=1 << 28)
     try:
         with engine.read() as reader:
             applied = int(reader.get(b"applied") or b"0")
-            found = dict(reader.scan(b"k", b"l"))
+            actual = dict(reader.scan(b"k", b"l"))
     finally:
         engine.close()
-    if told:
-        assert applied - told[-1] in {0, 1}
+    if reported:
+        assert applied - reported[-1] in {0, 1}
     model: dict[bytes, bytes] = {}
     for number in range(1, applied + 1):
         for i in range(9):
             model[b"k%05d" % (number * 7919 % 600 + i)] = b"%d" % number * 90
         model.pop(b"k%05d" % ((number * 31) % 600), None)
-    assert model == found
+    assert model == actual
     return applied
 
 
-def test_killed_at_every_step_of_growth(tmp_path: Path) -> None:
-    """The kernel kills it in the write that would exceed a page: whole transactions are left."""
+def test_kill_during_file_growth_leaves_complete_transactions(tmp_path: Path) -> None:
+    """A file size limit makes the kernel kill the writer in the middle of a commit."""
     applied = -1
     for step in range(KILLS):
         child = spawn(tmp_path, 4096 * (3 + 5 * step))
         applied = max(applied, check_after_kill(tmp_path, child))
-        assert child.returncode in {-signal.SIGXFSZ, 1}, "a write that ends at the limit is EIO"
+        assert child.returncode in {-signal.SIGXFSZ, 1}, "expected SIGXFSZ, or EIO on a short write"
     assert applied > 0
 
 
-def test_killed_at_any_time(tmp_path: Path) -> None:
-    """kill -9 under load, again and again on the same state."""
-    chance = Random(8)
+def test_kill_at_random_times_leaves_complete_transactions(tmp_path: Path) -> None:
+    """The writer receives SIGKILL under load, repeatedly on the same state."""
+    rng = Random(8)
     for _ in range(KILLS):
         child = spawn(tmp_path, 0)
         assert child.stdout is not None
         child.stdout.readline()
-        timer = threading.Timer(chance.random() * 0.05, child.kill)
+        timer = threading.Timer(rng.random() * 0.05, child.kill)
         timer.start()
         check_after_kill(tmp_path, child)
         timer.join()
 
 
-def test_readers_and_the_writer_do_not_wait_for_a_sync(engine: LmdbEngine) -> None:
-    """`force_sync` runs on another thread while transactions go on."""
+def test_transactions_run_concurrently_with_force_sync(engine: LmdbEngine) -> None:
     stop = threading.Event()
 
     def sync() -> None:

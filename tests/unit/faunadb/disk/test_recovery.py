@@ -1,4 +1,7 @@
-"""What proves that a tail was durable, and what a state is rebuilt from."""
+"""Tests of startup recovery: detecting lost durable data, and rebuilding the state.
+
+"Safety rule" refers to docs/internals/safety.md.
+"""
 
 import errno
 from collections.abc import Callable
@@ -7,12 +10,12 @@ from random import Random
 import msgspec
 import pytest
 
-from faunadb.disk.directory import Expected, open_data_directory
+from faunadb.disk.directory import ExpectedIdentity, open_data_directory
 from faunadb.disk.identity import write_identity
-from faunadb.disk.marker_files import SEALED_BYTES_MAX, seal, unseal, write_new
+from faunadb.disk.marker_files import MARKER_BYTES_MAX, decode_marker, encode_marker, write_synced
 from faunadb.disk.snapshots import MANIFEST, encode_manifest
 from faunadb.disk.space import MIB
-from faunadb.disk.state_dirs import Valid
+from faunadb.disk.state_dirs import ValidMarker
 from faunadb.disk.wal.writer import segment_path
 from faunadb.errors import Corrupt, Malformed
 from faunadb.raft.entries import HardState, Index, MemberId, Term
@@ -21,8 +24,8 @@ from faunadb_sim.disk import SimDisk, SimEngines
 from support.disk.member import CLUSTER, LIMITS, Storage, describe, entry
 
 
-class Opaque(msgspec.Struct):
-    """Something else than a mark."""
+class UnrelatedStruct(msgspec.Struct):
+    """A struct that is not a valid marker file body."""
 
     what: int
 
@@ -34,7 +37,7 @@ def storage() -> Storage:
     return storage
 
 
-def lose_tail(storage: Storage, count: int = 1) -> None:
+def corrupt_tail(storage: Storage, count: int = 1) -> None:
     """Damage the last `count` frames of the newest segment, so that they look torn."""
     end = storage.opened.wal.position().end
     path = segment_path(storage.opened.wal.position().seq)
@@ -50,62 +53,62 @@ def crash(storage: Storage, *, power: bool = False) -> None:
         storage.disk.crash_process()
 
 
-def refused(storage: Storage) -> str:
-    """Return the one word with which the directory is refused."""
+def corruption_reason(storage: Storage) -> str:
+    """Open the directory, expect `Corrupt`, and return its reason."""
     with pytest.raises(Corrupt) as caught:
         storage.open()
     return caught.value.reason
 
 
-# ---------------------------------------------------------------- proofs
+# ---------------------------------------------------------------- evidence of lost data
 
 
-def test_a_known_commit_proves_the_tail(storage: Storage) -> None:
-    """A commit index in a valid frame beyond the log's end: something committed is missing."""
+def test_commit_index_beyond_log_end_is_corruption(storage: Storage) -> None:
+    """A valid frame with such a commit index proves that committed entries are missing."""
     state = HardState(Term(1), MemberId(1), Index(9))
     storage.opened.wal.write([Write(storage.token(), state, None, (entry(1),))])
     storage.opened.wal.sync()
     crash(storage)
 
-    assert "tail" == refused(storage)
+    assert "tail" == corruption_reason(storage)
 
 
-def test_a_believed_state_proves_the_tail(storage: Storage) -> None:
-    """The state applied an entry that the log lost: it had been synced before (SAFETY 15)."""
+def test_trusted_state_beyond_log_end_is_corruption(storage: Storage) -> None:
+    """An applied entry must have been synced, so it is not a torn write (safety rule 15)."""
     storage.append(1)
     storage.append(1)
     storage.apply(2)
-    lose_tail(storage)
+    corrupt_tail(storage)
     crash(storage)
 
-    assert "tail" == refused(storage)
+    assert "tail" == corruption_reason(storage)
 
 
-def test_our_own_snapshot_proves_the_tail(storage: Storage) -> None:
-    """A snapshot that we took ended at a synced entry."""
+def test_local_snapshot_beyond_log_end_is_corruption(storage: Storage) -> None:
+    """A snapshot that this member took always ends at a synced entry."""
     storage.append(1)
     storage.append(1)
     storage.apply(2)
     storage.snapshot()
-    lose_tail(storage)
+    corrupt_tail(storage)
     crash(storage, power=True)
 
-    assert "tail" == refused(storage)
+    assert "tail" == corruption_reason(storage)
 
 
-def test_a_clean_stop_proves_the_tail(storage: Storage) -> None:
-    """CLEAN says where the log ended, to the byte."""
+def test_torn_tail_after_clean_shutdown_is_corruption(storage: Storage) -> None:
+    """The CLEAN marker records the exact end of the log."""
     storage.append(1)
     storage.append(1)
-    lose_tail_of = storage.opened.wal.position()
+    position = storage.opened.wal.position()
     storage.stop()
-    storage.disk.flip_bit(segment_path(lose_tail_of.seq), lose_tail_of.end - 511)
+    storage.disk.flip_bit(segment_path(position.seq), position.end - 511)
 
-    assert "tail" == refused(storage)
+    assert "tail" == corruption_reason(storage)
 
 
-def test_a_snapshot_that_contradicts_the_log(storage: Storage) -> None:
-    """Another term at the same index: one of both is not ours."""
+def test_snapshot_that_contradicts_the_log_is_corruption(storage: Storage) -> None:
+    """The snapshot and the log have different terms at the same index."""
     storage.append(2)
     storage.apply(2)
     storage.snapshot()
@@ -113,47 +116,45 @@ def test_a_snapshot_that_contradicts_the_log(storage: Storage) -> None:
     storage.opened.wal.sync()
     crash(storage)
 
-    assert "snapshot" == refused(storage)
+    assert "snapshot" == corruption_reason(storage)
 
 
-def test_a_state_that_contradicts_the_log(storage: Storage) -> None:
-    """A believed state applied another entry than the log holds."""
+def test_state_that_contradicts_the_log_is_corruption(storage: Storage) -> None:
+    """The trusted state applied a different entry than the log holds at that index."""
     storage.append(2)
     storage.apply(2)
     storage.opened.wal.write([Write(storage.token(), None, Index(2), (entry(2, 3),))])
     storage.opened.wal.sync()
     crash(storage)
 
-    assert "state" == refused(storage)
+    assert "state" == corruption_reason(storage)
 
 
-def test_a_state_without_a_log(storage: Storage) -> None:
-    """A log never vanishes by itself."""
+def test_state_without_log_is_corruption(storage: Storage) -> None:
     crash(storage)
     storage.disk.remove("wal")
 
-    assert "log" == refused(storage)
+    assert "log" == corruption_reason(storage)
 
 
-def test_a_log_that_begins_late_needs_a_snapshot(storage: Storage) -> None:
-    """What was cut from the log is in a snapshot, or the directory is damaged."""
+def test_compacted_log_without_snapshot_is_corruption(storage: Storage) -> None:
     for _ in range(3):
         for _ in range(8):
             storage.append(2)
         storage.commit_and_apply()
         storage.snapshot()
-    assert storage.opened.snapshots.cut_index() > 0
+    assert storage.opened.snapshots.compaction_index() > 0
     crash(storage)
     for snapshot in [name for name in storage.disk.list("") if name.startswith("snap-")]:
         storage.disk.remove(snapshot)
 
-    assert "snapshot" == refused(storage)
+    assert "snapshot" == corruption_reason(storage)
 
 
 # ---------------------------------------------------------------- the state
 
 
-def cut_log(storage: Storage) -> None:
+def compact_log(storage: Storage) -> None:
     for _ in range(3):
         for _ in range(8):
             storage.append(2)
@@ -161,8 +162,8 @@ def cut_log(storage: Storage) -> None:
         storage.snapshot()
 
 
-def test_a_kill_keeps_the_state(storage: Storage) -> None:
-    """VALID of this boot: what was committed is in the page cache."""
+def test_state_is_kept_after_process_crash(storage: Storage) -> None:
+    """The VALID marker is from this boot, so the page cache still holds every commit."""
     storage.append(4)
     storage.apply(4)
     crash(storage)
@@ -173,8 +174,8 @@ def test_a_kill_keeps_the_state(storage: Storage) -> None:
     assert () == storage.opened.notes
 
 
-def test_a_loss_of_power_discards_the_state(storage: Storage) -> None:
-    """VALID of another boot says nothing: the state is built anew from the log."""
+def test_state_is_rebuilt_after_power_loss(storage: Storage) -> None:
+    """A VALID marker from another boot is not trusted."""
     storage.append(4)
     storage.apply(4)
     crash(storage, power=True)
@@ -186,8 +187,8 @@ def test_a_loss_of_power_discards_the_state(storage: Storage) -> None:
     assert ["state-2"] == [n for n in storage.disk.list("") if n.startswith("state")]
 
 
-def test_a_clean_stop_keeps_the_state_over_a_loss_of_power(storage: Storage) -> None:
-    """CLEAN stands after a forced sync; it goes before the first write after it."""
+def test_state_is_kept_after_clean_shutdown_and_power_loss(storage: Storage) -> None:
+    """CLEAN is written after a full sync, and removed before the next write."""
     storage.append(4)
     storage.apply(4)
     storage.stop()
@@ -199,11 +200,11 @@ def test_a_clean_stop_keeps_the_state_over_a_loss_of_power(storage: Storage) -> 
     assert ["VALID"] == [n for n in storage.disk.list("state-1") if n in {"VALID", "CLEAN"}]
 
 
-def test_a_disowned_state_is_rebuilt(storage: Storage) -> None:
-    """After a failed sync the page cache is not believed either."""
+def test_invalidated_state_is_rebuilt(storage: Storage) -> None:
+    """After a failed sync, even the page cache cannot be trusted."""
     storage.append(4)
     storage.apply(4)
-    storage.opened.disown_state()
+    storage.opened.invalidate_state()
     crash(storage)
 
     storage.open()
@@ -212,9 +213,9 @@ def test_a_disowned_state_is_rebuilt(storage: Storage) -> None:
 
 
 @pytest.mark.parametrize("part", ["MANIFEST", "data.mdb"])
-def test_the_older_snapshot_serves_when_the_newest_is_damaged(storage: Storage, part: str) -> None:
-    """The log is cut only behind the older of two (SAFETY 17)."""
-    cut_log(storage)
+def test_older_snapshot_is_used_if_newest_is_corrupt(storage: Storage, part: str) -> None:
+    """The log is compacted only up to the older of the two snapshots (safety rule 17)."""
+    compact_log(storage)
     older, newest = storage.opened.snapshots.all()
     storage.disk.flip_bit(f"{newest.path}/{part}", 40)
     crash(storage, power=True)
@@ -226,19 +227,19 @@ def test_the_older_snapshot_serves_when_the_newest_is_damaged(storage: Storage, 
     assert storage.opened.notes
 
 
-def test_two_damaged_snapshots_and_a_cut_log(storage: Storage) -> None:
-    """Nothing is guessed: the member says that it must be replaced."""
-    cut_log(storage)
+def test_compacted_log_with_two_corrupt_snapshots_is_corruption(storage: Storage) -> None:
+    """The state cannot be rebuilt, so the member must be replaced."""
+    compact_log(storage)
     for snapshot in storage.opened.snapshots.all():
         storage.disk.flip_bit(f"{snapshot.path}/data.mdb", 40)
     crash(storage, power=True)
 
-    assert "snapshot" == refused(storage)
+    assert "snapshot" == corruption_reason(storage)
 
 
-def test_the_older_snapshot_stays_when_the_newest_is_damaged(storage: Storage) -> None:
-    """A short disk takes the older one, but never the only one from which a state can be built."""
-    cut_log(storage)
+def test_older_snapshot_is_not_dropped_if_newest_is_corrupt(storage: Storage) -> None:
+    """Low disk space never removes the only snapshot from which the state can be rebuilt."""
+    compact_log(storage)
     older, newest = storage.opened.snapshots.all()
     crash(storage)
     storage.open()
@@ -250,15 +251,15 @@ def test_the_older_snapshot_stays_when_the_newest_is_damaged(storage: Storage) -
     assert storage.open().recovered.state_applied.index >= older.id.index
 
 
-def test_verification_gives_a_damaged_snapshot_up(storage: Storage) -> None:
-    """After a start nothing is cut before both snapshots were read again."""
-    cut_log(storage)
+def test_verification_discards_corrupt_snapshot(storage: Storage) -> None:
+    """After a restart, the log is not compacted until both snapshots have been verified."""
+    compact_log(storage)
     crash(storage)
     storage.open()
     snapshots = storage.opened.snapshots
-    assert 0 == snapshots.cut_index()
+    assert 0 == snapshots.compaction_index()
     assert [] == snapshots.verify_all()
-    assert snapshots.all()[0].id.index == snapshots.cut_index()
+    assert snapshots.all()[0].id.index == snapshots.compaction_index()
     crash(storage)
     storage.open()
     snapshots = storage.opened.snapshots
@@ -266,28 +267,27 @@ def test_verification_gives_a_damaged_snapshot_up(storage: Storage) -> None:
     storage.disk.flip_bit(f"{newest.path}/data.mdb", 1)
 
     assert 1 == len(snapshots.verify_all())
-    assert 0 == snapshots.cut_index()
+    assert 0 == snapshots.compaction_index()
     assert [newest.path] != [s.path for s in snapshots.all()]
 
 
-# ---------------------------------------------------------------- who the directory is
+# ---------------------------------------------------------------- identity
 
 
-def test_an_empty_directory_is_nobody() -> None:
-    """It waits to be told."""
+def test_empty_directory_opens_as_none() -> None:
     disk = SimDisk(Random(1))
 
     assert open_at(disk, None) is None
 
 
-def open_at(disk: SimDisk, expected: Expected | None) -> object:
+def open_at(disk: SimDisk, expected: ExpectedIdentity | None) -> object:
     return open_data_directory(
         disk,
         SimEngines(disk),
         expected,
         boot=disk.boot,
         describe=describe,
-        draw=Random(1).randbytes,
+        random_bytes=Random(1).randbytes,
         pause=lambda: None,
         limits=LIMITS,
     )
@@ -296,19 +296,21 @@ def open_at(disk: SimDisk, expected: Expected | None) -> object:
 @pytest.mark.parametrize(
     "expected",
     [
-        Expected(b"x" * 16, MemberId(1), 1),
-        Expected(CLUSTER, MemberId(2), 1),
-        Expected(CLUSTER, MemberId(1), 2),
+        ExpectedIdentity(b"x" * 16, MemberId(1), 1),
+        ExpectedIdentity(CLUSTER, MemberId(2), 1),
+        ExpectedIdentity(CLUSTER, MemberId(1), 2),
     ],
 )
-def test_another_members_directory(storage: Storage, expected: Expected) -> None:
-    """Cluster, member and incarnation must be what the caller was told."""
+def test_directory_of_another_member_is_rejected(
+    storage: Storage, expected: ExpectedIdentity
+) -> None:
+    """The cluster ID, member ID and incarnation must all match the expected ones."""
     crash(storage)
     with pytest.raises(Corrupt) as caught:
         open_at(storage.disk, expected)
 
     assert "identity" == caught.value.reason
-    assert open_at(storage.disk, Expected(CLUSTER, MemberId(1), 1)) is not None
+    assert open_at(storage.disk, ExpectedIdentity(CLUSTER, MemberId(1), 1)) is not None
 
 
 def _later_incarnation(storage: Storage) -> None:
@@ -330,10 +332,10 @@ def _other_member(storage: Storage) -> None:
         _other_member,
     ],
 )
-def test_an_identity_that_does_not_fit_the_data(
+def test_identity_that_does_not_match_the_data_is_rejected(
     storage: Storage, damage: Callable[[Storage], None]
 ) -> None:
-    """Damaged, missing beside data, or of another life: refused."""
+    """IDENTITY is corrupt or missing, or names another incarnation or member than the log."""
     damage(storage)
     crash(storage)
     with pytest.raises(Corrupt) as caught:
@@ -342,12 +344,11 @@ def test_an_identity_that_does_not_fit_the_data(
     assert "identity" == caught.value.reason
 
 
-# ---------------------------------------------------------------- snapshots, one by one
+# ---------------------------------------------------------------- snapshots and markers
 
 
-def test_space_is_made_by_giving_up_the_older_snapshot(storage: Storage) -> None:
-    """The newest stays; with one alone there is nothing to give up."""
-    cut_log(storage)
+def test_drop_older_keeps_the_newest_snapshot(storage: Storage) -> None:
+    compact_log(storage)
     snapshots = storage.opened.snapshots
     older = snapshots.older_bytes()
     newest = snapshots.newest()
@@ -356,19 +357,21 @@ def test_space_is_made_by_giving_up_the_older_snapshot(storage: Storage) -> None
     assert not snapshots.drop_older()
     assert (newest,) == snapshots.all()
     assert 0 == snapshots.older_bytes() < older
-    assert 0 == snapshots.cut_index()
+    assert 0 == snapshots.compaction_index()
 
 
 @pytest.mark.parametrize(
     "change",
     [{"data_bytes": -1}, {"chunk_crcs": b"12345"}, {"cluster_id": b"x" * 16}],
 )
-def test_a_manifest_that_cannot_be_is_not_used(storage: Storage, change: dict[str, object]) -> None:
-    """Impossible sizes, missing checksums, another cluster: the snapshot does not count."""
-    cut_log(storage)
+def test_snapshot_with_invalid_manifest_is_ignored(
+    storage: Storage, change: dict[str, object]
+) -> None:
+    """The manifest has an impossible size, incomplete checksums or another cluster's ID."""
+    compact_log(storage)
     newest = storage.opened.snapshots.all()[-1]
     block = encode_manifest(msgspec.structs.replace(newest.manifest, **change))
-    write_new(storage.disk, f"{newest.path}/{MANIFEST}", block)
+    write_synced(storage.disk, f"{newest.path}/{MANIFEST}", block)
     crash(storage)
 
     storage.open()
@@ -379,24 +382,23 @@ def test_a_manifest_that_cannot_be_is_not_used(storage: Storage, change: dict[st
 @pytest.mark.parametrize(
     "change", [{"data_bytes": 7}, {"data_sha256": b"x" * 32}], ids=["size", "digest"]
 )
-def test_data_that_are_not_the_manifests(storage: Storage, change: dict[str, object]) -> None:
-    """Each chunk, the size and the whole are compared."""
-    cut_log(storage)
+def test_snapshot_data_must_match_the_manifest(storage: Storage, change: dict[str, object]) -> None:
+    """Verification compares the size and the SHA-256 as well as each chunk's checksum."""
+    compact_log(storage)
     newest = storage.opened.snapshots.all()[-1]
     block = encode_manifest(msgspec.structs.replace(newest.manifest, **change))
-    write_new(storage.disk, f"{newest.path}/{MANIFEST}", block)
+    write_synced(storage.disk, f"{newest.path}/{MANIFEST}", block)
     crash(storage)
     storage.open()
 
-    problems = storage.opened.snapshots.verify_all()
+    errors = storage.opened.snapshots.verify_all()
 
-    assert 1 == len(problems)
-    assert newest.path in problems[0]
+    assert 1 == len(errors)
+    assert newest.path in errors[0]
 
 
-def test_a_snapshot_without_data(storage: Storage) -> None:
-    """It is given up like any other that does not verify."""
-    cut_log(storage)
+def test_snapshot_without_data_file_fails_verification(storage: Storage) -> None:
+    compact_log(storage)
     newest = storage.opened.snapshots.all()[-1]
     storage.disk.remove(newest.data_path)
     crash(storage)
@@ -405,12 +407,12 @@ def test_a_snapshot_without_data(storage: Storage) -> None:
     assert 1 == len(storage.opened.snapshots.verify_all())
 
 
-def test_a_mark_that_is_too_large_is_not_read(storage: Storage) -> None:
-    """Nobody makes a start read a gigabyte into memory."""
+def test_oversized_marker_file_is_not_read(storage: Storage) -> None:
+    """A corrupt marker must not make startup read an unlimited amount into memory."""
     storage.append(1)
     storage.apply(1)
     file = storage.disk.open("state-1/VALID")
-    file.truncate(SEALED_BYTES_MAX + 1)
+    file.truncate(MARKER_BYTES_MAX + 1)
     crash(storage)
 
     storage.open()
@@ -421,32 +423,32 @@ def test_a_mark_that_is_too_large_is_not_read(storage: Storage) -> None:
 @pytest.mark.parametrize(
     "block",
     [
-        seal(b"FaunaVAL", Opaque(1))[:-1],
-        seal(b"FaunaCLN", Opaque(1)),
-        seal(b"FaunaVAL", Opaque(1)),
+        encode_marker(b"FaunaVAL", UnrelatedStruct(1))[:-1],
+        encode_marker(b"FaunaCLN", UnrelatedStruct(1)),
+        encode_marker(b"FaunaVAL", UnrelatedStruct(1)),
         b"FaunaVAL\x02\x00" + bytes(20),
         b"",
     ],
 )
-def test_sealed_files_are_what_they_say(block: bytes) -> None:
-    """Cut off, of another kind, of another content, of another version: `Malformed`."""
+def test_invalid_marker_file_is_malformed(block: bytes) -> None:
+    """The file is truncated, or has the wrong magic, body or version."""
     with pytest.raises(Malformed):
-        unseal(b"FaunaVAL", Valid, block)
+        decode_marker(b"FaunaVAL", ValidMarker, block)
 
 
-def test_a_rebuild_that_is_interrupted_leaves_nothing_behind(storage: Storage) -> None:
-    """A start may be killed in the middle of the copy, again and again; the disk must not fill."""
+def test_interrupted_rebuilds_do_not_accumulate_states(storage: Storage) -> None:
+    """Repeated crashes during the copy must not fill the disk."""
     storage.append(3)
     storage.commit_and_apply()
     storage.snapshot()
 
-    def killed(_: int, operation: str, path: str) -> None:
+    def interrupt_copy(_: int, operation: str, path: str) -> None:
         if operation == "pwrite" and path.endswith("data.mdb"):
             raise InterruptedError
 
     for _ in range(4):
         crash(storage, power=True)
-        storage.disk.plan = killed
+        storage.disk.plan = interrupt_copy
         with pytest.raises(InterruptedError):
             storage.open()
         states = [name for name in storage.disk.list("") if name.startswith("state-")]
@@ -455,11 +457,11 @@ def test_a_rebuild_that_is_interrupted_leaves_nothing_behind(storage: Storage) -
     storage.open()
 
 
-# ---------------------------------------------------------------- what a disk refuses
+# ---------------------------------------------------------------- disk errors
 
 
-def test_a_sector_of_the_newest_snapshot_cannot_be_read(storage: Storage) -> None:
-    """The older one and the log have everything; the broken one is given up."""
+def test_unreadable_newest_snapshot_is_discarded(storage: Storage) -> None:
+    """The older snapshot and the log hold all the data."""
     for _ in range(3):
         storage.append(3)
         storage.commit_and_apply()
@@ -478,8 +480,8 @@ def test_a_sector_of_the_newest_snapshot_cannot_be_read(storage: Storage) -> Non
     assert newest.path not in storage.disk.list("")
 
 
-def test_a_state_that_a_snapshot_replaces_makes_room_for_it(storage: Storage) -> None:
-    """Both may not fit, and the old state leads nowhere any more."""
+def test_obsolete_state_is_removed_before_installing_snapshot(storage: Storage) -> None:
+    """The disk may not have space for both states, and the log no longer continues the old one."""
     leader = Storage(SimDisk(Random(9)), Random(9), member_id=2)
     leader.open()
     large_snapshot(leader)
@@ -496,7 +498,7 @@ def test_a_state_that_a_snapshot_replaces_makes_room_for_it(storage: Storage) ->
 
 
 def large_snapshot(storage: Storage) -> None:
-    """Take a snapshot of two MiB at a later entry."""
+    """Append and apply more entries, then take a 2 MiB snapshot."""
     storage.append(9)
     storage.commit_and_apply()
     with storage.opened.engine.write() as writer:

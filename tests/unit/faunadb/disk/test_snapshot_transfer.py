@@ -1,4 +1,7 @@
-"""A snapshot arrives whole, from where it stopped, or not at all."""
+"""Tests of the disk side of snapshot transfers: resumption, verification and atomic completion.
+
+"Safety rule" refers to docs/internals/safety.md.
+"""
 
 import contextlib
 import errno
@@ -11,14 +14,14 @@ import msgspec
 import pytest
 
 from faunadb.disk.files import DirectoryFile, DirectoryFiles
-from faunadb.disk.snapshot_transfer import RECEIVING, Receiver, Source
+from faunadb.disk.snapshot_transfer import RECEIVING, ChunkReader, Receiver
 from faunadb.disk.snapshots import (
-    BEHIND_BYTES,
     CHUNK_BYTES,
     RECEIVED,
+    WRITEBACK_LAG_BYTES,
     decode_manifest,
-    digest_of,
     encode_manifest,
+    manifest_digest,
     write_paced,
 )
 from faunadb.disk.space import LAST_RESERVE_BYTES
@@ -26,7 +29,7 @@ from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
-from support.disk.member import Logged, Storage, describe
+from support.disk.member import LogModel, Storage, describe
 
 
 def member(number: int) -> Storage:
@@ -37,7 +40,7 @@ def member(number: int) -> Storage:
 
 @pytest.fixture
 def sender() -> Storage:
-    """A member with a snapshot of three chunks at entry 3."""
+    """Provide a member with a three-chunk snapshot at index 3."""
     storage = member(2)
     storage.append(3)
     storage.apply(3)
@@ -48,28 +51,27 @@ def sender() -> Storage:
 
 
 @pytest.fixture
-def source(sender: Storage) -> Source:
+def source(sender: Storage) -> ChunkReader:
     snapshot = sender.opened.snapshots.find(Index(3))
     assert snapshot is not None
-    return Source(sender.disk, snapshot)
+    return ChunkReader(sender.disk, snapshot)
 
 
-def receiver_of(storage: Storage) -> Receiver:
+def make_receiver(storage: Storage) -> Receiver:
     directory = storage.opened
     return Receiver(
         storage.disk, SimEngines(storage.disk), directory.identity, directory.snapshots, describe
     )
 
 
-def test_nothing_beyond_the_newest(sender: Storage) -> None:
-    """A snapshot that does not reach the wanted index is not offered."""
+def test_snapshot_before_requested_index_is_not_offered(sender: Storage) -> None:
     assert sender.opened.snapshots.find(Index(4)) is None
 
 
-def test_a_transfer(source: Source) -> None:
-    """Chunk by chunk; a repeated one is ignored; it is marked as received."""
+def test_transfer_stores_the_snapshot_as_received(source: ChunkReader) -> None:
+    """A repeated chunk is ignored."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     assert 0 == receiver.begin(source.manifest_block, source.digest)
     at = receiver.add(0, source.chunk(0))
     assert at == receiver.add(0, source.chunk(0))
@@ -83,9 +85,9 @@ def test_a_transfer(source: Source) -> None:
     assert snapshot == storage.opened.snapshots.newest()
 
 
-def test_an_end_before_the_last_chunk(source: Source) -> None:
-    """Two leaders may send to one receiver: the end of the one is not the end of the other."""
-    receiver = receiver_of(member(1))
+def test_finish_before_last_chunk_is_rejected(source: ChunkReader) -> None:
+    """Two leaders may send to one receiver, and one of them may finish the other's transfer."""
+    receiver = make_receiver(member(1))
     receiver.begin(source.manifest_block, source.digest)
     receiver.add(0, source.chunk(0))
 
@@ -93,16 +95,16 @@ def test_an_end_before_the_last_chunk(source: Source) -> None:
         receiver.finish()
 
 
-def test_a_connection_is_lost(source: Source) -> None:
-    """The same digest goes on where it stopped, also in a new process; another starts at 0."""
+def test_transfer_with_same_digest_resumes(source: ChunkReader) -> None:
+    """It also resumes after a process restart. A different snapshot starts at offset 0."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     receiver.begin(source.manifest_block, source.digest)
     receiver.add(0, source.chunk(0))
     assert CHUNK_BYTES == receiver.begin(source.manifest_block, source.digest)
 
     storage.disk.crash_process()
-    assert CHUNK_BYTES == receiver_of(storage).begin(source.manifest_block, source.digest)
+    assert CHUNK_BYTES == make_receiver(storage).begin(source.manifest_block, source.digest)
 
     other = member(3)
     other.append(1)
@@ -110,31 +112,31 @@ def test_a_connection_is_lost(source: Source) -> None:
     other.snapshot()
     newest = other.opened.snapshots.newest()
     assert newest is not None
-    second = Source(other.disk, newest)
-    assert 0 == receiver_of(storage).begin(second.manifest_block, second.digest)
+    second = ChunkReader(other.disk, newest)
+    assert 0 == make_receiver(storage).begin(second.manifest_block, second.digest)
 
 
-def test_what_lost_power_is_received_again(source: Source) -> None:
-    """Partial data were never synced: what does not verify is asked for again."""
+def test_transfer_completes_after_power_loss(source: ChunkReader) -> None:
+    """Partial data is not synced, so chunks that fail verification are requested again."""
     for seed in range(10):
         storage = member(seed)
-        receiver = receiver_of(storage)
+        receiver = make_receiver(storage)
         receiver.begin(source.manifest_block, source.digest)
         at = receiver.add(0, source.chunk(0))
         receiver.add(at, source.chunk(at))
         storage.disk.lose_power()
         storage.open()
-        receiver = receiver_of(storage)
+        receiver = make_receiver(storage)
         at = receiver.begin(source.manifest_block, source.digest)
         while at < source.data_bytes:
             at = receiver.add(at, source.chunk(at))
         assert source.digest == receiver.finish().meta.digest
 
 
-def test_lies_are_refused(source: Source) -> None:
-    """Wrong digests, manifests, offsets, lengths and bytes: `Malformed`, and nothing is kept."""
+def test_invalid_transfer_input_is_rejected(source: ChunkReader) -> None:
+    """A wrong digest, manifest, offset, length or content raises `Malformed` and stores nothing."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     for offset, data in ((0, b""), (0, source.chunk(0))):
         with pytest.raises(Malformed):
             receiver.add(offset, data)
@@ -143,21 +145,20 @@ def test_lies_are_refused(source: Source) -> None:
     with pytest.raises(Malformed):
         receiver.begin(b"nonsense", sha256(b"nonsense").digest())
     receiver.begin(source.manifest_block, source.digest)
-    good = source.chunk(0)
+    valid_chunk = source.chunk(0)
     for offset, data in (
-        (1, good),
+        (1, valid_chunk),
         (CHUNK_BYTES, source.chunk(CHUNK_BYTES)),
-        (0, good[:-1]),
-        (0, good[:-1] + bytes([good[-1] ^ 1])),
-        (1 << 40, good),
+        (0, valid_chunk[:-1]),
+        (0, valid_chunk[:-1] + bytes([valid_chunk[-1] ^ 1])),
+        (1 << 40, valid_chunk),
     ):
         with pytest.raises(Malformed):
             receiver.add(offset, data)
-    assert len(good) == receiver.add(0, good)
+    assert len(valid_chunk) == receiver.add(0, valid_chunk)
 
 
-def test_a_snapshot_of_another_cluster(sender: Storage) -> None:
-    """Its manifest says so."""
+def test_snapshot_of_another_cluster_is_rejected(sender: Storage) -> None:
     snapshot = sender.opened.snapshots.newest()
     assert snapshot is not None
     storage = member(1)
@@ -176,10 +177,10 @@ def test_a_snapshot_of_another_cluster(sender: Storage) -> None:
         receiver.begin(snapshot.manifest_block, snapshot.meta.digest)
 
 
-def test_data_that_rot_before_they_are_kept(source: Source) -> None:
-    """The whole is read again at the end; a difference starts the transfer over."""
+def test_corruption_before_finish_restarts_the_transfer(source: ChunkReader) -> None:
+    """`finish` reads the complete file back from the disk."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     at = receiver.begin(source.manifest_block, source.digest)
     while at < source.data_bytes:
         at = receiver.add(at, source.chunk(at))
@@ -191,17 +192,17 @@ def test_data_that_rot_before_they_are_kept(source: Source) -> None:
     assert 0 == receiver.begin(source.manifest_block, source.digest)
 
 
-def with_another_sha256(source: Source) -> bytes:
-    """Return a manifest of which every checksum fits, and the digest of the whole does not."""
+def with_another_sha256(source: ChunkReader) -> bytes:
+    """Return a manifest with correct chunk checksums but a wrong SHA-256."""
     manifest = decode_manifest(source.manifest_block)
     return encode_manifest(msgspec.structs.replace(manifest, data_sha256=bytes(32)))
 
 
-def test_checksums_alone_are_not_believed(source: Source) -> None:
-    """The whole must have its SHA-256, and the next transfer is hashed from its own beginning."""
+def test_wrong_sha256_is_rejected_despite_valid_chunks(source: ChunkReader) -> None:
+    """The next transfer must start with a fresh hash."""
     storage, block = member(1), with_another_sha256(source)
-    receiver = receiver_of(storage)
-    at = receiver.begin(block, digest_of(block))
+    receiver = make_receiver(storage)
+    at = receiver.begin(block, manifest_digest(block))
     while at < source.data_bytes:
         at = receiver.add(at, source.chunk(at))
 
@@ -213,10 +214,10 @@ def test_checksums_alone_are_not_believed(source: Source) -> None:
     assert source.digest == receiver.finish().meta.digest
 
 
-def test_data_that_rot_before_they_are_installed(source: Source) -> None:
-    """What was verified a moment ago is checked again on its way into a state."""
+def test_corruption_after_transfer_is_detected_on_install(source: ChunkReader) -> None:
+    """The chunks are verified again while they are copied into the new state."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     receive(receiver, source)
     received = receiver.finish()
     storage.disk.flip_bit(received.data_path, CHUNK_BYTES + 5)
@@ -225,8 +226,10 @@ def test_data_that_rot_before_they_are_installed(source: Source) -> None:
         storage.opened.build_state(received.id)
 
 
-def test_what_an_earlier_life_kept_is_hashed_again(sender: Storage, source: Source) -> None:
-    """Only this process's own word saves the SHA-256 of a copy."""
+def test_snapshot_from_earlier_process_is_hashed_again(
+    sender: Storage, source: ChunkReader
+) -> None:
+    """The SHA-256 check is skipped only for a snapshot that this process has verified."""
     sender.disk.open(f"{source.path}/MANIFEST").pwrite(with_another_sha256(source), 0)
     sender.disk.crash_process()
     (snapshot,) = sender.open().snapshots.all()
@@ -235,11 +238,11 @@ def test_what_an_earlier_life_kept_is_hashed_again(sender: Storage, source: Sour
         sender.opened.build_state(snapshot.id)
 
 
-def test_the_device_lags_by_little(tmp_path: Path) -> None:
-    """The sync at the end of a large file has little to do: it looks like no hanging disk."""
+def test_paced_writes_limit_the_writeback_lag(tmp_path: Path) -> None:
+    """Otherwise the final sync of a large file would take long enough to look like a hung disk."""
 
-    class Watched(DirectoryFile):
-        """Knows up to where the device has everything."""
+    class WritebackTracker(DirectoryFile):
+        """A file that tracks how many bytes have been written out to the device."""
 
         out_bytes = 0
 
@@ -249,15 +252,14 @@ def test_the_device_lags_by_little(tmp_path: Path) -> None:
 
     with (
         contextlib.closing(DirectoryFiles(tmp_path)) as files,
-        contextlib.closing(Watched(files.open("large", create=True).fd)) as file,
+        contextlib.closing(WritebackTracker(files.open("large", create=True).fd)) as file,
     ):
-        for at in range(0, 3 * BEHIND_BYTES, CHUNK_BYTES):
+        for at in range(0, 3 * WRITEBACK_LAG_BYTES, CHUNK_BYTES):
             write_paced(file, bytes(CHUNK_BYTES), at)
-            assert min(file.size(), BEHIND_BYTES) == file.size() - file.out_bytes
+            assert min(file.size(), WRITEBACK_LAG_BYTES) == file.size() - file.out_bytes
 
 
-def test_a_sender_whose_disk_lies(sender: Storage, source: Source) -> None:
-    """A damaged chunk never leaves."""
+def test_sender_does_not_send_corrupt_chunk(sender: Storage, source: ChunkReader) -> None:
     snapshot = sender.opened.snapshots.newest()
     assert snapshot is not None
     sender.disk.flip_bit(snapshot.data_path, CHUNK_BYTES + 5)
@@ -266,19 +268,19 @@ def test_a_sender_whose_disk_lies(sender: Storage, source: Source) -> None:
         source.chunk(CHUNK_BYTES)
 
 
-def test_a_digest_is_older_than_its_walk() -> None:
-    """What rots under the walk does not match: a receiver of the same bytes need not walk them."""
+def test_checksums_are_computed_before_the_integrity_check() -> None:
+    """Later corruption then fails a checksum, so a receiver can skip the integrity check."""
     storage = member(2)
 
-    class Rotting(SimEngines):
-        """The disk flips a bit before the walk reads it."""
+    class BitFlippingEngines(SimEngines):
+        """Engines that flip a bit just before the integrity check reads the copy."""
 
-        def check(self, path: str, go_on: Callable[[], None]) -> int:
+        def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
             storage.disk.flip_bit(f"{path}/data.mdb", CHUNK_BYTES)
-            return super().check(path, go_on)
+            return super().check(path, check_cancelled)
 
     storage.disk.crash_process()
-    storage.engines = Rotting(storage.disk)
+    storage.engines = BitFlippingEngines(storage.disk)
     storage.open()
     storage.append(1)
     storage.apply(1)
@@ -289,21 +291,21 @@ def test_a_digest_is_older_than_its_walk() -> None:
     assert snapshot is not None
 
     with pytest.raises(Corrupt):
-        Source(storage.disk, snapshot).chunk(CHUNK_BYTES)
+        ChunkReader(storage.disk, snapshot).chunk(CHUNK_BYTES)
 
 
-def test_a_broken_copy_is_a_broken_state() -> None:
-    """What the walk finds in a copy is said of the state: it is built anew at the next start."""
+def test_corrupt_copy_is_reported_as_corrupt_state() -> None:
+    """The state is then rebuilt at the next start."""
 
-    class Broken(SimEngines):
-        """The walk finds something."""
+    class FailingCheckEngines(SimEngines):
+        """Engines whose integrity check always fails."""
 
-        def check(self, path: str, go_on: Callable[[], None]) -> int:
+        def check(self, path: str, check_cancelled: Callable[[], None]) -> int:
             raise Corrupt("snapshot", f"{path} does not match")
 
     storage = member(2)
     storage.disk.crash_process()
-    storage.engines = Broken(storage.disk)
+    storage.engines = FailingCheckEngines(storage.disk)
     storage.open()
     storage.append(1)
     storage.apply(1)
@@ -315,17 +317,17 @@ def test_a_broken_copy_is_a_broken_state() -> None:
 
 
 @pytest.mark.parametrize("recorded", [False, True])
-def test_an_interrupted_installation_is_finished(source: Source, recorded: bool) -> None:
-    """A crash before the log's record, or between record and swap: recovery goes on (SAFETY 16)."""
+def test_recovery_completes_interrupted_installation(source: ChunkReader, recorded: bool) -> None:
+    """The crash is before the WAL record, or between it and the state swap (safety rule 16)."""
     storage = member(1)
     storage.vote()
     storage.append(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     at = receiver.begin(source.manifest_block, source.digest)
     while at < source.data_bytes:
         at = receiver.add(at, source.chunk(at))
     received = receiver.finish()
-    installed = Logged(received.id, (), storage.reported.hard_state)
+    installed = LogModel(received.id, (), storage.reported.hard_state)
     storage.pending = (installed,)
     if recorded:
         storage.write(LogRestart(storage.token(), received.id))
@@ -337,11 +339,13 @@ def test_an_interrupted_installation_is_finished(source: Source, recorded: bool)
     assert () == storage.opened.recovered.entries
 
 
-def test_what_a_failed_sync_left_is_written_again(source: Source) -> None:
-    """After EIO the pages are clean and not on the disk: a later fsync alone would lie."""
+def test_data_is_rewritten_after_failed_sync(source: ChunkReader) -> None:
+    """After EIO the pages are marked clean but are not on the disk, so fsync alone is not
+    enough.
+    """
     storage = member(1)
     storage.vote()
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     receive(receiver, source)
 
     def plan(_number: int, operation: str, path: str) -> None:
@@ -353,7 +357,7 @@ def test_what_a_failed_sync_left_is_written_again(source: Source) -> None:
         receiver.finish()
     storage.disk.crash_process()
     storage.open()
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     receive(receiver, source)
     received = receiver.finish()
     storage.write(LogRestart(storage.token(), received.id))
@@ -364,10 +368,10 @@ def test_what_a_failed_sync_left_is_written_again(source: Source) -> None:
     assert received.id == storage.opened.recovered.state_applied
 
 
-def test_after_a_failed_write_everything_is_written_again(source: Source) -> None:
-    """After EIO what is in memory is not on the disk, and no later sync says so."""
+def test_data_is_rewritten_after_failed_write(source: ChunkReader) -> None:
+    """After EIO the cached pages may not be on the disk, and no later sync reports that."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     at = receiver.begin(source.manifest_block, source.digest)
     at = receiver.add(at, source.chunk(at))
     data, written = f"{RECEIVING}/data.mdb", []
@@ -389,11 +393,11 @@ def test_after_a_failed_write_everything_is_written_again(source: Source) -> Non
     assert 1 == len(written)
 
 
-def test_a_resumption_that_failed_begins_anew(source: Source) -> None:
-    """The same holds for a write that fails while what is there is written again."""
+def test_rewrite_starts_over_after_failed_resume(source: ChunkReader) -> None:
+    """The write fails while the chunks that were already received are being rewritten."""
     storage = member(1)
-    receive(receiver_of(storage), source)
-    receiver, written = receiver_of(storage), []
+    receive(make_receiver(storage), source)
+    receiver, written = make_receiver(storage), []
 
     def fail_the_second(number: int, operation: str, _path: str) -> None:
         if operation == "pwrite":
@@ -410,10 +414,10 @@ def test_a_resumption_that_failed_begins_anew(source: Source) -> None:
     assert source.digest == receiver.finish().meta.digest
 
 
-def test_a_snapshot_without_room_is_not_begun(source: Source) -> None:
-    """The last reserve is the log's: a member without a free byte could not start again."""
+def test_transfer_is_refused_without_enough_free_space(source: ChunkReader) -> None:
+    """The last reserve is kept for the log, because a member with a full disk cannot restart."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     used = storage.disk.capacity_bytes - storage.disk.free_bytes()
     storage.disk.capacity_bytes = used + LAST_RESERVE_BYTES + 2 * CHUNK_BYTES
 
@@ -427,10 +431,10 @@ def test_a_snapshot_without_room_is_not_begun(source: Source) -> None:
     receiver.finish()
 
 
-def test_what_was_begun_goes_when_there_is_no_room(source: Source) -> None:
-    """At the next start; a part that hinders nobody stays, and the transfer goes on."""
+def test_partial_transfer_is_removed_at_startup_if_disk_is_full(source: ChunkReader) -> None:
+    """With enough free space it is kept, so that the transfer can resume."""
     storage = member(1)
-    receiver = receiver_of(storage)
+    receiver = make_receiver(storage)
     receiver.add(receiver.begin(source.manifest_block, source.digest), source.chunk(0))
     storage.disk.crash_process()
     storage.open()
@@ -443,18 +447,18 @@ def test_what_was_begun_goes_when_there_is_no_room(source: Source) -> None:
     assert RECEIVING not in storage.disk.list("")
 
 
-def test_a_snapshot_that_comes_twice(source: Source) -> None:
-    """The one that is there stays: between two names there would be a moment without any."""
+def test_duplicate_snapshot_does_not_replace_the_existing_one(source: ChunkReader) -> None:
+    """A crash during the replacement could leave the member with neither copy."""
     for seed in range(10):
         storage = member(seed)
         storage.vote()
-        receiver = receiver_of(storage)
+        receiver = make_receiver(storage)
         receive(receiver, source)
         received = receiver.finish()
         storage.write(LogRestart(storage.token(), received.id))
         storage.disk.crash_process()
         storage.open()
-        receiver = receiver_of(storage)
+        receiver = make_receiver(storage)
         receive(receiver, source)
 
         def fail(_number: int, operation: str, path: str) -> None:
@@ -470,7 +474,7 @@ def test_a_snapshot_that_comes_twice(source: Source) -> None:
         assert received.id == storage.opened.recovered.state_applied
 
 
-def receive(receiver: Receiver, source: Source) -> None:
+def receive(receiver: Receiver, source: ChunkReader) -> None:
     at = receiver.begin(source.manifest_block, source.digest)
     while at < source.data_bytes:
         at = receiver.add(at, source.chunk(at))

@@ -1,4 +1,4 @@
-"""What a disk must still have room for, as a table."""
+"""Tests of disk-space accounting (safety rule 21 in docs/internals/safety.md)."""
 
 import pytest
 
@@ -26,32 +26,34 @@ NEEDED = 1250 * MIB + 64 * MIB + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
         (LAST_RESERVE_BYTES - 1, 0, False, False, False),
     ],
 )
-def test_what_goes_first(free: int, older: int, writes: bool, reserved: bool, drop: bool) -> None:
-    """The older snapshot, then ordinary writes, then everything (SAFETY 21)."""
-    found = admit(Space(free, STATE, older, 0, 64 * MIB, spare_ready=True))
+def test_admission_tightens_as_free_space_shrinks(
+    free: int, older: int, writes: bool, reserved: bool, drop: bool
+) -> None:
+    """The older snapshot is dropped first, then ordinary writes are refused, then all writes."""
+    admission = admit(Space(free, STATE, older, 0, 64 * MIB, has_preallocated=True))
 
-    assert NEEDED == found.needed
+    assert NEEDED == admission.needed
     assert (writes, reserved, drop) == (
-        found.ordinary_writes,
-        found.reserved_writes,
-        found.drop_older_snapshot,
+        admission.ordinary_writes,
+        admission.reserved_writes,
+        admission.drop_older_snapshot,
     )
 
 
-def test_a_missing_spare_costs_another_segment() -> None:
-    """The reserve is for two: the present one's successor and the spare."""
-    space = Space(NEEDED, STATE, 0, 0, 64 * MIB, spare_ready=False)
+def test_missing_preallocated_segment_increases_the_reserve() -> None:
+    """The reserve covers two segments: the next one and the preallocated one after it."""
+    space = Space(NEEDED, STATE, 0, 0, 64 * MIB, has_preallocated=False)
 
     assert NEEDED + 64 * MIB == admit(space).needed
 
 
-def test_a_copy_that_does_not_fit_is_not_due() -> None:
-    """It would fill the disk to the last byte, and be of no use; nothing else may take its room."""
+def test_snapshot_is_not_due_unless_it_fits() -> None:
+    """An attempt would fill the disk, use up the last reserve and still fail."""
     log, copy = 1 << 40, 1250 * MIB + LAST_RESERVE_BYTES
     fits, too_large = (
-        admit(Space(copy - less, STATE, 0, log, 64 * MIB, spare_ready=True)) for less in (0, 1)
+        admit(Space(copy - less, STATE, 0, log, 64 * MIB, has_preallocated=True)) for less in (0, 1)
     )
-    freed = admit(Space(copy - 1, STATE, 1, log, 64 * MIB, spare_ready=True))
+    freed = admit(Space(copy - 1, STATE, 1, log, 64 * MIB, has_preallocated=True))
 
     assert [True, False] == [fits.snapshot_due, too_large.snapshot_due]
     assert freed.drop_older_snapshot
@@ -67,6 +69,8 @@ def test_a_copy_that_does_not_fit_is_not_due() -> None:
         (1024 * MIB + 1, 2048 * MIB, True),
     ],
 )
-def test_when_a_snapshot_is_due(log: int, state: int, due: bool) -> None:
-    """When the log since the last one exceeds max(128 MiB, half the state)."""
-    assert due == admit(Space(1 << 50, state, 0, log, 64 * MIB, spare_ready=True)).snapshot_due
+def test_snapshot_is_due_when_the_log_exceeds_the_threshold(
+    log: int, state: int, due: bool
+) -> None:
+    """The threshold for the log since the last snapshot is max(128 MiB, half the state)."""
+    assert due == admit(Space(1 << 50, state, 0, log, 64 * MIB, has_preallocated=True)).snapshot_due

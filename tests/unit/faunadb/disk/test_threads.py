@@ -1,4 +1,7 @@
-"""The threads around the log and the state, and the real directory under them."""
+"""Tests of the WAL writer and flusher threads, the real file system layer and boot IDs.
+
+"Safety rule" refers to docs/internals/safety.md.
+"""
 
 import errno
 import multiprocessing
@@ -10,14 +13,14 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.boot_id import Boot, this_boot
+from faunadb.disk.boot_id import Boot, current_boot
 from faunadb.disk.directory import DataDirectory, open_data_directory
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.flusher import Flusher
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import CopyAborted, Engine
-from faunadb.disk.wal.writer import PAGE_BYTES, SPARE, WalLimits, segment_path
+from faunadb.disk.wal.writer import PAGE_BYTES, PREALLOCATED, WalLimits, segment_path
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from faunadb.raft.events import Token, Write
@@ -28,8 +31,8 @@ HANG_S = 60
 LIMITS = WalLimits(segment_bytes=1 << 17, start_bytes=1 << 14)
 
 
-class Hung:
-    """A count that a test waits for."""
+class CallbackRecorder:
+    """Records the callbacks of a `WalThread` and lets a test wait for them."""
 
     def __init__(self) -> None:
         self.condition = threading.Condition()
@@ -41,9 +44,9 @@ class Hung:
             self.tokens += tokens
             self.condition.notify_all()
 
-    def on_fatal(self, problem: BaseException) -> None:
+    def on_fatal(self, error: BaseException) -> None:
         with self.condition:
-            self.fatal.append(problem)
+            self.fatal.append(error)
             self.condition.notify_all()
 
     def wait(self, done: Callable[[], bool]) -> None:
@@ -60,7 +63,7 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
             incarnation=1,
             incarnation_salt=SALT,
             created_us=0,
-            draw=os.urandom,
+            random_bytes=os.urandom,
         )
     directory = open_data_directory(
         files,
@@ -68,7 +71,7 @@ def open_directory(files: DirectoryFiles) -> DataDirectory:
         None,
         boot=Boot("boot", "pod"),
         describe=describe,
-        draw=os.urandom,
+        random_bytes=os.urandom,
         pause=lambda: None,
         limits=LIMITS,
     )
@@ -85,22 +88,22 @@ def append(index: int) -> Write:
     return Write(Token(Term(1), index), state, None, (entry(index, 1, bytes(2000)),))
 
 
-def test_a_page_of_the_log_is_written_whole_at_first(tmp_path: Path) -> None:
-    """Else the kernel reads the rest of it from the disk, while the commit waits."""
+def test_first_write_to_a_wal_page_fills_the_page(tmp_path: Path) -> None:
+    """After a partial write, the commit would wait for the kernel to read the rest of the page."""
     files = DirectoryFiles(tmp_path)
     directory = open_directory(files)
-    wal, left = directory.wal, b"\xee"
+    wal, filler = directory.wal, b"\xee"
     segment = tmp_path / segment_path(wal.position().seq)
     with segment.open("r+b") as file:
         file.seek(PAGE_BYTES)
-        file.write(left * (LIMITS.start_bytes - PAGE_BYTES))
+        file.write(filler * (LIMITS.start_bytes - PAGE_BYTES))
 
     ends, written = [], []
     for index in range(1, 6):
         wal.write([append(index)])
         wal.sync()
         ends.append(wal.position().end)
-        written.append(len(segment.read_bytes().rstrip(left)))
+        written.append(len(segment.read_bytes().rstrip(filler)))
     wal.close()
     directory.engine.close()
     files.close()
@@ -110,31 +113,31 @@ def test_a_page_of_the_log_is_written_whole_at_first(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("clean", [True, False])
-def test_a_life_on_real_files(tmp_path: Path, clean: bool) -> None:
-    """Batches, rolls, spares, cuts, snapshots and a second start, on a real file system."""
+def test_storage_lifecycle_on_real_files(tmp_path: Path, clean: bool) -> None:
+    """Covers batching, segment rolls, preallocation, compaction, snapshots and a restart."""
     files = DirectoryFiles(tmp_path)
     directory = open_directory(files)
-    hung = Hung()
-    log = WalThread(directory.wal, run_now, hung.persisted, hung.on_fatal)
+    recorder = CallbackRecorder()
+    log = WalThread(directory.wal, run_now, recorder.persisted, recorder.on_fatal)
     for index in range(1, 401):
         log.submit(append(index))
         if index % 20 == 0:
-            hung.wait(lambda count=index: len(hung.tokens) == count)  # type: ignore[misc]
-    assert [Token(Term(1), i) for i in range(1, 401)] == hung.tokens
+            recorder.wait(lambda count=index: len(recorder.tokens) == count)  # type: ignore[misc]
+    assert [Token(Term(1), i) for i in range(1, 401)] == recorder.tokens
     assert 0.0 == log.oldest_sync_age_s()
     for through in (300, 400):
         with directory.engine.write() as writer:
             writer.put_many(describe_pairs(EntryId(Term(1), Index(through))))
         assert directory.snapshots.take(directory.engine) is not None
         assert directory.snapshots.take(directory.engine) is None
-    assert 300 == directory.snapshots.cut_index()
-    kept = directory.wal.bytes_kept()
-    log.cut(directory.snapshots.cut_index())
+    assert 300 == directory.snapshots.compaction_index()
+    bytes_before = directory.wal.total_bytes()
+    log.compact(directory.snapshots.compaction_index())
     log.submit(append(401))
     log.close()
-    assert [] == hung.fatal
-    directory.wal.cut(Index(300))
-    assert directory.wal.bytes_kept() <= kept
+    assert [] == recorder.fatal
+    directory.wal.compact(Index(300))
+    assert directory.wal.total_bytes() <= bytes_before
     if clean:
         directory.close_cleanly()
     else:
@@ -155,53 +158,53 @@ def test_a_life_on_real_files(tmp_path: Path, clean: bool) -> None:
     files.close()
 
 
-class _BrokenWal:
-    """A log whose sync fails."""
+class _FailingSyncWal:
+    """A WAL whose sync always fails."""
 
     def write(self, writes: Sequence[object]) -> None: ...
 
     def sync(self) -> None:
         raise OSError(errno.EIO, "no")
 
-    def needs_spare(self) -> bool:
+    def needs_preallocation(self) -> bool:
         return False
 
-    def prepare_spare(self) -> None: ...
+    def preallocate_segment(self) -> None: ...
 
-    def cut(self, through: int) -> None: ...
+    def compact(self, through: int) -> None: ...
 
 
-def test_a_failed_sync_is_reported_once_and_nothing_follows() -> None:
-    """The pages are clean now: to try again would be to lie."""
-    hung = Hung()
-    log = WalThread(_BrokenWal(), run_now, hung.persisted, hung.on_fatal)  # type: ignore[arg-type]
+def test_failed_sync_is_reported_once_and_not_retried() -> None:
+    """The kernel marks the pages clean after the failure, so a retry would falsely succeed."""
+    recorder = CallbackRecorder()
+    log = WalThread(_FailingSyncWal(), run_now, recorder.persisted, recorder.on_fatal)  # type: ignore[arg-type]
     log.submit(append(1))
-    hung.wait(lambda: bool(hung.fatal))
+    recorder.wait(lambda: bool(recorder.fatal))
     log.submit(append(2))
     log.close()
 
-    assert [] == hung.tokens
-    assert 1 == len(hung.fatal)
+    assert [] == recorder.tokens
+    assert 1 == len(recorder.fatal)
     assert log.oldest_sync_age_s() > 0
 
 
-class _BrokenKeeper(_BrokenWal):
-    def prepare_spare(self) -> None:
+class _FailingPreallocationWal(_FailingSyncWal):
+    def preallocate_segment(self) -> None:
         raise OSError(errno.EIO, "no")
 
 
-def test_a_spare_that_cannot_be_filled_is_fatal() -> None:
-    """The housekeeping thread does not die silently either."""
-    hung = Hung()
-    log = WalThread(_BrokenKeeper(), run_now, hung.persisted, hung.on_fatal)  # type: ignore[arg-type]
-    hung.wait(lambda: bool(hung.fatal))
+def test_failed_preallocation_is_fatal() -> None:
+    """An error in the maintenance thread must not go unnoticed."""
+    recorder = CallbackRecorder()
+    log = WalThread(_FailingPreallocationWal(), run_now, recorder.persisted, recorder.on_fatal)  # type: ignore[arg-type]
+    recorder.wait(lambda: bool(recorder.fatal))
     log.close()
 
-    assert isinstance(hung.fatal[0], OSError)
+    assert isinstance(recorder.fatal[0], OSError)
 
 
-class _Counting:
-    """An engine that is written all the time."""
+class _BusyEngine:
+    """An engine whose count of written bytes grows on every call."""
 
     def __init__(self, fails: bool) -> None:
         self.fails, self.synced, self.written = fails, 0, 0
@@ -217,9 +220,9 @@ class _Counting:
 
 
 @pytest.mark.parametrize(("interval_s", "dirty"), [(0.01, 1 << 30), (0.05, 1)])
-def test_the_flusher_syncs_by_time_and_by_bytes(interval_s: float, dirty: int) -> None:
-    """Either limit is enough, and it stops when told."""
-    engine = _Counting(fails=False)
+def test_flusher_syncs_on_time_or_byte_limit(interval_s: float, dirty: int) -> None:
+    """It does not sync while it is paused."""
+    engine = _BusyEngine(fails=False)
     flusher = Flusher(
         lambda: _as_engine(engine),
         lambda: None,
@@ -241,25 +244,25 @@ def test_the_flusher_syncs_by_time_and_by_bytes(interval_s: float, dirty: int) -
     assert flusher.syncs >= 2
 
 
-def test_a_failed_sync_of_the_state_takes_its_mark_back_first() -> None:
-    """First VALID goes, then the process (SAFETY 18)."""
-    told: list[str] = []
+def test_failed_state_sync_invalidates_state_before_exit() -> None:
+    """The VALID marker must be removed before the process exits (safety rule 18)."""
+    calls: list[str] = []
     ended = threading.Event()
 
-    def fatal(problem: BaseException) -> None:
-        told.append(type(problem).__name__)
+    def fatal(error: BaseException) -> None:
+        calls.append(type(error).__name__)
         ended.set()
 
     flusher = Flusher(
-        lambda: _as_engine(_Counting(fails=True)),
-        lambda: told.append("disown"),
+        lambda: _as_engine(_BusyEngine(fails=True)),
+        lambda: calls.append("invalidate"),
         fatal,
         interval_s=0.01,
     )
     assert ended.wait(HANG_S)
     flusher.stop()
 
-    assert ["disown", "OSError"] == told
+    assert ["invalidate", "OSError"] == calls
 
 
 def _as_engine(engine: object) -> Engine:
@@ -277,8 +280,8 @@ def _try_to_open(root: str) -> None:
     os._exit(0)
 
 
-def test_two_processes_never_share_a_directory(tmp_path: Path) -> None:
-    """The second is refused with a sentence; after the first has ended it may."""
+def test_directory_lock_excludes_other_processes(tmp_path: Path) -> None:
+    """A second process can open the directory only after the first has closed it."""
     files = DirectoryFiles(tmp_path)
     context = multiprocessing.get_context("spawn")
     codes: list[int | None] = []
@@ -295,8 +298,7 @@ def test_two_processes_never_share_a_directory(tmp_path: Path) -> None:
     assert [7, 0] == codes
 
 
-def test_real_files(tmp_path: Path) -> None:
-    """The port's promises, on the real file system."""
+def test_directory_files_implements_the_files_interface(tmp_path: Path) -> None:
     files = DirectoryFiles(tmp_path)
     files.make_directory("a")
     files.make_directory("a")
@@ -324,37 +326,36 @@ def test_real_files(tmp_path: Path) -> None:
     files.close()
 
 
-def test_a_boot_is_known_again(tmp_path: Path) -> None:
-    """The same boot and memory give the same answer; another boot, pod or memory another."""
+def test_boot_is_stable_until_kernel_pod_or_nonce_changes(tmp_path: Path) -> None:
     boot_id = tmp_path / "boot_id"
     boot_id.write_text("one\n")
     memory = tmp_path / "shm"
     memory.mkdir()
-    first = this_boot(None, boot_id=boot_id, memory=memory)
-    assert first == this_boot(None, boot_id=boot_id, memory=memory)
-    assert Boot("one", "uid") == this_boot("uid", boot_id=boot_id, memory=memory)
+    first = current_boot(None, boot_id=boot_id, shared_memory=memory)
+    assert first == current_boot(None, boot_id=boot_id, shared_memory=memory)
+    assert Boot("one", "uid") == current_boot("uid", boot_id=boot_id, shared_memory=memory)
     boot_id.write_text("two\n")
-    assert first != this_boot(None, boot_id=boot_id, memory=memory)
+    assert first != current_boot(None, boot_id=boot_id, shared_memory=memory)
     other = tmp_path / "other"
     other.mkdir()
-    assert first.pod != this_boot(None, boot_id=boot_id, memory=other).pod
+    assert first.pod != current_boot(None, boot_id=boot_id, shared_memory=other).pod
 
 
-def test_without_a_nonce_every_start_is_a_new_life(tmp_path: Path) -> None:
-    """A rebuild is cheap, a wrong belief is not."""
-    nowhere = tmp_path / "nowhere"
-    one = this_boot(None, boot_id=nowhere, memory=nowhere)
-    assert one != this_boot(None, boot_id=nowhere, memory=nowhere)
-    planted = tmp_path / f"faunadb-boot-{os.geteuid()}"
-    planted.symlink_to("/etc/hostname")
-    assert one.pod != this_boot(None, boot_id=nowhere, memory=tmp_path).pod
-    planted.unlink()
-    planted.mkdir()
-    assert this_boot(None, memory=tmp_path) != this_boot(None, memory=tmp_path)
+def test_every_start_is_a_new_boot_without_usable_nonce(tmp_path: Path) -> None:
+    """An unnecessary rebuild is cheap, but trusting a stale state is not safe."""
+    missing = tmp_path / "nowhere"
+    first = current_boot(None, boot_id=missing, shared_memory=missing)
+    assert first != current_boot(None, boot_id=missing, shared_memory=missing)
+    nonce_file = tmp_path / f"faunadb-boot-{os.geteuid()}"
+    nonce_file.symlink_to("/etc/hostname")
+    assert first.pod != current_boot(None, boot_id=missing, shared_memory=tmp_path).pod
+    nonce_file.unlink()
+    nonce_file.mkdir()
+    assert current_boot(None, shared_memory=tmp_path) != current_boot(None, shared_memory=tmp_path)
 
 
-def test_a_snapshot_ends_when_the_member_stops() -> None:
-    """It would take longer than the member is given; the next life takes it anew."""
+def test_snapshot_is_aborted_on_shutdown() -> None:
+    """It could outlast the shutdown grace period. It is taken again after the restart."""
     storage = Storage(SimDisk(Random(1)), Random(2))
     first = storage.open()
     storage.append(6)
@@ -368,36 +369,40 @@ def test_a_snapshot_ends_when_the_member_stops() -> None:
     assert again.snapshots.take(again.engine) is not None
 
 
-@pytest.mark.parametrize("chore", ["fill another", "recycle a segment"])
-def test_a_spare_keeps_its_name_until_it_is_a_segment(chore: str) -> None:
-    """The keeper has the next spare ready while the writer still gives this one its header.
+@pytest.mark.parametrize("task", ["fill another", "recycle a segment"])
+def test_preallocated_segment_is_not_replaced_during_a_roll(task: str) -> None:
+    """The maintenance thread prepares the next file while the writer is activating this one.
 
-    The segment got the other file's bytes then, and what was written and synced had no name.
+    If it replaced the file at that moment, the segment would get the wrong contents and the synced
+    frames would go to an unlinked file.
     """
     disk = SimDisk(Random(1))
     storage = Storage(disk, Random(2))
     wal = storage.open().wal
-    for _ in range(2):  # snapshots, so that whole segments before them may go
+    for _ in range(2):  # two snapshots allow the earlier segments to be compacted
         for _ in range(20):
-            wal.prepare_spare()
+            wal.preallocate_segment()
             storage.append(6)
         storage.commit_and_apply()
         storage.opened.snapshots.take(storage.opened.engine)
-    wal.prepare_spare()
-    through = storage.opened.snapshots.cut_index()
-    act = wal.prepare_spare if chore == "fill another" else lambda: wal.cut(through)
-    keeper = threading.Thread(target=act)
+    wal.preallocate_segment()
+    through = storage.opened.snapshots.compaction_index()
+    act = wal.preallocate_segment if task == "fill another" else lambda: wal.compact(through)
+    maintenance = threading.Thread(target=act)
 
-    def meanwhile(_: int, operation: str, path: str) -> None:
-        if (operation, path) == ("rename", SPARE) and threading.current_thread() is not keeper:
+    def interleave(_: int, operation: str, path: str) -> None:
+        if (operation, path) == (
+            "rename",
+            PREALLOCATED,
+        ) and threading.current_thread() is not maintenance:
             disk.plan = None
-            keeper.start()
-            keeper.join(0.5)  # as far as it gets
+            maintenance.start()
+            maintenance.join(0.5)  # let it run until it finishes or blocks
 
-    disk.plan = meanwhile
+    disk.plan = interleave
     while disk.plan is not None:
         storage.append(6)
-    keeper.join(HANG_S)
+    maintenance.join(HANG_S)
     storage.append(2)
     storage.crash()
 

@@ -1,7 +1,7 @@
-"""Coroutine tests run on the loop of the product, by the plugin that anyio (of httpx) brings.
+"""Configuration of the anyio pytest plugin, so that async tests run on uvloop as the server does.
 
-Trap: asyncio's own server (CPython 3.11) loses a socket that it accepts in the turn in which it
-closes; the warning then comes in somebody else's test.
+Note: on CPython 3.11, asyncio's own server leaks a socket that it accepts in the loop iteration in
+which it closes. The resulting warning then appears in an unrelated test.
 """
 
 from typing import Any

@@ -1,16 +1,19 @@
-"""When frames leave: once a turn, and what is not urgent with the next that is."""
+"""Tests of frame batching: one write per loop iteration, with non-urgent frames deferred."""
 
 import asyncio
 from collections.abc import Coroutine
 
-from faunadb.net.channel import PATIENCE_S, Channel
-from faunadb.net.frames import Frame, Kind, encode_frame
+from faunadb.net.channel import COALESCE_DELAY_S, Channel
+from faunadb.net.frames import Frame, FrameType, encode_frame
 
-NOTE, MESSAGE = encode_frame(Kind.MESSAGE, b"note"), encode_frame(Kind.MESSAGE, b"entries")
+DEFERRED, URGENT = (
+    encode_frame(FrameType.MESSAGE, b"note"),
+    encode_frame(FrameType.MESSAGE, b"entries"),
+)
 
 
-class Loop(asyncio.SelectorEventLoop):
-    """Its clock moves when a test says so."""
+class ManualClockLoop(asyncio.SelectorEventLoop):
+    """An event loop whose clock advances only when a test changes `now_s`."""
 
     now_s = 0.0
 
@@ -18,7 +21,7 @@ class Loop(asyncio.SelectorEventLoop):
         return self.now_s
 
 
-class Wire(asyncio.Transport):
+class RecordingTransport(asyncio.Transport):
     def __init__(self) -> None:
         super().__init__()
         self.writes: list[bytes] = []
@@ -27,83 +30,83 @@ class Wire(asyncio.Transport):
         self.writes.append(bytes(data))
 
 
-class Owner:
-    def opened(self, channel: Channel) -> None:
-        """Nothing is said."""
+class NullOwner:
+    def on_open(self, channel: Channel) -> None:
+        """Do nothing."""
 
-    def came(self, channel: Channel, frame: Frame) -> None:
-        """Nothing comes."""
+    def on_frame(self, channel: Channel, frame: Frame) -> None:
+        """Do nothing."""
 
-    def lost(self, channel: Channel) -> None:
-        """It was of no use."""
-
-
-def run(story: Coroutine[None, None, None]) -> None:
-    with asyncio.Runner(loop_factory=Loop) as runner:
-        runner.run(story)
+    def on_close(self, channel: Channel) -> None:
+        """Do nothing."""
 
 
-def open_channel() -> tuple[Channel, Wire]:
-    channel, wire = Channel(Owner()), Wire()
-    channel.connection_made(wire)
-    return channel, wire
+def run(scenario: Coroutine[None, None, None]) -> None:
+    with asyncio.Runner(loop_factory=ManualClockLoop) as runner:
+        runner.run(scenario)
 
 
-async def turns(count: int = 3) -> None:
+def open_channel() -> tuple[Channel, RecordingTransport]:
+    channel, transport = Channel(NullOwner()), RecordingTransport()
+    channel.connection_made(transport)
+    return channel, transport
+
+
+async def run_loop_iterations(count: int = 3) -> None:
     for _ in range(count):
         await asyncio.sleep(0)
 
 
-def test_what_is_not_urgent_leaves_with_the_next_frame_that_is() -> None:
-    """In order, in one write, however many turns later."""
+def test_non_urgent_frame_is_sent_with_the_next_urgent_one() -> None:
+    """Both go out in order and in one write, even several loop iterations later."""
 
-    async def story() -> None:
-        channel, wire = open_channel()
-        assert channel.send(Kind.MESSAGE, b"note", urgent=False)
-        await turns()
-        assert [] == wire.writes
-        assert channel.send(Kind.MESSAGE, b"entries")
-        await turns()
+    async def scenario() -> None:
+        channel, transport = open_channel()
+        assert channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        await run_loop_iterations()
+        assert [] == transport.writes
+        assert channel.send(FrameType.MESSAGE, b"entries")
+        await run_loop_iterations()
 
-        assert [NOTE + MESSAGE] == wire.writes
+        assert [DEFERRED + URGENT] == transport.writes
 
-    run(story())
+    run(scenario())
 
 
-def test_what_is_not_urgent_leaves_by_itself_after_a_while() -> None:
-    """And what was sent before with another frame is not waited for again."""
+def test_non_urgent_frame_is_sent_alone_after_a_delay() -> None:
+    """If it was already sent with an urgent frame, the timer causes no further write."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         loop = asyncio.get_running_loop()
-        assert isinstance(loop, Loop)
-        channel, wire = open_channel()
-        channel.send(Kind.MESSAGE, b"note", urgent=False)
-        loop.now_s += 2 * PATIENCE_S
-        await turns()
-        assert [NOTE] == wire.writes
+        assert isinstance(loop, ManualClockLoop)
+        channel, transport = open_channel()
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        loop.now_s += 2 * COALESCE_DELAY_S
+        await run_loop_iterations()
+        assert [DEFERRED] == transport.writes
 
-        channel.send(Kind.MESSAGE, b"note", urgent=False)
-        channel.send(Kind.MESSAGE, b"entries")
-        await turns()
-        loop.now_s += 2 * PATIENCE_S
-        await turns()
-        assert [NOTE, NOTE + MESSAGE] == wire.writes
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        channel.send(FrameType.MESSAGE, b"entries")
+        await run_loop_iterations()
+        loop.now_s += 2 * COALESCE_DELAY_S
+        await run_loop_iterations()
+        assert [DEFERRED, DEFERRED + URGENT] == transport.writes
 
-    run(story())
+    run(scenario())
 
 
-def test_what_waits_is_sent_when_the_connection_takes_more() -> None:
-    """A full connection holds back what is urgent and what is not."""
+def test_queued_frames_are_sent_when_writing_resumes() -> None:
+    """Backpressure holds back urgent frames too."""
 
-    async def story() -> None:
-        channel, wire = open_channel()
+    async def scenario() -> None:
+        channel, transport = open_channel()
         channel.pause_writing()
-        channel.send(Kind.MESSAGE, b"note", urgent=False)
-        channel.send(Kind.MESSAGE, b"entries")
-        await turns()
-        assert [] == wire.writes
+        channel.send(FrameType.MESSAGE, b"note", urgent=False)
+        channel.send(FrameType.MESSAGE, b"entries")
+        await run_loop_iterations()
+        assert [] == transport.writes
         channel.resume_writing()
 
-        assert [NOTE + MESSAGE] == wire.writes
+        assert [DEFERRED + URGENT] == transport.writes
 
-    run(story())
+    run(scenario())

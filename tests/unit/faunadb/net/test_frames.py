@@ -1,4 +1,4 @@
-"""Frames and hellos: pure bytes."""
+"""Tests of the peer protocol's frame encoding and hello validation, without sockets."""
 
 import os
 
@@ -8,39 +8,37 @@ from hypothesis import strategies as st
 
 from faunadb.errors import Malformed
 from faunadb.net import frames
-from faunadb.net.frames import Frame, FrameReader, Kind, Reason
+from faunadb.net.frames import Frame, FrameReader, FrameType, RejectReason
 from faunadb.ports import Identity
 from faunadb.raft.entries import Configuration, MemberId, Peer
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "300"))
 OWN = Identity(b"c" * 16, MemberId(1), b"1" * 16, 1, b"s" * 16)
 OTHER = Identity(b"c" * 16, MemberId(2), b"2" * 16, 1, b"s" * 16)
-TWO = Configuration(
+TWO_VOTERS = Configuration(
     voters=(Peer(MemberId(1), "a", b"1" * 16), Peer(MemberId(2), "b", b"2" * 16)),
     highest_member_id=MemberId(3),
 )
 
 
 def hello(**changes: object) -> frames.Hello:
-    said = frames.hello_of(OTHER, "b", "0.1", to=1)
-    return frames.Hello(**{**{f: getattr(said, f) for f in said.__struct_fields__}, **changes})
+    base = frames.make_hello(OTHER, "b", "0.1", to=1)
+    return frames.Hello(**{**{f: getattr(base, f) for f in base.__struct_fields__}, **changes})
 
 
 @given(st.lists(st.binary(max_size=200), max_size=5), st.integers(1, 50))
-def test_frames_survive_any_cutting(bodies: list[bytes], size: int) -> None:
-    """However the stream is cut, the same frames come out."""
-    sent = b"".join(frames.encode_frame(Kind.NODE, body) for body in bodies)
+def test_frames_are_decoded_however_the_stream_is_split(bodies: list[bytes], size: int) -> None:
+    sent = b"".join(frames.encode_frame(FrameType.NODE, body) for body in bodies)
     reader = FrameReader()
 
-    got = [f for at in range(0, len(sent), size) for f in reader.feed(sent[at : at + size])]
+    decoded = [f for at in range(0, len(sent), size) for f in reader.feed(sent[at : at + size])]
 
-    assert [Frame(Kind.NODE, body) for body in bodies] == got
+    assert [Frame(FrameType.NODE, body) for body in bodies] == decoded
 
 
 @given(st.binary(min_size=1, max_size=100), st.data())
-def test_a_flipped_bit_is_seen(body: bytes, data: st.DataObject) -> None:
-    """No frame comes out of changed bytes."""
-    sent = bytearray(frames.encode_frame(Kind.MESSAGE, body))
+def test_frame_with_flipped_bit_is_never_delivered(body: bytes, data: st.DataObject) -> None:
+    sent = bytearray(frames.encode_frame(FrameType.MESSAGE, body))
     at = data.draw(st.integers(0, len(sent) * 8 - 1))
     sent[at // 8] ^= 1 << (at % 8)
     try:
@@ -51,12 +49,11 @@ def test_a_flipped_bit_is_seen(body: bytes, data: st.DataObject) -> None:
 
 @settings(max_examples=FUZZ)
 @given(st.binary(max_size=300))
-def test_random_bytes_are_malformed_or_wait(data: bytes) -> None:
-    """Decoders of the peer port raise nothing but `Malformed`."""
+def test_peer_decoders_raise_only_malformed(data: bytes) -> None:
     for decode in (
         FrameReader().feed,
         frames.decode_hello,
-        frames.decode_refusal,
+        frames.decode_rejection,
         frames.decode_begin,
         frames.decode_chunk,
     ):
@@ -66,14 +63,13 @@ def test_random_bytes_are_malformed_or_wait(data: bytes) -> None:
             continue
 
 
-def test_a_stranger_may_send_little() -> None:
-    """Before the hello is accepted a frame of a megabyte is refused by its header alone."""
+def test_large_frame_is_rejected_before_the_hello() -> None:
+    """The header alone is enough to reject it."""
     with pytest.raises(Malformed):
-        FrameReader().feed(frames.encode_frame(Kind.HELLO, bytes(1_000_000))[:20])
+        FrameReader().feed(frames.encode_frame(FrameType.HELLO, bytes(1_000_000))[:20])
 
 
-def test_a_hello_reads_back() -> None:
-    """What is said is heard."""
+def test_hello_round_trip() -> None:
     assert hello() == frames.decode_hello(frames.encode_body(hello()))
 
 
@@ -84,40 +80,42 @@ def test_a_hello_reads_back() -> None:
         ({"to": 0}, None),
         ({"incarnation_salt": b""}, None),
         ({"member_id": 4}, None),
-        ({"wire_version": 2}, Reason.WRONG_VERSION),
-        ({"cluster_id": b"x" * 16}, Reason.WRONG_CLUSTER),
-        ({"incarnation": 2}, Reason.WRONG_INCARNATION),
-        ({"incarnation_salt": b"x" * 16}, Reason.WRONG_INCARNATION),
-        ({"nonce": b"x" * 16}, Reason.WRONG_NONCE),
-        ({"to": 3}, Reason.WRONG_MEMBER),
-        ({"member_id": 1}, Reason.WRONG_MEMBER),
+        ({"wire_version": 2}, RejectReason.WRONG_VERSION),
+        ({"cluster_id": b"x" * 16}, RejectReason.WRONG_CLUSTER),
+        ({"incarnation": 2}, RejectReason.WRONG_INCARNATION),
+        ({"incarnation_salt": b"x" * 16}, RejectReason.WRONG_INCARNATION),
+        ({"nonce": b"x" * 16}, RejectReason.WRONG_NONCE),
+        ({"to": 3}, RejectReason.WRONG_MEMBER),
+        ({"member_id": 1}, RejectReason.WRONG_MEMBER),
         ({"member_id": 3}, None),
     ],
 )
-def test_who_is_welcome(changes: dict[str, object], reason: Reason | None) -> None:
-    """Cluster, incarnation and nonce are what we know; who is not in the configuration may be."""
-    refusal = frames.judge(hello(**changes), OWN, TWO, removed=False)
+def test_hello_is_validated_against_identity_and_configuration(
+    changes: dict[str, object], reason: RejectReason | None
+) -> None:
+    """The cluster, incarnation and nonce must match. A member ID that is not listed is accepted."""
+    rejection = frames.validate_hello(hello(**changes), OWN, TWO_VOTERS, removed=False)
 
-    assert reason == (refusal.reason if refusal else None)
+    assert reason == (rejection.reason if rejection else None)
 
 
-def test_who_could_not_read_the_log_is_not_let_in() -> None:
-    """A member of an earlier version joins only while the cluster uses nothing later."""
-    verdicts = [
-        frames.judge(hello(), OWN, TWO, removed=False, feature_level=level) for level in (1, 2)
+def test_member_below_the_cluster_feature_level_is_rejected() -> None:
+    """It would be unable to decode the log."""
+    rejections = [
+        frames.validate_hello(hello(), OWN, TWO_VOTERS, removed=False, feature_level=level)
+        for level in (1, 2)
     ]
 
-    assert [None, Reason.TOO_OLD] == [found and found.reason for found in verdicts]
+    assert [None, RejectReason.TOO_OLD] == [each and each.reason for each in rejections]
 
 
-def test_removed_is_said_only_when_told() -> None:
-    """Only an applied configuration makes a member say that another was removed."""
-    said = frames.judge(hello(), OWN, TWO, removed=True)
+def test_hello_of_removed_member_is_rejected() -> None:
+    """The caller sets `removed` only on the basis of an applied configuration."""
+    rejection = frames.validate_hello(hello(), OWN, TWO_VOTERS, removed=True)
 
-    assert said is not None
-    assert Reason.REMOVED is said.reason
+    assert rejection is not None
+    assert RejectReason.REMOVED is rejection.reason
 
 
-def test_who_waits_takes_anyone_of_the_cluster() -> None:
-    """A member without configuration listens to every directory of its cluster."""
-    assert None is frames.judge(hello(nonce=b"x" * 16), OWN, None, removed=False)
+def test_member_without_configuration_accepts_any_nonce() -> None:
+    assert None is frames.validate_hello(hello(nonce=b"x" * 16), OWN, None, removed=False)

@@ -1,4 +1,4 @@
-"""Links between members over real sockets and real certificates."""
+"""Tests of peer connections and snapshot transfers over real sockets with mutual TLS."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ import pytest
 
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.errors import Corrupt, Malformed
-from faunadb.net.frames import Kind, Reason, Refusal, encode_frame
+from faunadb.net.frames import FrameType, Rejection, RejectReason, encode_frame
 from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.tls import Credentials, client_context
 from faunadb.ports import Identity
@@ -25,29 +25,29 @@ pytestmark = pytest.mark.anyio
 CLUSTER = "0f" * 16
 NOW = dt.datetime.now(dt.UTC)
 HANG_S = 15.0
-FAST = PeerSettings(retry_s=0.02, keepalive_s=0.05, silent_s=1.0, hello_s=1.0)
+FAST = PeerSettings(retry_s=0.02, keepalive_s=0.05, idle_timeout_s=1.0, hello_timeout_s=1.0)
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Certificates of three members, and of a stranger's cluster."""
-    home = tmp_path_factory.mktemp("ca")
+    """Create certificates for three members, for another CA and for another cluster."""
+    root = tmp_path_factory.mktemp("ca")
     hosts = ["localhost", "127.0.0.1"]
-    write_dev_ca(home / "ours", CLUSTER, {f"m-{n}": hosts for n in (1, 2, 3)}, now=NOW)
-    write_dev_ca(home / "theirs", CLUSTER, {"m-1": hosts}, now=NOW)
-    write_dev_ca(home / "other", "ee" * 16, {"m-1": hosts}, now=NOW)
-    return home
+    write_dev_ca(root / "ours", CLUSTER, {f"m-{n}": hosts for n in (1, 2, 3)}, now=NOW)
+    write_dev_ca(root / "theirs", CLUSTER, {"m-1": hosts}, now=NOW)
+    write_dev_ca(root / "other", "ee" * 16, {"m-1": hosts}, now=NOW)
+    return root
 
 
-class Ears:
-    """Keeps what the network says."""
+class RecordingHandler:
+    """A peer handler that records every callback."""
 
     def __init__(self) -> None:
         self.messages: list[tuple[MemberId, bytes, Message]] = []
         self.node_messages: list[tuple[MemberId, int, bytes]] = []
         self.lost: list[MemberId] = []
         self.disconnected: list[MemberId] = []
-        self.refused: list[Refusal] = []
+        self.rejections: list[Rejection] = []
         self.removed: set[MemberId] = set()
 
     def on_message(self, sender: MemberId, nonce: bytes, message: Message) -> None:
@@ -62,8 +62,8 @@ class Ears:
     def on_lost(self, member: MemberId) -> None:
         self.lost.append(member)
 
-    def on_refused(self, member: MemberId, refusal: Refusal) -> None:
-        self.refused.append(refusal)
+    def on_rejected(self, member: MemberId, rejection: Rejection) -> None:
+        self.rejections.append(rejection)
 
     def is_removed(self, member: MemberId) -> bool:
         return member in self.removed
@@ -72,7 +72,7 @@ class Ears:
 
 
 class Host:
-    """One member's network, with everything that it heard."""
+    """One member's `PeerNetwork` and its recording handler."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class Host:
         cluster: str = CLUSTER,
         sink: "MemorySink | None" = None,
     ) -> None:
-        self.ears = Ears()
+        self.handler = RecordingHandler()
         self.id = MemberId(number)
         nonce = nonce or bytes([number]) * 16
         self.identity = Identity(bytes.fromhex(cluster), self.id, nonce, 1, salt)
@@ -93,7 +93,7 @@ class Host:
             name="localhost:0",
             version="0.1",
             credentials=Credentials(folder),
-            inbox=self.ears,
+            handler=self.handler,
             sink=sink,
             settings=FAST,
         )
@@ -119,22 +119,22 @@ async def started(*hosts: Host) -> AsyncIterator[asyncio.TaskGroup]:
     async with asyncio.timeout(HANG_S), asyncio.TaskGroup() as group:
         for host in hosts:
             await host.start(group)
-        know_each_other(*hosts)
+        connect_all(*hosts)
         yield group
         for host in hosts:
             host.network.close()
     await until(lambda: asyncio.all_tasks() <= before)
 
 
-def know_each_other(*hosts: Host) -> None:
+def connect_all(*hosts: Host) -> None:
     configuration = Configuration(voters=tuple(host.peer for host in hosts))
     for host in hosts:
         host.network.set_peers(configuration)
 
 
-async def until(holds: Callable[[], bool]) -> None:
+async def until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(HANG_S):
-        while not holds():  # noqa: ASYNC110 - what is waited for is in callbacks
+        while not condition():  # noqa: ASYNC110 - callbacks change the condition
             await asyncio.sleep(0.005)
 
 
@@ -143,74 +143,74 @@ def pre_vote(sender: int) -> PreVoteRequest:
 
 
 async def test_messages_arrive_with_their_sender(folder: Path) -> None:
-    """What one sends the other hears, in order, with the nonce of the hello."""
+    """Messages arrive in order, with the nonce from the sender's hello."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b):
         await until(lambda: a.network.is_connected(b.id) and b.network.is_connected(a.id))
         for n in range(100):
             a.network.send(b.id, pre_vote(1))
             assert a.network.send_node(b.id, 1, bytes([n]))
-        await until(lambda: len(b.ears.node_messages) == 100)
-        assert [(1, 1, bytes([n])) for n in range(100)] == b.ears.node_messages
-        assert [(1, a.identity.nonce, pre_vote(1))] * 100 == b.ears.messages
-        heard = b.network.heard(a.id)
-        assert heard is not None
-        assert (a.identity.nonce, "0.1") == (heard.nonce, heard.version)
+        await until(lambda: len(b.handler.node_messages) == 100)
+        assert [(1, 1, bytes([n])) for n in range(100)] == b.handler.node_messages
+        assert [(1, a.identity.nonce, pre_vote(1))] * 100 == b.handler.messages
+        hello = b.network.last_hello(a.id)
+        assert hello is not None
+        assert (a.identity.nonce, "0.1") == (hello.nonce, hello.version)
 
 
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"salt": b"x" * 16}, Reason.WRONG_INCARNATION),
-        ({"nonce": b"x" * 16}, Reason.WRONG_NONCE),
+        ({"salt": b"x" * 16}, RejectReason.WRONG_INCARNATION),
+        ({"nonce": b"x" * 16}, RejectReason.WRONG_NONCE),
     ],
 )
-async def test_a_wrong_identity_is_refused_with_its_reason(
-    folder: Path, changes: dict[str, bytes], reason: Reason
+async def test_wrong_identity_is_rejected_with_a_reason(
+    folder: Path, changes: dict[str, bytes], reason: RejectReason
 ) -> None:
-    """Another incarnation or another directory hears why, and none of its messages count."""
+    """A peer with another incarnation or nonce receives the reason and is not connected."""
     a = Host(folder / "ours/m-1", 1)
     b = Host(folder / "ours/m-2", 2, **changes)  # type: ignore[arg-type]
     async with started(a, b):
-        right = Peer(b.id, b.peer.name, b"\2" * 16)
-        a.network.set_peers(Configuration(voters=(a.peer, right)))
-        await until(lambda: reason in {refusal.reason for refusal in b.ears.refused})
+        expected = Peer(b.id, b.peer.name, b"\2" * 16)
+        a.network.set_peers(Configuration(voters=(a.peer, expected)))
+        await until(lambda: reason in {rejection.reason for rejection in b.handler.rejections})
         assert not a.network.is_connected(b.id)
         assert not b.network.is_connected(a.id)
-        assert reason == b.network.refused[a.id].reason
+        assert reason == b.network.rejections[a.id].reason
 
 
-async def test_an_empty_directory_hears_why_from_who_hung_up(folder: Path) -> None:
-    """It knows nobody and only calls back; by then the caller has seen its nonce and is gone."""
+async def test_wiped_member_learns_why_it_was_rejected(folder: Path) -> None:
+    """It has no peers and only connects back, after the caller has seen its nonce and closed."""
     a, wiped = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, nonce=b"x" * 16)
     async with started(a) as group:
         await wiped.start(group)
         wiped.network.set_peers(Configuration(voters=()))
         old = Peer(wiped.id, wiped.peer.name, b"\2" * 16)
         a.network.set_peers(Configuration(voters=(a.peer, old)))
-        await until(lambda: bool(wiped.ears.refused))
-        assert Reason.WRONG_NONCE == wiped.ears.refused[0].reason
+        await until(lambda: bool(wiped.handler.rejections))
+        assert RejectReason.WRONG_NONCE == wiped.handler.rejections[0].reason
         await a.stop()
-        await until(lambda: not wiped.network.refused)
+        await until(lambda: not wiped.network.rejections)
         await wiped.stop()
 
 
-async def test_a_refusal_is_forgotten_when_it_is_over(folder: Path) -> None:
-    """`GET /cluster` shows what is, not what was."""
+async def test_rejection_is_cleared_when_it_no_longer_applies(folder: Path) -> None:
+    """`GET /cluster` must not show stale rejections."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
-    a.ears.removed.add(b.id)
+    a.handler.removed.add(b.id)
     async with started(a, b):
-        await until(lambda: a.id in b.network.refused)
-        a.ears.removed.clear()
+        await until(lambda: a.id in b.network.rejections)
+        a.handler.removed.clear()
         await until(lambda: b.network.is_connected(a.id))
-        assert {} == b.network.refused
-        b.network.refused[a.id] = Refusal(Reason.BUSY, "")
+        assert {} == b.network.rejections
+        b.network.rejections[a.id] = Rejection(RejectReason.BUSY, "")
         b.network.set_peers(Configuration(voters=(b.peer,)))
-        assert {} == b.network.refused
+        assert {} == b.network.rejections
 
 
-async def test_who_calls_us_is_answered(folder: Path) -> None:
-    """Our configuration may be older than our leader; once that is gone we do not look for it."""
+async def test_unlisted_peer_is_reachable_while_it_is_connected(folder: Path) -> None:
+    """The local configuration may predate the leader. Reconnecting stops when that peer is gone."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b):
         await until(lambda: a.network.is_connected(b.id) and b.network.is_connected(a.id))
@@ -219,72 +219,75 @@ async def test_who_calls_us_is_answered(folder: Path) -> None:
 
         assert b.network.is_connected(a.id)
         b.network.send(a.id, pre_vote(2))
-        await until(lambda: a.ears.messages)
+        await until(lambda: a.handler.messages)
         a.network.set_peers(Configuration(voters=(a.peer,)))
         assert a.network.is_connected(b.id)
         await a.stop()
-        await until(lambda: not b.network._callers)
+        await until(lambda: not b.network._outbound)
 
 
-async def test_who_is_removed_while_it_is_connected_is_told(folder: Path) -> None:
-    """Else it would wait for a leader for ever, and say that it is ready."""
+async def test_connected_member_is_notified_of_its_removal(folder: Path) -> None:
+    """Otherwise it would wait for a leader forever while reporting itself ready."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b):
         await until(lambda: a.network.is_connected(b.id) and b.network.is_connected(a.id))
 
-        a.ears.removed.add(b.id)
+        a.handler.removed.add(b.id)
         a.network.set_peers(Configuration(voters=(a.peer,)))
 
-        await until(lambda: Reason.REMOVED in {refusal.reason for refusal in b.ears.refused})
+        await until(
+            lambda: RejectReason.REMOVED in {rejection.reason for rejection in b.handler.rejections}
+        )
 
 
-async def test_a_removed_member_is_told(folder: Path) -> None:
-    """Who was removed hears it when it calls."""
+async def test_removed_member_is_notified_when_it_connects(folder: Path) -> None:
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
-    a.ears.removed.add(b.id)
+    a.handler.removed.add(b.id)
     async with started(a, b):
-        await until(lambda: Reason.REMOVED in {refusal.reason for refusal in b.ears.refused})
+        await until(
+            lambda: RejectReason.REMOVED in {rejection.reason for rejection in b.handler.rejections}
+        )
 
 
-@pytest.mark.parametrize("stranger", ["theirs", "other"])
-async def test_another_authority_is_nobody(folder: Path, stranger: str) -> None:
-    """A leaf of another authority, or for another cluster, makes no connection."""
-    a, b = Host(folder / "ours/m-1", 1), Host(folder / stranger / "m-1", 2)
+@pytest.mark.parametrize("foreign_ca", ["theirs", "other"])
+async def test_certificate_of_another_ca_or_cluster_cannot_connect(
+    folder: Path, foreign_ca: str
+) -> None:
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / foreign_ca / "m-1", 2)
     async with started(a, b):
         await asyncio.sleep(0.3)
         assert not a.network.is_connected(b.id)
         assert not b.network.is_connected(a.id)
-        assert [] == a.ears.messages
+        assert [] == a.handler.messages
 
 
 @pytest.mark.parametrize("name", ["orders-2..members", "x" * 64, "localhost:99999"])
-async def test_a_name_that_no_host_has_harms_nobody(folder: Path, name: str) -> None:
-    """Others are reached all the same."""
+async def test_invalid_peer_address_does_not_affect_other_peers(folder: Path, name: str) -> None:
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b):
-        nowhere = Peer(MemberId(3), name, b"n" * 16)
-        a.network.set_peers(Configuration(voters=(a.peer, b.peer, nowhere)))
+        invalid = Peer(MemberId(3), name, b"n" * 16)
+        a.network.set_peers(Configuration(voters=(a.peer, b.peer, invalid)))
         await until(lambda: a.network.is_connected(b.id))
 
 
-async def test_a_dead_process_is_reported_once_and_found_again(folder: Path) -> None:
-    """Reset and refused means lost; a restart under the same name is connected again."""
+async def test_dead_peer_is_reported_once_and_reconnected(folder: Path) -> None:
+    """A reset followed by a refused connection marks the peer as lost until it restarts."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b) as group:
         await until(lambda: a.network.is_connected(b.id))
         await b.stop()
-        await until(lambda: a.ears.lost == [b.id])
+        await until(lambda: a.handler.lost == [b.id])
         await asyncio.sleep(0.2)
-        assert [b.id] == a.ears.lost
-        again = Host(folder / "ours/m-2", 2)
-        await again.start(group, b.port)
-        know_each_other(a, again)
+        assert [b.id] == a.handler.lost
+        restarted = Host(folder / "ours/m-2", 2)
+        await restarted.start(group, b.port)
+        connect_all(a, restarted)
         await until(lambda: a.network.is_connected(b.id))
-        again.network.close()
+        restarted.network.close()
 
 
-async def test_a_process_that_resets_before_it_refuses_is_soon_lost(folder: Path) -> None:
-    """The kernel ends a dying process's links before its port: that costs no retry pause."""
+async def test_reset_connections_do_not_delay_loss_detection(folder: Path) -> None:
+    """A dying process resets connections before its port closes. No retry delay may follow."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     slow = dataclasses.replace(FAST, retry_s=10 * HANG_S)
     a.network.settings = slow
@@ -303,14 +306,14 @@ async def test_a_process_that_resets_before_it_refuses_is_soon_lost(folder: Path
         await b.stop()
         await until(lambda: resets >= 2)
         dying.close()
-        await until(lambda: a.ears.lost == [b.id])
+        await until(lambda: a.handler.lost == [b.id])
 
 
 async def test_random_bytes_at_the_peer_port_are_harmless(folder: Path) -> None:
-    """Neither strangers nor a member that stammers disturb the others."""
+    """Garbage sent with or without a valid certificate does not affect other connections."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
-    chance = random.Random(1)
-    starts = [b"", encode_frame(Kind.PING, b""), encode_frame(Kind.HELLO, b"\x90")]
+    rng = random.Random(1)
+    starts = [b"", encode_frame(FrameType.PING, b""), encode_frame(FrameType.HELLO, b"\x90")]
     async with started(a, b):
         for nth in range(30):
             context = client_context(folder / "ours/m-3") if nth % 2 else None
@@ -318,7 +321,7 @@ async def test_random_bytes_at_the_peer_port_are_harmless(folder: Path) -> None:
             reader, writer = await asyncio.open_connection(
                 "127.0.0.1", a.port, ssl=context, server_hostname=name
             )
-            writer.write(starts[nth % 3] + chance.randbytes(300))
+            writer.write(starts[nth % 3] + rng.randbytes(300))
             try:
                 await asyncio.wait_for(reader.read(), HANG_S)
             except (OSError, ssl.SSLError):
@@ -335,16 +338,16 @@ class MemorySource:
     def __init__(self, data: bytes) -> None:
         self.data = data
         self.data_bytes = len(data)
-        self.asked: list[int] = []
+        self.offsets: list[int] = []
 
     async def chunk(self, offset: int) -> bytes:
-        self.asked.append(offset)
+        self.offsets.append(offset)
         return self.data[offset : offset + 1000]
 
 
 class MemorySink:
-    def __init__(self, have: bytes = b"", *, fail_at: int | None = None) -> None:
-        self.data = bytearray(have)
+    def __init__(self, existing: bytes = b"", *, fail_at: int | None = None) -> None:
+        self.data = bytearray(existing)
         self.fail_at = fail_at
 
     async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
@@ -353,7 +356,7 @@ class MemorySink:
 
     async def add(self, offset: int, data: bytes) -> int:
         if self.fail_at is not None and offset >= self.fail_at:
-            raise Malformed("not what the manifest says")
+            raise Malformed("the chunk does not match the manifest")
         assert len(self.data) == offset
         self.data += data
         return len(self.data)
@@ -362,8 +365,7 @@ class MemorySink:
         return True
 
 
-async def test_a_snapshot_travels_and_resumes(folder: Path) -> None:
-    """A transfer that broke goes on where the receiver says."""
+async def test_failed_transfer_resumes_at_the_offset_of_the_receiver(folder: Path) -> None:
     data = bytes(range(256)) * 40
     sink = MemorySink(fail_at=3000)
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
@@ -373,133 +375,138 @@ async def test_a_snapshot_travels_and_resumes(folder: Path) -> None:
         source = MemorySource(data)
         assert await a.network.send_snapshot(b.id, source)
     assert data == bytes(sink.data)
-    assert 3000 == source.asked[0]
+    assert 3000 == source.offsets[0]
 
 
-class RottenSource(MemorySource):
+class CorruptSource(MemorySource):
     async def chunk(self, offset: int) -> bytes:
         raise Corrupt("snapshot", f"chunk {offset} does not match")
 
 
-async def test_a_snapshot_that_cannot_be_read_is_not_sent(folder: Path) -> None:
-    """The transfer fails, and the member lives on: it has its state."""
+async def test_corrupt_snapshot_fails_only_the_transfer(folder: Path) -> None:
+    """The sender keeps running, because its state is intact."""
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=MemorySink())
     async with started(a, b):
-        assert not await a.network.send_snapshot(b.id, RottenSource(b"x" * 2000))
+        assert not await a.network.send_snapshot(b.id, CorruptSource(b"x" * 2000))
 
 
-async def test_a_snapshot_to_nobody_fails(folder: Path) -> None:
-    """Without a sink, or without the member, a transfer says that it failed."""
+async def test_transfer_fails_without_sink_or_known_member(folder: Path) -> None:
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
     async with started(a, b):
         assert not await a.network.send_snapshot(b.id, MemorySource(b"x"))
         assert not await a.network.send_snapshot(MemberId(9), MemorySource(b"x"))
 
 
-class StuckSink(MemorySink):
-    """Takes nothing until it is freed."""
+class BlockedSink(MemorySink):
+    """A sink whose `add` blocks until `unblocked` is set."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.begun, self.freed = asyncio.Event(), asyncio.Event()
+        self.receiving, self.unblocked = asyncio.Event(), asyncio.Event()
 
     async def add(self, offset: int, data: bytes) -> int:
-        self.begun.set()
-        await self.freed.wait()
+        self.receiving.set()
+        await self.unblocked.wait()
         return await super().add(offset, data)
 
 
-async def sent(a: Host, b: Host, sink: StuckSink) -> bool:
-    """Send until something arrives; a slow machine may not connect in time."""
-    whole = False
-    while not sink.begun.is_set():
-        whole = await a.network.send_snapshot(b.id, MemorySource(b"x" * 2000))
-    return whole
+async def send_until_received(a: Host, b: Host, sink: BlockedSink) -> bool:
+    """Retry a transfer until a chunk arrives, because a slow machine may not connect in time."""
+    completed = False
+    while not sink.receiving.is_set():
+        completed = await a.network.send_snapshot(b.id, MemorySource(b"x" * 2000))
+    return completed
 
 
-async def test_a_snapshot_to_a_member_that_left_ends(folder: Path) -> None:
-    """Whoever is called off in the middle of a transfer keeps nobody else waiting."""
-    sink = StuckSink()
+async def test_transfer_ends_when_the_receiver_is_removed(folder: Path) -> None:
+    """Otherwise it would block the transfers to other members."""
+    sink = BlockedSink()
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
-        sending = group.create_task(sent(a, b, sink))
-        await sink.begun.wait()
+        sending = group.create_task(send_until_received(a, b, sink))
+        await sink.receiving.wait()
         a.network.set_peers(Configuration(voters=(a.peer,)))
         assert not await sending
-        sink.freed.set()
+        sink.unblocked.set()
 
 
-async def test_a_few_chunks_are_under_way(folder: Path) -> None:
-    """Three leave without an answer: every receiver of this wire version has room for them."""
-    sink, source = StuckSink(), MemorySource(bytes(range(256)) * 40)
+async def test_three_chunks_are_sent_without_acknowledgement(folder: Path) -> None:
+    """Every receiver of this wire version can buffer that many."""
+    sink, source = BlockedSink(), MemorySource(bytes(range(256)) * 40)
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
         sending = group.create_task(a.network.send_snapshot(b.id, source))
-        await until(lambda: len(source.asked) >= 3)
+        await until(lambda: len(source.offsets) >= 3)
         await asyncio.sleep(0.05)
-        asked = source.asked[:]
-        sink.freed.set()
+        in_flight = source.offsets[:]
+        sink.unblocked.set()
         assert await sending
-    assert [0, 1000, 2000] == asked
+    assert [0, 1000, 2000] == in_flight
     assert source.data == bytes(sink.data)
 
 
-@pytest.mark.parametrize(("has", "asked"), [(7000, [0, 1000, 2000, 7000]), (0, [0, 1000, 2000])])
-async def test_the_receiver_says_how_it_goes_on(folder: Path, has: int, asked: list[int]) -> None:
-    """What it got from somebody else is left out; when it does not get on, the transfer fails."""
+@pytest.mark.parametrize(
+    ("received_bytes", "offsets"), [(7000, [0, 1000, 2000, 7000]), (0, [0, 1000, 2000])]
+)
+async def test_sender_follows_the_offset_of_the_receiver(
+    folder: Path, received_bytes: int, offsets: list[int]
+) -> None:
+    """Chunks that the receiver already has are skipped. If it makes no progress, the send fails."""
 
-    class Wilful(MemorySink):
-        """Has so much, whatever comes before that."""
+    class FixedOffsetSink(MemorySink):
+        """A sink that already has `received_bytes`. With 0, it never makes progress."""
 
         async def add(self, offset: int, data: bytes) -> int:
-            return has and max(has, offset + len(data))
+            return received_bytes and max(received_bytes, offset + len(data))
 
     source = MemorySource(bytes(8000))
-    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=Wilful())
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=FixedOffsetSink())
     async with started(a, b):
-        assert bool(has) == await a.network.send_snapshot(b.id, source)
-    assert asked == source.asked
+        assert bool(received_bytes) == await a.network.send_snapshot(b.id, source)
+    assert offsets == source.offsets
 
 
-class Cable:
-    """Carries connections to a port until it is unplugged; then they stay open and say nothing."""
+class BlackholeProxy:
+    """A TCP proxy that can discard all traffic while keeping its connections open."""
 
     def __init__(self, to: int) -> None:
-        self._to, self._unplugged = to, False
+        self._to, self._dropping = to, False
 
-    def unplug(self) -> None:
-        self._unplugged = True
+    def drop_traffic(self) -> None:
+        self._dropping = True
 
-    async def carry(self, near: asyncio.StreamReader, back: asyncio.StreamWriter) -> None:
-        far, forth = await asyncio.open_connection("127.0.0.1", self._to)
+    async def handle(
+        self, client_reader: asyncio.StreamReader, client_writer: asyncio.StreamWriter
+    ) -> None:
+        server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self._to)
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._carry(near, forth))
-                group.create_task(self._carry(far, back))
+                group.create_task(self._forward(client_reader, server_writer))
+                group.create_task(self._forward(server_reader, client_writer))
         finally:  # the test may end before the connections do
-            forth.transport.abort()
-            back.transport.abort()
+            server_writer.transport.abort()
+            client_writer.transport.abort()
 
-    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError):
             while block := await reader.read(65536):
-                if not self._unplugged:
+                if not self._dropping:
                     writer.write(block)
         writer.transport.abort()
 
 
-async def test_a_snapshot_to_a_member_that_fell_silent_ends(folder: Path) -> None:
-    """A node without power says no word and ends no connection."""
-    sink = StuckSink()
+async def test_transfer_to_unresponsive_member_times_out(folder: Path) -> None:
+    """A node that loses power neither responds nor closes its connections."""
+    sink = BlockedSink()
     a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2, sink=sink)
     async with started(a, b) as group:
-        cable = Cable(b.port)
-        server = await asyncio.start_server(cable.carry, "127.0.0.1", 0)
-        far = Peer(b.id, f"localhost:{server.sockets[0].getsockname()[1]}", b.identity.nonce)
-        a.network.set_peers(Configuration(voters=(a.peer, far)))
-        sending = group.create_task(sent(a, b, sink))
-        await sink.begun.wait()
-        cable.unplug()
+        proxy = BlackholeProxy(b.port)
+        server = await asyncio.start_server(proxy.handle, "127.0.0.1", 0)
+        proxied = Peer(b.id, f"localhost:{server.sockets[0].getsockname()[1]}", b.identity.nonce)
+        a.network.set_peers(Configuration(voters=(a.peer, proxied)))
+        sending = group.create_task(send_until_received(a, b, sink))
+        await sink.receiving.wait()
+        proxy.drop_traffic()
         assert not await sending
-        sink.freed.set()
+        sink.unblocked.set()
         server.close()

@@ -1,4 +1,4 @@
-"""A directory is founded, inspected, recovered alone, and says what it is at each step."""
+"""Tests of bootstrapping, inspecting and recovering a member's data directory."""
 
 import dataclasses
 from pathlib import Path
@@ -8,13 +8,13 @@ import pytest
 from faunadb.cli.inspect_data import inspect_directory
 from faunadb.disk.files import DirectoryInUse
 from faunadb.errors import Corrupt
-from faunadb.model.codec import CloseForClients, RaiseCeiling, decode_payload
+from faunadb.model.codec import DisableWrites, RaiseCeiling, decode_payload
 from faunadb.raft.entries import EntryKind, MemberId, decode_configuration
 from faunadb.raft.state import Restored
-from faunadb.server.bootstrap import FOUNDING, Opening
+from faunadb.server.bootstrap import BOOTSTRAP_MARKER, DirectoryOpener
 from faunadb.server.settings import Address, MemberSettings, RecoverSingle
 
-FLOOR_US = 1_900_000_000_000_000
+MIN_TIMESTAMP_US = 1_900_000_000_000_000
 
 
 @pytest.fixture
@@ -31,126 +31,134 @@ def settings(tmp_path: Path) -> MemberSettings:
     )
 
 
-def opened(settings: MemberSettings, *, found: bool = False) -> Restored:
-    """Open (or found) the directory, and end without a word."""
-    opening = Opening(settings)
+def open_and_close(settings: MemberSettings, *, bootstrap: bool = False) -> Restored:
+    """Open or bootstrap the directory, then close it without a clean shutdown."""
+    opener = DirectoryOpener(settings)
     try:
-        directory, restored = opening.found() if found else opening.open() or (None, None)
+        directory, restored = opener.bootstrap() if bootstrap else opener.open() or (None, None)
         assert directory is not None
         assert restored is not None
         directory.close()
         return restored
     finally:
-        opening.files.close()
+        opener.files.close()
 
 
-def recovering(settings: MemberSettings, floor_us: int = 0) -> MemberSettings:
-    return dataclasses.replace(settings, incarnation=2, recovery=RecoverSingle(1, floor_us))
+def recovery_settings(settings: MemberSettings, min_timestamp_us: int = 0) -> MemberSettings:
+    return dataclasses.replace(settings, incarnation=2, recovery=RecoverSingle(1, min_timestamp_us))
 
 
-def test_a_recovered_directory_is_closed_for_clients(settings: MemberSettings) -> None:
-    """One voter under the name of the command line; writes wait, times start above the floor."""
-    opened(settings, found=True)
-    restored = opened(recovering(settings, FLOOR_US))
-    begun = restored.entries[-3:]
+def test_recovered_directory_has_one_voter_and_writes_disabled(settings: MemberSettings) -> None:
+    """The voter has the configured name, and the ceiling is raised to the minimum timestamp."""
+    open_and_close(settings, bootstrap=True)
+    restored = open_and_close(recovery_settings(settings, MIN_TIMESTAMP_US))
+    new_entries = restored.entries[-3:]
 
-    assert [EntryKind.CONFIGURATION, EntryKind.DATA, EntryKind.DATA] == [e.kind for e in begun]
-    voters = decode_configuration(begun[0].payload).voters
-    assert [(4, "orders-4")] == [(peer.id, peer.name) for peer in voters]
-    assert [CloseForClients(), RaiseCeiling(FLOOR_US)] == [
-        decode_payload(entry.payload) for entry in begun[1:]
+    assert [EntryKind.CONFIGURATION, EntryKind.DATA, EntryKind.DATA] == [
+        e.kind for e in new_entries
     ]
-    assert restored.hard_state.commit == begun[-1].index
-    again = opened(recovering(settings, FLOOR_US + 1))
-    assert restored.entries == again.entries == opened(_plain(settings)).entries
+    voters = decode_configuration(new_entries[0].payload).voters
+    assert [(4, "orders-4")] == [(peer.id, peer.name) for peer in voters]
+    assert [DisableWrites(), RaiseCeiling(MIN_TIMESTAMP_US)] == [
+        decode_payload(entry.payload) for entry in new_entries[1:]
+    ]
+    assert restored.hard_state.commit == new_entries[-1].index
+    reopened = open_and_close(recovery_settings(settings, MIN_TIMESTAMP_US + 1))
+    assert (
+        restored.entries
+        == reopened.entries
+        == open_and_close(_settings_after_recovery(settings)).entries
+    )
 
 
-def _plain(settings: MemberSettings) -> MemberSettings:
+def _settings_after_recovery(settings: MemberSettings) -> MemberSettings:
     return dataclasses.replace(settings, incarnation=2)
 
 
-def test_without_a_floor_nothing_is_raised(settings: MemberSettings) -> None:
-    """The log itself tells a new leader above what it must start."""
-    opened(settings, found=True)
-    payloads = [decode_payload(entry.payload) for entry in opened(recovering(settings)).entries[2:]]
+def test_ceiling_is_not_raised_without_a_minimum_timestamp(settings: MemberSettings) -> None:
+    """The new leader then takes its starting timestamp from the log."""
+    open_and_close(settings, bootstrap=True)
+    payloads = [
+        decode_payload(entry.payload)
+        for entry in open_and_close(recovery_settings(settings)).entries[2:]
+    ]
 
-    assert [CloseForClients()] == payloads
+    assert [DisableWrites()] == payloads
 
 
-def test_an_empty_directory_is_not_recovered(settings: MemberSettings) -> None:
-    """There is nothing that could go on."""
-    opening = Opening(recovering(settings))
+def test_empty_directory_cannot_be_recovered(settings: MemberSettings) -> None:
+    opener = DirectoryOpener(recovery_settings(settings))
     with pytest.raises(Corrupt, match="nothing to recover"):
-        opening.open()
-    opening.files.close()
+        opener.open()
+    opener.files.close()
 
 
-def test_a_founding_that_was_given_up_does_not_come_back(settings: MemberSettings) -> None:
-    """Who began to form a cluster and was added to another forms none at the next start."""
-    opening = Opening(settings)
-    opening.files.open(FOUNDING, create=True).close()
-    opening.join(b"s" * 16)
-    opening.files.close()
+def test_abandoned_bootstrap_is_not_resumed_after_joining(settings: MemberSettings) -> None:
+    """A member that started to bootstrap but then joined a cluster must not create its own."""
+    opener = DirectoryOpener(settings)
+    opener.files.open(BOOTSTRAP_MARKER, create=True).close()
+    opener.join(b"s" * 16)
+    opener.files.close()
 
-    restored = opened(settings)
+    restored = open_and_close(settings)
     assert () == tuple(restored.entries)
 
 
-def test_inspection_says_how_far_a_log_goes(settings: MemberSettings) -> None:
-    """Last entry, commit, configuration and incarnation, before and after a recovery."""
-    assert {"state": "empty", "files": []} == _inspected(settings)
-    opened(settings, found=True)
-    first = _inspected(settings)
-    opened(recovering(settings))
-    second = _inspected(settings)
+def test_inspection_reports_the_log_position(settings: MemberSettings) -> None:
+    """It also reports the configuration and the incarnation, before and after a recovery."""
+    assert {"state": "empty", "files": []} == _inspect(settings)
+    open_and_close(settings, bootstrap=True)
+    first = _inspect(settings)
+    open_and_close(recovery_settings(settings))
+    second = _inspect(settings)
 
     assert (1, {"term": 1, "index": 1}, 1) == _position(first)
     assert (2, {"term": 2, "index": 3}, 3) == _position(second)
-    alone = {"voters": [4], "voters_outgoing": [], "learners": [], "highest_member_id": 4}
-    assert alone == first["configuration"] == second["configuration"]
+    single_voter = {"voters": [4], "voters_outgoing": [], "learners": [], "highest_member_id": 4}
+    assert single_voter == first["configuration"] == second["configuration"]
     assert first["incarnation_salt"] != second["incarnation_salt"]
     assert first["nonce"] == second["nonce"]
 
 
-def _inspected(settings: MemberSettings) -> dict[str, object]:
+def _inspect(settings: MemberSettings) -> dict[str, object]:
     settings.data_dir.mkdir(exist_ok=True)
     return inspect_directory(settings.data_dir)
 
 
-def _position(found: dict[str, object]) -> tuple[object, object, object]:
-    log = found["log"]
+def _position(report: dict[str, object]) -> tuple[object, object, object]:
+    log = report["log"]
     assert isinstance(log, dict)
     return log["incarnation"], log["last"], log["commit"]
 
 
 def test_inspection_changes_nothing(settings: MemberSettings) -> None:
-    """Not even a lock is left; where there is one, a running member is not disturbed."""
-    opened(settings, found=True)
+    """It creates no LOCK file, and refuses a directory that a running member has locked."""
+    open_and_close(settings, bootstrap=True)
     (settings.data_dir / "LOCK").unlink()
     before = _contents(settings.data_dir)
-    _inspected(settings)
+    _inspect(settings)
     assert before == _contents(settings.data_dir)
-    opening = Opening(settings)
+    opener = DirectoryOpener(settings)
     with pytest.raises(DirectoryInUse):
-        _inspected(settings)
-    opening.files.close()
+        _inspect(settings)
+    opener.files.close()
 
 
 def _contents(folder: Path) -> dict[str, bytes]:
     return {str(path): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-def test_a_damaged_log_is_a_finding(settings: MemberSettings) -> None:
-    """Another survivor is to be taken; the rest of the directory is shown all the same."""
-    opened(settings, found=True)
-    opened(settings)
+def test_inspection_reports_a_corrupt_log(settings: MemberSettings) -> None:
+    """The rest of the report is still produced. Recovery must then use another survivor."""
+    open_and_close(settings, bootstrap=True)
+    open_and_close(settings)
     oldest = min((settings.data_dir / "wal").glob("*.wal"))
     block = bytearray(oldest.read_bytes())
     block[20] ^= 1
     oldest.write_bytes(block)
-    found = _inspected(settings)
-    log = found["log"]
+    report = _inspect(settings)
+    log = report["log"]
 
     assert isinstance(log, dict)
     assert str(log["corrupt"]).startswith("header: ")
-    assert "member" == found["state"]
+    assert "member" == report["state"]

@@ -1,30 +1,30 @@
-"""`faunadb dev`: its folder belongs to whoever has it, and its port should, too."""
+"""Tests of the data directory and the secret of `faunadb dev`."""
 
 from pathlib import Path
 
 import pytest
 
-from faunadb.server.bootstrap import Opening
-from faunadb.server.dev import danger_of, dev_settings
+from faunadb.server.bootstrap import DirectoryOpener
+from faunadb.server.dev import dev_settings, exposure_warning
 from faunadb.server.exit_codes import USAGE
 from faunadb.server.settings import Address
 
 
-def test_the_folder_can_be_moved(tmp_path: Path) -> None:
-    """A renamed project keeps its data: nothing in them depends on where they are."""
+def test_data_directory_can_be_moved(tmp_path: Path) -> None:
+    """Nothing in the directory depends on its path, so a renamed project keeps its data."""
     listen = Address("127.0.0.1", 0)
-    begun = Opening(dev_settings(tmp_path / "shop" / ".faunadb", listen, "secret"))
-    directory, _ = begun.found()
+    original = DirectoryOpener(dev_settings(tmp_path / "shop" / ".faunadb", listen, "secret"))
+    directory, _ = original.bootstrap()
     directory.close()
-    begun.files.close()
+    original.files.close()
 
     (tmp_path / "shop").rename(tmp_path / "store")
-    moved = Opening(dev_settings(tmp_path / "store" / ".faunadb", listen, "secret"))
-    found = moved.open()
+    moved = DirectoryOpener(dev_settings(tmp_path / "store" / ".faunadb", listen, "secret"))
+    opened = moved.open()
 
-    assert found is not None
-    assert directory.identity == found[0].identity
-    found[0].close()
+    assert opened is not None
+    assert directory.identity == opened[0].identity
+    opened[0].close()
     moved.files.close()
 
 
@@ -38,15 +38,15 @@ def test_the_folder_can_be_moved(tmp_path: Path) -> None:
         ("0.0.0.0", "of my own", False),
     ],
 )
-def test_an_open_door_is_told(host: str, secret: str, *, is_warned: bool) -> None:
-    """The known secret is for this machine alone."""
+def test_default_secret_on_public_address_causes_a_warning(
+    host: str, secret: str, *, is_warned: bool
+) -> None:
     settings = dev_settings(Path("data"), Address(host, 8443), secret)
-    assert is_warned == ("--secret" in danger_of(settings))
+    assert is_warned == ("--secret" in exposure_warning(settings))
 
 
 @pytest.mark.parametrize("secret", ["", "a:b", " x", "é", "a\nb"])
-def test_a_secret_that_nobody_can_use_is_refused(secret: str) -> None:
-    """At the start, and not at every login."""
-    with pytest.raises(SystemExit) as ended:
+def test_unusable_secret_is_rejected_at_startup(secret: str) -> None:
+    with pytest.raises(SystemExit) as caught:
         dev_settings(Path("data"), Address("127.0.0.1", 8443), secret)
-    assert USAGE == ended.value.code
+    assert USAGE == caught.value.code

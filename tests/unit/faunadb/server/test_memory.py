@@ -1,4 +1,4 @@
-"""A worker gets a part of what its container has."""
+"""Tests of the limits derived from the container's memory limit, and of the malloc settings."""
 
 import subprocess
 import sys
@@ -8,10 +8,10 @@ import pytest
 
 from faunadb.server.memory import MIB, encrypted_connections_max, worker_bytes_max
 
-FAULTS = """
+PAGE_FAULT_SCRIPT = """
 import resource
-from faunadb.server.memory import MIB, reuse_buffers
-reuse_buffers()
+from faunadb.server.memory import MIB, configure_malloc
+configure_malloc()
 before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
 for _ in range(100):
     [b"x" * MIB for _ in range(4)]
@@ -31,8 +31,10 @@ print((resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before) * resource.g
         ("another", "7\n", 768),
     ],
 )
-def test_a_quarter_of_the_container(tmp_path: Path, name: str, text: str, expected: int) -> None:
-    """In MiB; without a limit, or with none that can be read, it is 768."""
+def test_worker_gets_a_quarter_of_the_memory_limit(
+    tmp_path: Path, name: str, text: str, expected: int
+) -> None:
+    """The result is between 96 and 768 MiB. It is 768 MiB if no limit can be read."""
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text(text)
 
@@ -40,15 +42,17 @@ def test_a_quarter_of_the_container(tmp_path: Path, name: str, text: str, expect
 
 
 @pytest.mark.parametrize(("mib", "expected"), [(512, 256), (64, 64), (64 * 1024, 4096)])
-def test_connections_that_keep_buffers(tmp_path: Path, mib: int, expected: int) -> None:
-    """All of them together stay within a quarter of the container."""
+def test_tls_connection_limit_scales_with_the_memory_limit(
+    tmp_path: Path, mib: int, expected: int
+) -> None:
+    """Their buffers together stay within a quarter of the limit."""
     (tmp_path / "memory.max").write_text(f"{mib * MIB}\n")
 
     assert expected == encrypted_connections_max(tmp_path)
 
 
-def test_large_buffers_are_used_again() -> None:
-    """400 MiB that come and go in pieces take a few from the system, once."""
-    faulted_bytes = int(subprocess.check_output([sys.executable, "-c", FAULTS]))
+def test_large_buffers_are_reused() -> None:
+    """Allocating and freeing 400 MiB in 1 MiB blocks faults in only a few MiB."""
+    faulted_bytes = int(subprocess.check_output([sys.executable, "-c", PAGE_FAULT_SCRIPT]))
 
     assert faulted_bytes < 20 * MIB

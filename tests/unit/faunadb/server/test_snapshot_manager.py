@@ -1,4 +1,7 @@
-"""What is taken, dropped, sent, installed and scrubbed, on a simulated disk and a real loop."""
+"""Tests of taking, dropping, sending and installing snapshots, and of scrubbing the state.
+
+They use a simulated disk and a real event loop. "Safety rule" refers to docs/internals/safety.md.
+"""
 
 import asyncio
 import errno
@@ -13,7 +16,7 @@ import pytest
 
 from faunadb.disk.flusher import Flusher
 from faunadb.disk.ports import CopyAborted
-from faunadb.disk.snapshot_transfer import Receiver, Source
+from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import TAKING, Snapshot
 from faunadb.disk.space import (
     APPLY_RESERVE_BYTES,
@@ -21,14 +24,14 @@ from faunadb.disk.space import (
     MIB,
     SNAPSHOT_LOG_BYTES_MIN,
 )
-from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SEGMENT_BYTES, Sealed
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SEGMENT_BYTES, SealedSegment
 from faunadb.errors import Corrupt
-from faunadb.node.cluster.snapshot_scheduler import Stage
+from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
 from faunadb.server.scrubber import Scrubber
-from faunadb.server.snapshot_manager import SnapshotKeeper, Transfer
+from faunadb.server.snapshot_manager import SnapshotManager, Transfer
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import SimDisk, SimEngines
 from support.disk.member import Storage, describe
@@ -39,67 +42,71 @@ NEEDED_BYTES = 2 * SEGMENT_BYTES + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
 TWO = MemberId(2)
 
 
-class Log:
-    """Remembers what it was asked."""
+class FakeLog:
+    """A log that records restarts and compactions."""
 
     def __init__(self) -> None:
         self.restarts: list[LogRestart] = []
-        self.cuts: list[Index] = []
+        self.compactions: list[Index] = []
 
     def submit(self, write: Write | LogRestart) -> None:
         assert isinstance(write, LogRestart)
         self.restarts.append(write)
 
-    def cut(self, through: Index) -> None:
-        self.cuts.append(through)
+    def compact(self, through: Index) -> None:
+        self.compactions.append(through)
 
     def oldest_sync_age_s(self) -> float:
         return 0.0
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing."""
 
 
-class Kept:
-    """A keeper over the storage of one member, and what it did to the member."""
+class Harness:
+    """A `SnapshotManager` on one member's storage, with its callbacks recorded.
+
+    `transfer_succeeds` is the result of every transfer, or None for a manager that cannot send. If
+    `arrives` is given, each transfer waits for it.
+    """
 
     def __init__(
         self,
         *,
-        sent: bool | None = None,
+        transfer_succeeds: bool | None = None,
         arrives: asyncio.Event | None = None,
-        left_bytes: int = 0,  # of log, by earlier lives
+        existing_log_bytes: int = 0,  # WAL written by earlier processes
     ) -> None:
         self.disk = SimDisk(Random(1), capacity_bytes=PLENTY_BYTES)
         self.storage = Storage(self.disk, Random(2))
         self.directory = self.storage.open()
-        self.work()
-        if left_bytes:
-            self.directory.wal._sealed.append(Sealed(1, 1 << 40, left_bytes))
-        self.log = Log()
+        self.apply_writes()
+        if existing_log_bytes:
+            self.directory.wal._sealed.append(SealedSegment(1, 1 << 40, existing_log_bytes))
+        self.log = FakeLog()
         self.swapped: list[KeyValue] = []
-        self.went: list[tuple[MemberId, Snapshot]] = []
+        self.transfers: list[tuple[MemberId, Snapshot]] = []
         self.events = 0
         self.fatal: list[BaseException] = []
         flusher = Flusher(
-            lambda: self.directory.engine, self.directory.disown_state, self.fatal.append
+            lambda: self.directory.engine, self.directory.invalidate_state, self.fatal.append
         )
         self.flusher = flusher
 
         async def transfer(to: MemberId, snapshot: Snapshot) -> bool:
-            assert to == self.keeper.sending
-            self.went.append((to, snapshot))
+            assert to == self.manager.sending
+            self.transfers.append((to, snapshot))
             if arrives is not None:
                 await arrives.wait()
-            return bool(sent)
+            return bool(transfer_succeeds)
 
         chosen: Transfer | None = transfer
-        self.keeper = SnapshotKeeper(
+        self.manager = SnapshotManager(
             self.directory,
             self.disk,
             self.log,
             flusher,
-            transfer=None if sent is None else chosen,
+            transfer=None if transfer_succeeds is None else chosen,
             swapped=self.swapped.append,
             act=self._act,
             on_fatal=self.fatal.append,
@@ -109,23 +116,23 @@ class Kept:
         self.events += 1
         event()
 
-    def work(self, count: int = 1) -> None:
+    def apply_writes(self, count: int = 1) -> None:
         for _ in range(count):
             self.storage.append(1)
             self.storage.commit_and_apply()
 
-    def has_room(self, free_bytes: int) -> None:
+    def set_free_space(self, free_bytes: int) -> None:
         self.disk.capacity_bytes = PLENTY_BYTES
         used = PLENTY_BYTES - self.disk.free_bytes()
         self.disk.capacity_bytes = used + free_bytes
 
-    async def take(self) -> bool:
-        """Ask for a snapshot of what is applied now."""
-        self.keeper.tick(Index(1), has_turn=True)
-        return await self.keeper.take_now()
+    async def take_snapshot(self) -> bool:
+        """Request a snapshot of the current state and return whether it was taken."""
+        self.manager.tick(Index(1), may_start=True)
+        return await self.manager.take_now()
 
     def receive(self, count: int = 9) -> SnapshotMeta:
-        """Keep a snapshot that another member made of so many pieces of work."""
+        """Store a snapshot that another member took after `count` rounds of writes."""
         other = Storage(SimDisk(Random(3)), Random(4), member_id=2)
         other.open()
         for _ in range(count):
@@ -134,7 +141,7 @@ class Kept:
         other.snapshot()
         taken = other.opened.snapshots.newest()
         assert taken is not None
-        source = Source(other.disk, taken)
+        source = ChunkReader(other.disk, taken)
         receiver = Receiver(
             self.disk,
             SimEngines(self.disk),
@@ -149,97 +156,102 @@ class Kept:
 
     @property
     def indexes(self) -> list[int]:
-        return [kept.id.index for kept in self.directory.snapshots.all()]
+        return [snapshot.id.index for snapshot in self.directory.snapshots.all()]
 
 
 @asynccontextmanager
-async def running(kept: Kept) -> AsyncIterator[Kept]:
-    task = asyncio.create_task(kept.keeper.run())
+async def running(harness: Harness) -> AsyncIterator[Harness]:
+    task = asyncio.create_task(harness.manager.run())
     try:
-        yield kept
+        yield harness
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
-        kept.flusher.stop()
-        assert not kept.fatal
+        harness.flusher.stop()
+        assert not harness.fatal
 
 
 async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(HANG_S):
-        while not condition():  # noqa: ASYNC110 - of threads, too
+        while not condition():  # noqa: ASYNC110 - other threads change the condition
             await asyncio.sleep(0.001)
 
 
-def test_a_snapshot_is_taken_when_much_was_written() -> None:
-    """And the log is cut behind the older of two (SAFETY 17, 21)."""
+def test_snapshot_is_taken_after_enough_writes() -> None:
+    """The log is compacted up to the older of the two snapshots (safety rules 17 and 21)."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert [] == kept.indexes
+        async with running(Harness()) as harness:
+            harness.manager.tick(Index(1), may_start=True)
+            assert [] == harness.indexes
             for number in (1, 2, 3):
-                kept.work()
-                kept.directory.engine.end_write(SNAPSHOT_LOG_BYTES_MIN + 1)  # type: ignore[attr-defined]
-                kept.keeper.tick(Index(1), has_turn=True)
-                await until(lambda n=number: len(kept.indexes) >= min(n, 2))  # type: ignore[misc]
-                newest = kept.storage.applied
-                await until(lambda i=newest: kept.indexes[-1] == i)  # type: ignore[misc]
-            assert 2 == len(kept.indexes)
-            kept.keeper.tick(Index(20_000), has_turn=True)
-            assert kept.indexes[0] == kept.log.cuts[-1]
-            assert kept.indexes[1] == kept.keeper.newest().id.index  # type: ignore[union-attr]
+                harness.apply_writes()
+                harness.directory.engine.end_write(SNAPSHOT_LOG_BYTES_MIN + 1)  # type: ignore[attr-defined]
+                harness.manager.tick(Index(1), may_start=True)
+                await until(lambda n=number: len(harness.indexes) >= min(n, 2))  # type: ignore[misc]
+                newest = harness.storage.applied
+                await until(lambda i=newest: harness.indexes[-1] == i)  # type: ignore[misc]
+            assert 2 == len(harness.indexes)
+            harness.manager.tick(Index(20_000), may_start=True)
+            assert harness.indexes[0] == harness.log.compactions[-1]
+            assert harness.indexes[1] == harness.manager.newest().id.index  # type: ignore[union-attr]
 
     asyncio.run(run())
 
 
-def test_what_was_due_while_a_snapshot_was_taken_is_not_due_again() -> None:
-    """Every tick beside a long copy sees the log that made it due; a second copy followed."""
+def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
+    """Such a tick still sees the log size that made the running snapshot due."""
 
     async def run() -> None:
-        kept, loop = Kept(left_bytes=2 * SNAPSHOT_LOG_BYTES_MIN), asyncio.get_running_loop()
+        harness, loop = (
+            Harness(existing_log_bytes=2 * SNAPSHOT_LOG_BYTES_MIN),
+            asyncio.get_running_loop(),
+        )
         copies: list[str] = []
 
         async def tick() -> None:
-            kept.keeper.tick(Index(1), has_turn=True)
+            harness.manager.tick(Index(1), may_start=True)
 
-        def copy_to(path: str, go_on: Callable[[], None]) -> None:
+        def copy_to(path: str, check_cancelled: Callable[[], None]) -> None:
             copies.append(path)
             asyncio.run_coroutine_threadsafe(tick(), loop).result()
-            engine.copy_to(path, go_on)
+            engine.copy_to(path, check_cancelled)
 
-        engine = kept.directory.engine
+        engine = harness.directory.engine
         slow: Any = SimpleNamespace(
             copy_to=copy_to,
             read=engine.read,
             data_bytes=engine.data_bytes,
             written_bytes=engine.written_bytes,
         )
-        kept.directory.engine = slow
-        async with running(kept):
-            assert await kept.take()
-            assert await kept.take()
+        harness.directory.engine = slow
+        async with running(harness):
+            assert await harness.take_snapshot()
+            assert await harness.take_snapshot()
         assert 2 == len(copies)
 
     asyncio.run(run())
 
 
-def test_a_snapshot_waits_for_its_turn_and_says_when_it_is_taken() -> None:
+def test_due_snapshot_waits_for_permission_and_reports_its_stage() -> None:
     async def run() -> None:
-        async with running(Kept(left_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as kept:
-            stages: set[Stage] = set()
+        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as harness:
+            stages: set[SnapshotStage] = set()
 
-            def look(_: int, operation: str, path: str) -> None:
+            def record_stage(_: int, operation: str, path: str) -> None:
                 if (operation, path) == ("pwrite", f"{TAKING}/data.mdb"):
-                    stages.add(kept.keeper.stage)
+                    stages.add(harness.manager.stage)
 
-            kept.disk.plan = look
+            harness.disk.plan = record_stage
             for _ in range(3):
-                kept.keeper.tick(Index(1), has_turn=False)
-                await asyncio.wrap_future(kept.keeper._threads.submit(int))
-            assert (Stage.DUE, []) == (kept.keeper.stage, kept.indexes)
-            kept.keeper.tick(Index(1), has_turn=True)
-            await until(lambda: kept.indexes and kept.keeper.stage is not Stage.TAKING)
-            assert {Stage.TAKING} == stages
+                harness.manager.tick(Index(1), may_start=False)
+                await asyncio.wrap_future(harness.manager._executor.submit(int))
+            assert (SnapshotStage.DUE, []) == (harness.manager.stage, harness.indexes)
+            harness.manager.tick(Index(1), may_start=True)
+            await until(
+                lambda: harness.indexes and harness.manager.stage is not SnapshotStage.TAKING
+            )
+            assert {SnapshotStage.TAKING} == stages
 
     asyncio.run(run())
 
@@ -251,313 +263,322 @@ def test_a_snapshot_waits_for_its_turn_and_says_when_it_is_taken() -> None:
         (SNAPSHOT_LOG_BYTES_MIN + 1, NEEDED_BYTES + SNAPSHOT_LOG_BYTES_MIN),
     ],
 )
-def test_a_long_log_or_a_small_disk_waits_for_no_turn(log_bytes: int, free_bytes: int) -> None:
+def test_long_log_or_low_space_starts_snapshot_without_permission(
+    log_bytes: int, free_bytes: int
+) -> None:
     async def run() -> None:
-        async with running(Kept(left_bytes=log_bytes)) as kept:
-            kept.has_room(free_bytes)
-            kept.keeper.tick(Index(1), has_turn=False)
-            await until(lambda: kept.indexes)
+        async with running(Harness(existing_log_bytes=log_bytes)) as harness:
+            harness.set_free_space(free_bytes)
+            harness.manager.tick(Index(1), may_start=False)
+            await until(lambda: harness.indexes)
 
     asyncio.run(run())
 
 
-def test_the_log_of_earlier_lives_counts() -> None:
-    """A member that is often restarted has a snapshot due all the same, and cuts its log."""
+def test_log_written_before_restart_counts_toward_a_snapshot() -> None:
+    """Otherwise a member that restarts often would never compact its log."""
 
     async def run() -> None:
-        async with running(Kept(left_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as kept:
-            kept.keeper.tick(Index(1), has_turn=True)
-            await until(lambda: kept.indexes)
+        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as harness:
+            harness.manager.tick(Index(1), may_start=True)
+            await until(lambda: harness.indexes)
 
     asyncio.run(run())
 
 
-def test_a_short_absence_costs_no_reading() -> None:
-    """The last 50,000 entries stay in memory; of large ones only 32 MiB."""
+def test_recent_entries_stay_in_memory() -> None:
+    """Up to 50,000 entries or 32 MiB are kept, so a briefly absent follower needs no disk reads."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
-            kept.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
-            assert 0 == kept.keeper.tick(Index(100), has_turn=True), "not so many entries yet"
-            kept.directory.engine.end_write(LOG_MEMORY_BYTES - MIB)  # type: ignore[attr-defined]
-            assert 0 == kept.keeper.tick(Index(110), has_turn=True), "nor so large ones"
-            kept.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
-            assert 100 == kept.keeper.tick(Index(115), has_turn=True)
-            assert 10_000 == kept.keeper.tick(Index(60_000), has_turn=True), (
-                "no snapshot is waited for"
+        async with running(Harness()) as harness:
+            harness.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
+            assert 0 == harness.manager.tick(Index(100), may_start=True), "below the count limit"
+            harness.directory.engine.end_write(LOG_MEMORY_BYTES - MIB)  # type: ignore[attr-defined]
+            assert 0 == harness.manager.tick(Index(110), may_start=True), "within the size limit"
+            harness.directory.engine.end_write(MIB)  # type: ignore[attr-defined]
+            assert 100 == harness.manager.tick(Index(115), may_start=True)
+            assert 10_000 == harness.manager.tick(Index(60_000), may_start=True), (
+                "entries must leave memory even without a snapshot"
             )
 
     asyncio.run(run())
 
 
-def test_the_log_goes_on_from_a_snapshot_that_is_being_sent() -> None:
-    """However many are taken meanwhile: else its receiver would need the next one for ever."""
+def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
+    """Otherwise the receiver would need a newer snapshot after every transfer."""
     arrived = asyncio.Event()
 
     async def run() -> None:
-        kept = Kept(sent=True, arrives=arrived)
-        async with running(kept):
-            assert await kept.take()
-            ends: list[bool] = []
-            kept.keeper.send(SendSnapshot(TWO, Index(1)), ends.append)
-            await until(lambda: kept.went)
-            (_, sent), *_ = kept.went
+        harness = Harness(transfer_succeeds=True, arrives=arrived)
+        async with running(harness):
+            assert await harness.take_snapshot()
+            results: list[bool] = []
+            harness.manager.send(SendSnapshot(TWO, Index(1)), results.append)
+            await until(lambda: harness.transfers)
+            (_, snapshot), *_ = harness.transfers
             for _ in range(3):
-                kept.work()
-                assert await kept.take()
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert sent.id.index == max(kept.log.cuts)
+                harness.apply_writes()
+                assert await harness.take_snapshot()
+            harness.manager.tick(Index(1), may_start=True)
+            assert snapshot.id.index == max(harness.log.compactions)
             arrived.set()
-            await until(lambda: ends)
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert sent.id.index < max(kept.log.cuts)
+            await until(lambda: results)
+            harness.manager.tick(Index(1), may_start=True)
+            assert snapshot.id.index < max(harness.log.compactions)
 
     asyncio.run(run())
 
 
-def test_a_slow_receiver_does_not_fill_the_disk() -> None:
-    """Clients come first: when writes would be refused the log is cut in front of it."""
+def test_slow_receiver_does_not_fill_the_disk() -> None:
+    """If writes would be refused, the log is compacted beyond the snapshot that is being sent."""
     never = asyncio.Event()
 
     async def run() -> None:
-        kept = Kept(sent=True, arrives=never)
-        async with running(kept):
-            assert await kept.take()
-            kept.keeper.send(SendSnapshot(TWO, Index(1)), lambda _: None)
-            await until(lambda: kept.went)
-            (_, sent), *_ = kept.went
+        harness = Harness(transfer_succeeds=True, arrives=never)
+        async with running(harness):
+            assert await harness.take_snapshot()
+            harness.manager.send(SendSnapshot(TWO, Index(1)), lambda _: None)
+            await until(lambda: harness.transfers)
+            (_, snapshot), *_ = harness.transfers
             for _ in range(3):
-                kept.work()
-                assert await kept.take()
-            kept.has_room(NEEDED_BYTES - 10_000)
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert sent.id.index < max(kept.log.cuts)
+                harness.apply_writes()
+                assert await harness.take_snapshot()
+            harness.set_free_space(NEEDED_BYTES - 10_000)
+            harness.manager.tick(Index(1), may_start=True)
+            assert snapshot.id.index < max(harness.log.compactions)
             never.set()
 
     asyncio.run(run())
 
 
-def test_when_space_is_short_the_older_snapshot_goes() -> None:
-    """Then writes are refused, then deletes; a copy is not begun (SAFETY 21)."""
+def test_low_space_drops_the_older_snapshot_and_refuses_writes() -> None:
+    """Ordinary writes are refused before deletes, and no snapshot is started (safety rule 21)."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
-            assert kept.keeper.may_write(only_deletes=False), "before the first tick"
+        async with running(Harness()) as harness:
+            assert harness.manager.may_write(only_deletes=False), "before the first tick"
             for _ in range(2):
-                kept.work()
-                assert await kept.take()
-            assert 2 == len(kept.indexes)
-            kept.has_room(NEEDED_BYTES - 10_000)
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert not kept.keeper.may_write(only_deletes=False)
-            assert kept.keeper.may_write(only_deletes=True)
-            await until(lambda: 1 == len(kept.indexes))
-            assert not await kept.take()
-            kept.has_room(LAST_RESERVE_BYTES - 1)
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert not kept.keeper.may_write(only_deletes=True)
-            kept.has_room(PLENTY_BYTES // 2)
-            kept.keeper.tick(Index(1), has_turn=True)
-            assert kept.keeper.may_write(only_deletes=False)
+                harness.apply_writes()
+                assert await harness.take_snapshot()
+            assert 2 == len(harness.indexes)
+            harness.set_free_space(NEEDED_BYTES - 10_000)
+            harness.manager.tick(Index(1), may_start=True)
+            assert not harness.manager.may_write(only_deletes=False)
+            assert harness.manager.may_write(only_deletes=True)
+            await until(lambda: 1 == len(harness.indexes))
+            assert not await harness.take_snapshot()
+            harness.set_free_space(LAST_RESERVE_BYTES - 1)
+            harness.manager.tick(Index(1), may_start=True)
+            assert not harness.manager.may_write(only_deletes=True)
+            harness.set_free_space(PLENTY_BYTES // 2)
+            harness.manager.tick(Index(1), may_start=True)
+            assert harness.manager.may_write(only_deletes=False)
 
     asyncio.run(run())
 
 
-def test_a_snapshot_that_is_being_removed_counts_as_room() -> None:
-    """Freeing gigabytes takes seconds, in which writes were refused."""
+def test_snapshot_being_removed_counts_as_free_space() -> None:
+    """Freeing gigabytes takes seconds, and writes must not be refused during that time."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
+        async with running(Harness()) as harness:
             for _ in range(2):
-                kept.work(20)
-                assert await kept.take()
-            older, _ = kept.directory.snapshots.all()
-            assert kept.keeper._admission is not None
-            kept.has_room(kept.keeper._admission.needed - 1)
+                harness.apply_writes(20)
+                assert await harness.take_snapshot()
+            older, _ = harness.directory.snapshots.all()
+            assert harness.manager._policy.admission is not None
+            harness.set_free_space(harness.manager._policy.admission.needed - 1)
             may_write: list[bool] = []
 
             def tick(_: int, operation: str, path: str) -> None:
                 if (operation, path) == ("remove", older.path):
-                    kept.keeper.tick(Index(1), has_turn=False)
-                    may_write.append(kept.keeper.may_write(only_deletes=False))
+                    harness.manager.tick(Index(1), may_start=False)
+                    may_write.append(harness.manager.may_write(only_deletes=False))
 
-            kept.disk.plan = tick
-            kept.directory.snapshots.drop_older()
+            harness.disk.plan = tick
+            harness.directory.snapshots.drop_older()
             assert [True] == may_write
 
     asyncio.run(run())
 
 
-def test_a_copy_under_way_uses_the_room_that_was_kept_for_it() -> None:
+def test_snapshot_in_progress_uses_its_reserved_space() -> None:
     async def run() -> None:
-        async with running(Kept()) as kept:
-            kept.work(20)
-            kept.keeper.tick(Index(1), has_turn=False)
-            assert kept.keeper._admission is not None
-            kept.has_room(kept.keeper._admission.needed)
+        async with running(Harness()) as harness:
+            harness.apply_writes(20)
+            harness.manager.tick(Index(1), may_start=False)
+            assert harness.manager._policy.admission is not None
+            harness.set_free_space(harness.manager._policy.admission.needed)
             loop, may_write = asyncio.get_running_loop(), list[bool]()
 
             async def tick() -> None:
-                kept.keeper.tick(Index(1), has_turn=False)
-                may_write.append(kept.keeper.may_write(only_deletes=False))
+                harness.manager.tick(Index(1), may_start=False)
+                may_write.append(harness.manager.may_write(only_deletes=False))
 
             def when_copied(_: int, operation: str, path: str) -> None:
                 if (operation, path) == ("fdatasync", f"{TAKING}/data.mdb"):
                     asyncio.run_coroutine_threadsafe(tick(), loop).result()
 
-            kept.disk.plan = when_copied
-            assert await kept.take()
+            harness.disk.plan = when_copied
+            assert await harness.take_snapshot()
             assert [True] == may_write
 
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("problem", [CopyAborted("grew"), OSError(errno.ENOSPC, "full")])
-def test_a_copy_that_fails_harms_nobody(problem: Exception) -> None:
-    """The state grew too fast, or the disk was full in the end; nothing is left of it."""
+@pytest.mark.parametrize("error", [CopyAborted("grew"), OSError(errno.ENOSPC, "full")])
+def test_failed_snapshot_is_cleaned_up_and_can_be_retried(error: Exception) -> None:
+    """The copy fails because the state grew too fast or the disk filled up."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
-            kept.work()
-            kept.disk.plan = failing("pwrite", f"{TAKING}/data.mdb", problem)
-            assert not await kept.take()
-            kept.disk.plan = None
-            assert not any(name.endswith(".tmp") for name in kept.disk.list(""))
-            assert await kept.take()
+        async with running(Harness()) as harness:
+            harness.apply_writes()
+            harness.disk.plan = failing("pwrite", f"{TAKING}/data.mdb", error)
+            assert not await harness.take_snapshot()
+            harness.disk.plan = None
+            assert not any(name.endswith(".tmp") for name in harness.disk.list(""))
+            assert await harness.take_snapshot()
 
     asyncio.run(run())
 
 
-def failing(operation: str, path: str, problem: Exception) -> Callable[[int, str, str], None]:
-    def plan(_: int, happening: str, where: str) -> None:
-        if (happening, where) == (operation, path):
-            raise problem
+def failing(operation: str, path: str, error: Exception) -> Callable[[int, str, str], None]:
+    def plan(_: int, actual_operation: str, actual_path: str) -> None:
+        if (actual_operation, actual_path) == (operation, path):
+            raise error
 
     return plan
 
 
-@pytest.mark.parametrize(("sent", "said"), [(True, True), (False, False), (None, False)])
-def test_a_snapshot_is_sent_to_who_needs_it(sent: bool | None, said: bool) -> None:
-    """A new one is taken when the newest does not reach; the core hears of the end."""
+@pytest.mark.parametrize(
+    ("transfer_succeeds", "expected"), [(True, True), (False, False), (None, False)]
+)
+def test_requested_snapshot_is_sent_and_its_result_reported(
+    transfer_succeeds: bool | None, expected: bool
+) -> None:
+    """A new snapshot is taken if the newest one is before the requested index."""
 
     async def run() -> None:
-        async with running(Kept(sent=sent)) as kept:
-            kept.work(3)
-            ends: list[bool] = []
-            wanted = SendSnapshot(TWO, Index(kept.storage.applied))
-            kept.keeper.send(wanted, ends.append)
-            kept.keeper.send(wanted, ends.append)
-            await until(lambda: 2 == len(ends))
-            assert [said] * 2 == ends
-            assert 0 == kept.keeper.sending
-            if sent is not None:
-                assert [kept.storage.applied] * 2 == [found.id.index for _, found in kept.went]
+        async with running(Harness(transfer_succeeds=transfer_succeeds)) as harness:
+            harness.apply_writes(3)
+            results: list[bool] = []
+            request = SendSnapshot(TWO, Index(harness.storage.applied))
+            harness.manager.send(request, results.append)
+            harness.manager.send(request, results.append)
+            await until(lambda: 2 == len(results))
+            assert [expected] * 2 == results
+            assert 0 == harness.manager.sending
+            if transfer_succeeds is not None:
+                assert [harness.storage.applied] * 2 == [
+                    snapshot.id.index for _, snapshot in harness.transfers
+                ]
 
     asyncio.run(run())
 
 
-def test_so_many_wait_to_be_sent() -> None:
-    """One more is told that it failed, and its leader asks again."""
+def test_send_fails_when_the_queue_is_full() -> None:
+    """The leader retries the request later."""
 
     async def run() -> None:
-        kept = Kept()
-        ends: list[bool] = []
+        harness = Harness()
+        results: list[bool] = []
         for _ in range(65):
-            kept.keeper.send(SendSnapshot(TWO, Index(1)), ends.append)
-        assert [False] == ends
-        kept.flusher.stop()
+            harness.manager.send(SendSnapshot(TWO, Index(1)), results.append)
+        assert [False] == results
+        harness.flusher.stop()
 
     asyncio.run(run())
 
 
-def test_the_loop_goes_on_while_a_state_is_built() -> None:
-    """The copy takes as long as it takes; heartbeats do not wait for it."""
+def test_event_loop_runs_while_a_snapshot_is_installed() -> None:
+    """The copy can take a long time and must not delay heartbeats."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
-            meta, old = kept.receive(), kept.directory.engine
-            copying, go_on = threading.Event(), threading.Event()
+        async with running(Harness()) as harness:
+            meta, old = harness.receive(), harness.directory.engine
+            copying, resume = threading.Event(), threading.Event()
 
             def slow(_: int, operation: str, path: str) -> None:
                 if (operation, path) == ("pwrite", "state-2/data.mdb"):
                     copying.set()
-                    assert go_on.wait(HANG_S)
+                    assert resume.wait(HANG_S)
 
-            kept.disk.plan = slow
-            ends: list[str] = []
-            kept.keeper.install(meta, lambda: ends.append("installed"))
-            (restart,) = kept.log.restarts
-            assert [] == ends, "the log has not recorded it"
-            kept.keeper.restart_recorded(restart.token)
+            harness.disk.plan = slow
+            results: list[str] = []
+            harness.manager.install(meta, lambda: results.append("installed"))
+            (restart,) = harness.log.restarts
+            assert [] == results, "installed before the WAL recorded the restart"
+            harness.manager.restart_recorded(restart.token)
             await until(copying.is_set)
-            for _ in range(20):  # the loop turns, and the old state answers
+            for _ in range(20):  # the loop runs, and the old state serves reads
                 await asyncio.sleep(0)
-                kept.keeper.tick(Index(1), has_turn=True)
+                harness.manager.tick(Index(1), may_start=True)
                 with old.read() as reader:
                     assert reader.get(b"k000001")
-            assert [] == ends
-            assert old is kept.directory.engine
-            go_on.set()
-            await until(lambda: ends)
-            assert ["installed"] == ends
-            assert [kept.directory.engine] == kept.swapped
-            with kept.directory.engine.read() as reader:
+            assert [] == results
+            assert old is harness.directory.engine
+            resume.set()
+            await until(lambda: results)
+            assert ["installed"] == results
+            assert [harness.directory.engine] == harness.swapped
+            with harness.directory.engine.read() as reader:
                 assert reader.get(b"k%06d" % meta.id.index)
-            await until(lambda: "state-1" not in kept.disk.list(""))
+            await until(lambda: "state-1" not in harness.disk.list(""))
 
     asyncio.run(run())
 
 
-def test_the_snapshot_that_was_asked_for_is_installed() -> None:
-    """Another one that has come meanwhile waits for its own turn; none is taken between."""
+def test_requested_snapshot_is_installed_even_if_a_newer_one_arrived() -> None:
+    """No local snapshot is taken while the installation is pending."""
 
     async def run() -> None:
-        async with running(Kept()) as kept:
-            first, second = kept.receive(9), kept.receive(12)
+        async with running(Harness()) as harness:
+            first, second = harness.receive(9), harness.receive(12)
             assert first.id.index < second.id.index
-            ends: list[int] = []
-            kept.keeper.install(first, lambda: ends.append(first.id.index))
-            assert not await kept.take(), "what is applied is about to be replaced"
-            kept.keeper.restart_recorded(kept.log.restarts[0].token)
-            await until(lambda: ends)
-            with kept.directory.engine.read() as reader:
+            results: list[int] = []
+            harness.manager.install(first, lambda: results.append(first.id.index))
+            assert not await harness.take_snapshot(), "the state is about to be replaced"
+            harness.manager.restart_recorded(harness.log.restarts[0].token)
+            await until(lambda: results)
+            with harness.directory.engine.read() as reader:
                 assert reader.get(b"k%06d" % first.id.index)
                 assert reader.get(b"k%06d" % (first.id.index + 1)) is None
-            assert await kept.take()
+            assert await harness.take_snapshot()
 
     asyncio.run(run())
 
 
-def test_a_scrub_walks_over_everything_and_rests() -> None:
-    """Slice after slice; the next pass begins when it has rested."""
+def test_scrubber_scans_the_state_repeatedly() -> None:
 
     async def run() -> None:
-        kept = Kept()
-        kept.work(300)
-        scrubber = Scrubber(lambda: kept.directory.engine, every_s=0.0, rest_s=0.001)
-        with_threads = kept.keeper._threads
-        task = asyncio.create_task(scrubber.run(with_threads))
-        await until(lambda: scrubber.passes >= 3)
+        harness = Harness()
+        harness.apply_writes(300)
+        scrubber = Scrubber(
+            lambda: harness.directory.engine, batch_interval_s=0.0, scan_interval_s=0.001
+        )
+        executor = harness.manager._executor
+        task = asyncio.create_task(scrubber.run(executor))
+        await until(lambda: scrubber.completed_scans >= 3)
         task.cancel()
-        kept.flusher.stop()
+        harness.flusher.stop()
 
     asyncio.run(run())
 
 
-def test_a_state_that_does_not_match_is_fatal() -> None:
-    """The member ends, and builds it anew at its next start (SAFETY 18)."""
+def test_checksum_mismatch_in_the_state_is_fatal() -> None:
+    """The member exits and rebuilds the state at its next start (safety rule 18)."""
 
-    class Broken:
+    class CorruptEngine:
         def read(self) -> object:
             raise Corrupt("state", "the value of key 00 does not match its checksum")
 
     async def run() -> None:
-        kept = Kept()
-        kept.flusher.stop()
-        kept.directory.engine = Broken()  # type: ignore[assignment]
-        task = asyncio.create_task(kept.keeper.run())
-        await until(lambda: kept.fatal)
+        harness = Harness()
+        harness.flusher.stop()
+        harness.directory.engine = CorruptEngine()  # type: ignore[assignment]
+        task = asyncio.create_task(harness.manager.run())
+        await until(lambda: harness.fatal)
         task.cancel()
-        assert ["state"] == [getattr(problem, "reason", "") for problem in kept.fatal]
+        assert ["state"] == [getattr(error, "reason", "") for error in harness.fatal]
 
     asyncio.run(run())

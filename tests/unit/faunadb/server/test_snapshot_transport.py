@@ -1,4 +1,4 @@
-"""What becomes of a snapshot whose data turn out to be broken while they are sent."""
+"""Tests of reading a snapshot for sending: read-ahead, cancellation and corruption."""
 
 import asyncio
 import errno
@@ -10,12 +10,12 @@ import pytest
 
 from faunadb.disk.snapshots import CHUNK_BYTES, Snapshot
 from faunadb.errors import Corrupt
-from faunadb.server.snapshot_transport import CHUNKS_AHEAD_MAX, OutgoingSnapshot
+from faunadb.server.snapshot_transport import READ_AHEAD_CHUNKS, OutgoingSnapshot
 from faunadb_sim.disk import SimDisk
 from support.disk.member import Storage
 
 
-def with_a_snapshot() -> tuple[Storage, Snapshot]:
+def storage_with_snapshot() -> tuple[Storage, Snapshot]:
     """Return a member that has applied three entries, and its only snapshot."""
     storage = Storage(SimDisk(Random(1)), Random(2))
     storage.open()
@@ -32,24 +32,24 @@ async def read(storage: Storage, snapshot: Snapshot) -> bytes:
         return b"".join([chunk async for chunk in source.chunks(0)])
 
 
-def rot(storage: Storage, snapshot: Snapshot) -> None:
+def flip_bit(storage: Storage, snapshot: Snapshot) -> None:
     storage.disk.flip_bit(snapshot.data_path, 9)
 
 
-def fail(storage: Storage, snapshot: Snapshot) -> None:
+def fail_reads(storage: Storage, snapshot: Snapshot) -> None:
     def plan(_: int, operation: str, path: str) -> None:
         if (operation, path) == ("pread", snapshot.data_path):
-            raise OSError(errno.EIO, "a sector is gone")
+            raise OSError(errno.EIO, "unreadable sector")
 
     storage.disk.plan = plan
 
 
-@pytest.mark.parametrize("hurt", [rot, fail], ids=["a bit", "a sector"])
-def test_a_snapshot_that_rotted_is_given_up(hurt: object) -> None:
-    """Nothing is sent of it, and the next who asks gets a new one, though nothing was written."""
-    assert callable(hurt)
-    storage, snapshot = with_a_snapshot()
-    hurt(storage, snapshot)
+@pytest.mark.parametrize("damage", [flip_bit, fail_reads], ids=["flipped bit", "read error"])
+def test_snapshot_found_corrupt_while_sending_is_discarded(damage: object) -> None:
+    """No data is sent, and a new snapshot can be taken at the same index."""
+    assert callable(damage)
+    storage, snapshot = storage_with_snapshot()
+    damage(storage, snapshot)
 
     with pytest.raises(Corrupt, match="chunk 0"):
         asyncio.run(read(storage, snapshot))
@@ -57,43 +57,43 @@ def test_a_snapshot_that_rotted_is_given_up(hurt: object) -> None:
     assert () == storage.opened.snapshots.all()
     storage.disk.plan = None
     storage.snapshot()
-    (again,) = storage.opened.snapshots.all()
-    assert snapshot.id == again.id
-    assert again.manifest.data_bytes == len(asyncio.run(read(storage, again)))
+    (retaken,) = storage.opened.snapshots.all()
+    assert snapshot.id == retaken.id
+    assert retaken.manifest.data_bytes == len(asyncio.run(read(storage, retaken)))
 
 
-def test_a_read_that_nobody_waits_for_does_not_make_it_broken() -> None:
-    """The member that it went to has left in the middle of a chunk."""
-    storage, snapshot = with_a_snapshot()
-    begun, go_on = threading.Event(), threading.Event()
+def test_cancelled_read_does_not_discard_the_snapshot() -> None:
+    """The receiver disconnects while a chunk is being read."""
+    storage, snapshot = storage_with_snapshot()
+    read_started, resume = threading.Event(), threading.Event()
 
     def plan(_: int, operation: str, path: str) -> None:
         if (operation, path) == ("pread", snapshot.data_path):
-            begun.set()
-            go_on.wait()
+            read_started.set()
+            resume.wait()
 
     storage.disk.plan = plan
 
-    async def leave() -> None:
+    async def cancel_read() -> None:
         with ThreadPoolExecutor(1) as threads:
-            kept = storage.opened.snapshots
-            source = OutgoingSnapshot(storage.disk, snapshot, threads, kept)
+            snapshots = storage.opened.snapshots
+            source = OutgoingSnapshot(storage.disk, snapshot, threads, snapshots)
             reading = asyncio.create_task(source.chunk(0))
-            await asyncio.to_thread(begun.wait)
+            await asyncio.to_thread(read_started.wait)
             reading.cancel()
             source.close()
-            go_on.set()
+            resume.set()
 
-    asyncio.run(leave())
+    asyncio.run(cancel_read())
     assert (snapshot,) == storage.opened.snapshots.all()
 
 
 @pytest.mark.parametrize(
-    ("numbers", "reads"), [([0], 1 + CHUNKS_AHEAD_MAX), (range(7), 7), ([6, 5], 3)]
+    ("numbers", "reads"), [([0], 1 + READ_AHEAD_CHUNKS), (range(7), 7), ([6, 5], 3)]
 )
-def test_a_few_chunks_are_read_ahead(numbers: list[int], reads: int) -> None:
-    """Each once while they are asked for in order, and none beyond the end."""
-    storage, _ = with_a_snapshot()
+def test_chunks_are_read_ahead(numbers: list[int], reads: int) -> None:
+    """Sequential requests read each chunk once, and nothing is read beyond the end."""
+    storage, _ = storage_with_snapshot()
     storage.append(1)
     storage.apply(4)
     with storage.opened.engine.write() as writer:
@@ -105,20 +105,20 @@ def test_a_few_chunks_are_read_ahead(numbers: list[int], reads: int) -> None:
     operations: list[str] = []
     storage.disk.plan = lambda _number, operation, _path: operations.append(operation)
 
-    async def ask() -> list[bytes]:
+    async def read_chunks() -> list[bytes]:
         with ThreadPoolExecutor(1) as threads:
             source = OutgoingSnapshot(storage.disk, snapshot, threads, storage.opened.snapshots)
             return [await source.chunk(number * CHUNK_BYTES) for number in numbers]
 
-    assert expected == asyncio.run(ask())
+    assert expected == asyncio.run(read_chunks())
     assert reads == operations.count("pread")
 
 
-def test_two_may_find_it_broken() -> None:
-    """A backup and a new member read at the same time; the second word changes nothing."""
-    storage, snapshot = with_a_snapshot()
+def test_discarding_a_snapshot_twice_is_harmless() -> None:
+    """A backup and a new member can both detect the corruption at the same time."""
+    storage, snapshot = storage_with_snapshot()
 
     for _ in range(2):
-        storage.opened.snapshots.give_up(snapshot)
+        storage.opened.snapshots.discard(snapshot)
 
     assert () == storage.opened.snapshots.all()

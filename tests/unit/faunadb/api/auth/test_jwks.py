@@ -1,4 +1,4 @@
-"""Keys of access providers: fetched over HTTPS from a server of this test, and kept."""
+"""Tests of fetching and caching access providers' signing keys from a local HTTPS server."""
 
 import asyncio
 import datetime as dt
@@ -14,41 +14,47 @@ from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from faunadb.api.auth import jwks
-from faunadb.api.auth.jwks import AGAIN_S, KEPT_S, SET_BYTES_MAX, KeySets, parse_keys
+from faunadb.api.auth.jwks import (
+    CACHE_TTL_S,
+    REFETCH_INTERVAL_S,
+    SET_BYTES_MAX,
+    KeySets,
+    parse_keys,
+)
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.errors import KeysUnreachable, Unauthorized
 from support.jwt import jwk, private_key, published
 
 
 class Issuer:
-    """Publishes what `body` holds, and counts who asks."""
+    """A key set endpoint that serves `body` and counts its requests."""
 
     def __init__(self) -> None:
-        self.now_s, self.asked = 0.0, 0
-        self.status, self.body, self.waits_s = 200, published("k1"), 0.0
+        self.now_s, self.fetches = 0.0, 0
+        self.status, self.body, self.delay_s = 200, published("k1"), 0.0
         self.keys: KeySets
         self.uri = ""
 
-    async def answer(self, request: web.Request) -> web.Response:
-        self.asked += 1
-        await asyncio.sleep(self.waits_s)
+    async def handle(self, request: web.Request) -> web.Response:
+        self.fetches += 1
+        await asyncio.sleep(self.delay_s)
         return web.Response(status=self.status, body=self.body, headers={"location": self.uri})
 
     async def find(self, kid: str | None = "k1") -> Any:
-        """Return the key, or the class of the error."""
-        came = asyncio.get_running_loop().create_future()
-        self.keys.find(self.uri, kid, came.set_result)
-        found = await asyncio.wait_for(came, 30)
-        return found if isinstance(found, RSAPublicKey) else type(found)
+        """Return the key, or the type of the error."""
+        future = asyncio.get_running_loop().create_future()
+        self.keys.find(self.uri, kid, future.set_result)
+        result = await asyncio.wait_for(future, 30)
+        return result if isinstance(result, RSAPublicKey) else type(result)
 
 
 @asynccontextmanager
-async def publishing(folder: Path) -> AsyncIterator[Issuer]:
+async def running_issuer(folder: Path) -> AsyncIterator[Issuer]:
     write_dev_ca(folder, "0" * 32, {"m": ["127.0.0.1"]}, now=dt.datetime.now(dt.UTC))
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(folder / "m" / "tls.crt", folder / "m" / "tls.key")
     issuer, app = Issuer(), web.Application()
-    app.router.add_get("/keys", issuer.answer)
+    app.router.add_get("/keys", issuer.handle)
     runner = web.AppRunner(app)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
@@ -76,62 +82,64 @@ async def publishing(folder: Path) -> AsyncIterator[Issuer]:
         (404, published("k1"), "k1", KeysUnreachable),
     ],
 )
-def test_a_key_is_found_by_its_name(
+def test_key_is_found_by_key_id(
     tmp_path: Path, status: int, body: bytes, kid: str | None, expected: Any
 ) -> None:
-    """A token that names none means the only one; what is no key set is told apart."""
+    """A token without a key ID matches a sole key. An invalid key set is a different error."""
 
-    async def story() -> Any:
-        async with publishing(tmp_path) as issuer:
+    async def scenario() -> Any:
+        async with running_issuer(tmp_path) as issuer:
             issuer.status, issuer.body = status, body
             return await issuer.find(kid)
 
-    found = asyncio.run(story())
-    wanted = private_key(expected).public_key() if isinstance(expected, str) else expected
-    assert wanted == found
+    result = asyncio.run(scenario())
+    expected_result = private_key(expected).public_key() if isinstance(expected, str) else expected
+    assert expected_result == result
 
 
-def test_keys_are_kept_for_an_hour(tmp_path: Path) -> None:
-    """Who asks at once shares a fetch; a new name has them fetched again, but not every time."""
+def test_keys_are_cached_for_an_hour(tmp_path: Path) -> None:
+    """Concurrent lookups share one fetch. An unknown key ID causes a rate-limited refetch."""
 
-    async def story() -> None:
-        async with publishing(tmp_path) as issuer:
+    async def scenario() -> None:
+        async with running_issuer(tmp_path) as issuer:
             await asyncio.gather(*(issuer.find() for _ in range(5)))
-            assert 1 == issuer.asked
+            assert 1 == issuer.fetches
             issuer.body = published("k1", "k2")
             assert Unauthorized is await issuer.find("k2")
-            issuer.now_s += AGAIN_S
+            issuer.now_s += REFETCH_INTERVAL_S
             assert isinstance(await issuer.find("k2"), RSAPublicKey)
             assert Unauthorized is await issuer.find("k3")
-            assert 2 == issuer.asked
-            issuer.now_s += AGAIN_S
-            issuer.waits_s = 0.3
-            late = asyncio.create_task(issuer.find("k3"))
+            assert 2 == issuer.fetches
+            issuer.now_s += REFETCH_INTERVAL_S
+            issuer.delay_s = 0.3
+            unknown_key_lookup = asyncio.create_task(issuer.find("k3"))
             await asyncio.sleep(0)
-            assert isinstance(await issuer.find(), RSAPublicKey), "nobody waits for a stranger"
-            assert not late.done()
-            assert Unauthorized is await late
-            issuer.status, issuer.asked = 500, 2
-            issuer.now_s += KEPT_S - 1
+            assert isinstance(await issuer.find(), RSAPublicKey), "cached key was not returned"
+            assert not unknown_key_lookup.done()
+            assert Unauthorized is await unknown_key_lookup
+            issuer.status, issuer.fetches = 500, 2
+            issuer.now_s += CACHE_TTL_S - 1
             assert isinstance(await issuer.find(), RSAPublicKey)
-            assert 2 == issuer.asked
+            assert 2 == issuer.fetches
             issuer.now_s += 1
             assert KeysUnreachable is await issuer.find()
             assert KeysUnreachable is await issuer.find()
-            assert 3 == issuer.asked
+            assert 3 == issuer.fetches
             issuer.status = 200
-            issuer.now_s += AGAIN_S
+            issuer.now_s += REFETCH_INTERVAL_S
             assert isinstance(await issuer.find(), RSAPublicKey)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-def test_who_cannot_be_reached_has_no_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody there, a stranger's certificate, no answer in time, plain HTTP."""
+def test_unreachable_issuer_gives_keys_unreachable(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Covers a refused connection, a certificate for another host, an invalid URL and a timeout."""
     monkeypatch.setattr(jwks, "FETCH_S", 0.5)
 
-    async def story() -> None:
-        async with publishing(tmp_path) as issuer:
+    async def scenario() -> None:
+        async with running_issuer(tmp_path) as issuer:
             uri = issuer.uri
             for bad in (
                 "https://127.0.0.1:1/keys",
@@ -140,17 +148,17 @@ def test_who_cannot_be_reached_has_no_keys(tmp_path: Path, monkeypatch: pytest.M
             ):
                 issuer.uri = bad
                 assert KeysUnreachable is await issuer.find(), bad
-            issuer.uri, issuer.waits_s = uri, 1.5
+            issuer.uri, issuer.delay_s = uri, 1.5
             assert KeysUnreachable is await issuer.find()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(
     "change",
     [{"kty": "EC"}, {"use": "enc"}, {"n": "AQAB"}, {"n": "é"}, {"e": ""}, {"e": "_" * 20}],
 )
-def test_keys_that_do_not_fit_are_left_out(change: dict[str, str]) -> None:
-    """The others count."""
+def test_unusable_keys_are_skipped(change: dict[str, str]) -> None:
+    """The other keys in the set are still used."""
     body = json.dumps({"keys": [{**jwk("k1"), **change}, jwk("k2")]}).encode()
     assert ["k2"] == [name for name, _ in parse_keys(body)]

@@ -1,4 +1,4 @@
-"""Whom does a JWT open a database to, and with which rights? One member, keys at hand."""
+"""Tests of JWT authentication and role assignment, on a single member with a fake key source."""
 
 import asyncio
 import json
@@ -8,20 +8,25 @@ import pytest
 
 from faunadb.api.auth.header import Authenticator
 from faunadb.api.auth.jwks import parse_keys
-from faunadb.api.auth.jwt import Bearers
+from faunadb.api.auth.jwt import JwtAuthenticator
 from faunadb.api.limits import Limits
 from faunadb.api.routes import Request, Routes
 from faunadb.api.streams import Streams
 from faunadb.errors import FaunaError, KeysUnreachable, Unauthorized
-from faunadb.model.codec import Answer
+from faunadb.model.codec import QueryResponse
 from faunadb.node.query.request import Caller
 from support.jwt import published, token
 from support.node import Cluster, Host
-from support.node.cluster import BEGAN_US
+from support.node.cluster import START_US
 
-NOW_S = BEGAN_US // 1_000_000
+NOW_S = START_US // 1_000_000
 ROOT = "https://db.fauna.com/db/yyyyyyyyyyyyy"
-GOOD = {"iss": "https://id", "aud": [ROOT, "https://other"], "exp": NOW_S + 3600, "sub": "ann"}
+VALID_CLAIMS = {
+    "iss": "https://id",
+    "aud": [ROOT, "https://other"],
+    "exp": NOW_S + 3600,
+    "sub": "ann",
+}
 SETUP = """
 Collection.create({ name: "A" })
 Role.create({ name: "reader", privileges: { resource: "A", actions: { read: true } } })
@@ -32,50 +37,50 @@ AccessProvider.create({ name: "p", issuer: "https://id", jwks_uri: "https://id/k
 """
 
 
-class Keys:
-    """Has the keys of one place."""
+class FakeKeySets:
+    """A key source that knows the keys of a single URL."""
 
-    def find(self, uri: str, kid: str | None, found: Any) -> None:
+    def find(self, uri: str, kid: str | None, callback: Any) -> None:
         if uri != "https://id/keys":
-            found(KeysUnreachable("not to be had"))
+            callback(KeysUnreachable("unknown URL"))
             return
         known = dict(parse_keys(published("k1", "k2")))
-        found(known.get(kid) or Unauthorized("Access token required"))
+        callback(known.get(kid) or Unauthorized("Access token required"))
 
 
 @pytest.fixture(scope="module")
 def host() -> Host:
-    """A member whose root database knows a provider."""
-    found = Cluster(1).elect()
-    make(found, Caller())
-    return found
+    """Provide a member whose root database has an access provider."""
+    leader = Cluster(1).elect()
+    create_schema(leader, Caller())
+    return leader
 
 
-def make(host: Host, caller: Caller) -> None:
+def create_schema(host: Host, caller: Caller) -> None:
     for text in SETUP.replace("\n    ", " ").strip().splitlines():
         host.data(f"{text}; null", caller=caller)
 
 
-def enter(host: Host, secret: str) -> Caller | FaunaError:
-    came: list[Caller | FaunaError] = []
-    Bearers(host.member, Keys()).believe(secret, came.append)
+def authenticate(host: Host, secret: str) -> Caller | FaunaError:
+    outcomes: list[Caller | FaunaError] = []
+    JwtAuthenticator(host.member, FakeKeySets()).authenticate(secret, outcomes.append)
     host.cluster.pump()
-    (found,) = came
-    return found
+    (outcome,) = outcomes
+    return outcome
 
 
-def ask(host: Host, secret: str, text: str) -> Any:
-    """Return the result, or what status or code it failed with."""
-    caller = enter(host, secret)
+def query_with(host: Host, secret: str, text: str) -> Any:
+    """Run a query with `secret`. Return its result, or the error's code or HTTP status."""
+    caller = authenticate(host, secret)
     if isinstance(caller, FaunaError):
         return caller.http_status
-    return result(host.ask(text, caller=caller))
+    return result(host.execute(text, caller=caller))
 
 
-def result(answer: Any) -> Any:
-    assert isinstance(answer, Answer), answer
-    found = json.loads(answer.data)
-    return found if answer.http_status == 200 else found.get("code", answer.http_status)
+def result(response: Any) -> Any:
+    assert isinstance(response, QueryResponse), response
+    data = json.loads(response.data)
+    return data if response.http_status == 200 else data.get("code", response.http_status)
 
 
 @pytest.mark.parametrize(
@@ -102,18 +107,17 @@ def result(answer: Any) -> Any:
         ({}, {"crit": ["exp"]}, 401),
     ],
 )
-def test_a_token_opens_what_it_is_for(
+def test_token_is_accepted_only_if_valid_for_this_database(
     host: Host, changes: dict[str, Any], header: dict[str, Any], expected: Any
 ) -> None:
-    """Signed by the issuer that a provider names, for this database, now, and with a role."""
-    secret = token({**GOOD, **changes}, **header)
-    assert expected == ask(host, secret, "Query.token()!.sub")
+    """It needs a known issuer's signature, this audience, a current lifetime and a role."""
+    secret = token({**VALID_CLAIMS, **changes}, **header)
+    assert expected == query_with(host, secret, "Query.token()!.sub")
 
 
 @pytest.mark.parametrize("text", ["ey", "ey.", "ey..", "ey.e30.", "eyé.a.b", "a.b.c.d", "." * 900])
-def test_what_is_no_token_opens_nothing(host: Host, text: str) -> None:
-    """Refused before anybody is asked."""
-    assert isinstance(enter(host, text), Unauthorized)
+def test_malformed_token_is_unauthorized(host: Host, text: str) -> None:
+    assert isinstance(authenticate(host, text), Unauthorized)
 
 
 @pytest.mark.parametrize(
@@ -126,60 +130,60 @@ def test_what_is_no_token_opens_nothing(host: Host, text: str) -> None:
         ("GET", "/environment/1", 403),
     ],
 )
-def test_every_path_takes_tokens(host: Host, method: str, path: str, status: int) -> None:
-    """A good one is let in, with few rights; a bad one is 401 in the path's own words."""
-    found: list[Any] = []
+def test_every_endpoint_accepts_jwts(host: Host, method: str, path: str, status: int) -> None:
+    """A valid token passes authentication with its limited privileges. An invalid one gets 401."""
+    responses: list[Any] = []
 
-    async def story() -> None:
+    async def scenario() -> None:
         streams = Streams(host.member, Limits())
-        routes = Routes(host.member, Authenticator("secret"), streams, Keys())
-        for secret in (token(GOOD), token(GOOD, key="k3"), "ey.e30.AAAA"):
+        routes = Routes(host.member, Authenticator("secret"), streams, FakeKeySets())
+        for secret in (token(VALID_CLAIMS), token(VALID_CLAIMS, key="k3"), "ey.e30.AAAA"):
             headers = {"authorization": f"Bearer {secret}", "origin": "https://app"}
-            routes.handle(Request(method, path, headers, b'{"query":"1"}'), found.append)
+            routes.handle(Request(method, path, headers, b'{"query":"1"}'), responses.append)
             host.cluster.pump()
             while host.workers.jobs:
                 host.workers.evaluate()()
                 host.cluster.pump()
 
-    asyncio.run(story())
-    assert sorted([status, 401, 401]) == sorted(answer.status for answer in found)
+    asyncio.run(scenario())
+    assert sorted([status, 401, 401]) == sorted(response.status for response in responses)
 
 
-def test_a_token_has_the_roles_that_its_payload_fits(host: Host) -> None:
-    """It has no identity; what it says is a value of the language."""
-    chief = token({**GOOD, "groups": ["chiefs"], "n": 2**70, "none": None})
-    assert "permission_denied" == ask(host, token(GOOD), "A.create({}).exists()")
-    assert ask(host, chief, "A.create({}).exists()")
-    assert [None, True, 2.0**70, None] == ask(
+def test_token_gets_the_roles_whose_predicates_match(host: Host) -> None:
+    """The caller has no identity document, and `Query.token()` returns the claims."""
+    chief = token({**VALID_CLAIMS, "groups": ["chiefs"], "n": 2**70, "none": None})
+    assert "permission_denied" == query_with(host, token(VALID_CLAIMS), "A.create({}).exists()")
+    assert query_with(host, chief, "A.create({}).exists()")
+    assert [None, True, 2.0**70, None] == query_with(
         host, chief, "let t = Query.token(); [Query.identity(), t.exp > 5, t.n, t.none]"
     )
 
 
-def test_a_child_database_has_its_own_providers(host: Host) -> None:
-    """Its audience is its own, and its parent's tokens open nothing there."""
+def test_child_database_has_its_own_access_providers(host: Host) -> None:
+    """It has its own audience, so tokens for the parent give no access to its data."""
     host.data('Database.create({ name: "shop" }).name')
-    below = Caller(path=("shop",))
-    make(host, below)
-    audience = host.data('AccessProvider.byName("p")!.audience', caller=below)
+    child_caller = Caller(path=("shop",))
+    create_schema(host, child_caller)
+    audience = host.data('AccessProvider.byName("p")!.audience', caller=child_caller)
     assert ROOT != audience
-    host.data("A.create({ id: 1 }).exists()", caller=below)
-    assert ask(host, token({**GOOD, "aud": audience}), "A(1).exists()")
-    assert not ask(host, token(GOOD), "A(1).exists()")
+    host.data("A.create({ id: 1 }).exists()", caller=child_caller)
+    assert query_with(host, token({**VALID_CLAIMS, "aud": audience}), "A(1).exists()")
+    assert not query_with(host, token(VALID_CLAIMS), "A(1).exists()")
     host.data('Database.byName("shop")!.delete(); null')
-    assert 401 == ask(host, token({**GOOD, "aud": audience}), "1")
+    assert 401 == query_with(host, token({**VALID_CLAIMS, "aud": audience}), "1")
 
 
-def test_who_was_believed_is_judged_anew_by_every_query() -> None:
-    """A provider that is changed or deleted, or time, ends it at once."""
+def test_authenticated_caller_is_rechecked_on_every_query() -> None:
+    """Changing or deleting the access provider revokes access immediately."""
     host = Cluster(1).elect()
-    make(host, Caller())
-    caller = enter(host, token(GOOD))
+    create_schema(host, Caller())
+    caller = authenticate(host, token(VALID_CLAIMS))
     provider = 'AccessProvider.byName("p")!'
     assert 1 == host.data("1", caller=caller)
     host.data(f'{provider}.update({{ jwks_uri: "https://id/new" }}); null')
-    assert "unauthorized" == result(host.ask("1", caller=caller))
-    assert 503 == ask(host, token(GOOD), "1")
+    assert "unauthorized" == result(host.execute("1", caller=caller))
+    assert 503 == query_with(host, token(VALID_CLAIMS), "1")
     host.data(f'{provider}.update({{ jwks_uri: "https://id/keys" }}); null')
     assert 1 == host.data("1", caller=caller)
     host.data(f"{provider}.delete(); null")
-    assert "unauthorized" == result(host.ask("1", caller=caller))
+    assert "unauthorized" == result(host.execute("1", caller=caller))

@@ -1,4 +1,4 @@
-"""The client port over real sockets: both protocols, limits, clients that misbehave."""
+"""Tests of the HTTP server over real sockets: HTTP/1.1, HTTP/2, limits and misbehaving clients."""
 
 import contextlib
 import json
@@ -20,7 +20,7 @@ from fauna.client import Client
 from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
-from support.http_server import Running, query_body, running
+from support.http_server import ServerThread, query_body, running_server
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
 HANG_S = 10.0
@@ -28,7 +28,7 @@ AUTH = {"authorization": "Bearer secret"}
 
 
 @contextlib.contextmanager
-def connected(server: Running) -> Iterator[socket.socket]:
+def connected(server: ServerThread) -> Iterator[socket.socket]:
     with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
         yield sock
 
@@ -36,8 +36,8 @@ def connected(server: Running) -> Iterator[socket.socket]:
 def until_closed(sock: socket.socket) -> bytes:
     received = b""
     with contextlib.suppress(ConnectionResetError):
-        while piece := sock.recv(65536):
-            received += piece
+        while chunk := sock.recv(65536):
+            received += chunk
     return received
 
 
@@ -49,20 +49,19 @@ def http1_query(text: str = "1", extra: bytes = b"") -> bytes:
     ) % (extra, len(body), body)
 
 
-def still_answers(server: Running) -> None:
+def assert_still_serving(server: ServerThread) -> None:
     with httpx.Client() as client:
         assert 200 == client.get(f"{server.url}/ping", timeout=HANG_S).status_code
 
 
 @pytest.mark.parametrize("http2", [False, True])
-def test_a_query_is_answered_over_both_protocols(server: Running, http2: bool) -> None:
-    """The same body comes back whatever HTTP the request came by."""
+def test_query_works_over_both_protocols(server: ServerThread, http2: bool) -> None:
     with httpx.Client(http1=not http2, http2=http2, timeout=HANG_S) as client:
-        answer = client.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1 + 1"))
+        response = client.post(f"{server.url}/query/1", headers=AUTH, content=query_body("1 + 1"))
 
-    assert 200 == answer.status_code
-    assert ("HTTP/2" if http2 else "HTTP/1.1") == answer.http_version
-    body = answer.json()
+    assert 200 == response.status_code
+    assert ("HTTP/2" if http2 else "HTTP/1.1") == response.http_version
+    body = response.json()
     assert ["1 + 1"] == body["data"]
     assert 1_700_000_000_000_001 == body["txn_ts"]
     assert 1_600_000_000_000_000 == body["schema_version"]
@@ -70,9 +69,9 @@ def test_a_query_is_answered_over_both_protocols(server: Running, http2: bool) -
 
 
 @pytest.mark.parametrize("http2", [False, True])
-def test_the_official_driver_is_answered(server: Running, http2: bool) -> None:
-    """Python's driver sends a composed query and reads the answer, over either protocol."""
-    from fauna.http.httpx_client import HTTPXClient  # noqa: PLC0415 - only here
+def test_official_driver_works_over_both_protocols(server: ServerThread, http2: bool) -> None:
+    """The Python driver sends a composed query and decodes the response."""
+    from fauna.http.httpx_client import HTTPXClient  # noqa: PLC0415 - used only in this test
 
     with httpx.Client(http1=not http2, http2=http2, timeout=HANG_S) as transport:
         client = Client(
@@ -87,127 +86,123 @@ def test_the_official_driver_is_answered(server: Running, http2: bool) -> None:
         assert 1_700_000_000_000_001 == client.get_last_txn_ts()
         client.query(fql("1"))
 
-    assert [0, 1_700_000_000_000_001] == [query.last_txn_ts for query in server.database.asked]
-    assert {"tagged"} == {query.format for query in server.database.asked}
+    assert [0, 1_700_000_000_000_001] == [query.last_txn_ts for query in server.database.queries]
+    assert {"tagged"} == {query.format for query in server.database.queries}
 
 
-def test_the_official_driver_understands_refusals(server: Running) -> None:
-    """A wrong secret and a wrong value reach the caller as the driver's own errors."""
+def test_wrong_secret_and_untagged_value_are_rejected(server: ServerThread) -> None:
+    """The official driver raises its own error type for the wrong secret."""
     client = Client(endpoint=server.url, secret="wrong")
     with contextlib.closing(client), pytest.raises(AuthenticationError):
         client.query(fql("1"))
     body = json.dumps({"query": {"fql": [{"value": 1}]}})
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH, content=body)
-    assert 400 == answer.status_code
-    assert "invalid_query" == answer.json()["error"]["code"]
-    assert "numbers must be tagged" in answer.json()["summary"]
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH, content=body)
+    assert 400 == response.status_code
+    assert "invalid_query" == response.json()["error"]["code"]
+    assert "numbers must be tagged" in response.json()["summary"]
     assert issubclass(QueryCheckError, Exception)
 
 
-def test_a_body_may_come_in_chunks(server: Running) -> None:
-    """Chunked transfer encoding is read like any body."""
+def test_chunked_request_body_is_accepted(server: ServerThread) -> None:
 
-    def pieces() -> Iterator[bytes]:
+    def chunks() -> Iterator[bytes]:
         for byte in query_body("1 + 1"):
             yield bytes([byte])
 
-    answer = httpx.post(f"{server.url}/query/1", headers=AUTH, content=pieces())
+    response = httpx.post(f"{server.url}/query/1", headers=AUTH, content=chunks())
 
-    assert ["1 + 1"] == answer.json()["data"]
+    assert ["1 + 1"] == response.json()["data"]
 
 
-def test_pipelined_requests_are_answered_in_order(server: Running) -> None:
-    """A thousand requests in one piece get a thousand answers in order."""
+def test_pipelined_requests_are_answered_in_order(server: ServerThread) -> None:
+    """A thousand requests are sent in a single write."""
     with connected(server) as sock:
         last = http1_query("999", b"connection: close\r\n")
         sock.sendall(b"".join(http1_query(str(n)) for n in range(999)) + last)
         received = until_closed(sock)
 
-    answers = [part.split(b'"],', 1)[0] for part in received.split(b'{"data":["')[1:]]
-    assert [str(n).encode() for n in range(1000)] == answers
+    results = [part.split(b'"],', 1)[0] for part in received.split(b'{"data":["')[1:]]
+    assert [str(n).encode() for n in range(1000)] == results
 
 
-def test_what_waits_after_a_refusal_keeps_its_place(server: Running) -> None:
-    """A refused request is answered a little later; the next one on the connection after it."""
-    stranger = http1_query("0").replace(b"Bearer secret", b"Bearer nobody")
+def test_pipelined_request_waits_for_a_delayed_401(server: ServerThread) -> None:
+    """The 401 response is delayed, and the next response must not overtake it."""
+    unauthorized = http1_query("0").replace(b"Bearer secret", b"Bearer nobody")
     with connected(server) as sock:
-        sock.sendall(stranger + http1_query("1", b"connection: close\r\n"))
+        sock.sendall(unauthorized + http1_query("1", b"connection: close\r\n"))
         received = until_closed(sock)
 
     assert [b"401", b"200"] == re.findall(rb"HTTP/1.1 (\d+)", received)
 
 
-def test_a_client_may_half_close_after_asking(server: Running) -> None:
-    """Who sends no more still gets the answer."""
+def test_client_may_half_close_after_its_request(server: ServerThread) -> None:
     with connected(server) as sock:
         sock.sendall(http1_query())
         sock.shutdown(socket.SHUT_WR)
         assert until_closed(sock).startswith(b"HTTP/1.1 200 OK\r\n")
 
 
-def test_an_upgrade_is_declined_by_answering(server: Running) -> None:
-    """Clients that offer h2c by an upgrade (Java does) are answered in HTTP/1.1."""
+def test_h2c_upgrade_of_a_query_is_declined(server: ServerThread) -> None:
+    """Java's HTTP client offers this upgrade. It gets an HTTP/1.1 response."""
     upgrade = b"connection: upgrade, http2-settings\r\nupgrade: h2c\r\nhttp2-settings: AAM\r\n"
     with connected(server) as sock:
         sock.sendall(http1_query("1", upgrade) + http1_query("2", b"connection: close\r\n"))
         assert 2 == until_closed(sock).count(b"HTTP/1.1 200 OK")
 
 
-def test_an_upgrade_may_also_close(server: Running) -> None:
-    """Who offers another protocol and wants the connection closed gets both answers."""
+def test_upgrade_request_may_also_close_the_connection(server: ServerThread) -> None:
     with connected(server) as sock:
         sock.sendall(http1_query("1", b"connection: upgrade, close\r\nupgrade: websocket\r\n"))
         assert until_closed(sock).startswith(b"HTTP/1.1 200 OK\r\n")
 
 
-def test_an_upgrade_that_is_refused_takes_nothing_with_it(server: Running) -> None:
-    """What was asked before it is answered, and its body is let go of."""
+def test_rejected_upgrade_does_not_affect_earlier_requests(server: ServerThread) -> None:
+    """The earlier requests get their responses, and the rejected body is released."""
     upgrade = b"connection: upgrade\r\nupgrade: h2c\r\n" + b"x: %s\r\n" % (b"a" * 33_000)
     server.database.held = []
     with connected(server) as sock:
         sock.sendall(http1_query("1") + http1_query("2") + http1_query("3", upgrade))
         while not server.database.held:
             time.sleep(0.01)
-        server.answer_held()
+        server.release_held()
         statuses = [part[:3] for part in until_closed(sock).split(b"HTTP/1.1 ")[1:]]
     assert [b"200", b"200", b"400"] == statuses
-    assert 0 == server.front.hub.bodies_bytes
+    assert 0 == server.http_server.state.bodies_bytes
 
 
-def chunked_query(behind: bytes) -> bytes:
+def chunked_query(trailers: bytes) -> bytes:
     body = query_body("1")
     return (
         b"POST /query/1 HTTP/1.1\r\nauthorization: Bearer secret\r\nconnection: close\r\n"
         b"transfer-encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n%s\r\n"
-    ) % (len(body), body, behind)
+    ) % (len(body), body, trailers)
 
 
-def test_what_comes_behind_a_body_changes_nothing(server: Running) -> None:
-    """Trailers are no headers: neither who asks nor the format is theirs to say."""
+def test_trailers_are_ignored(server: ServerThread) -> None:
+    """A trailer cannot override the authorization or the format."""
     with connected(server) as sock:
         sock.sendall(chunked_query(b"authorization: Bearer wrong\r\nx-format: bogus\r\n"))
         assert until_closed(sock).startswith(b"HTTP/1.1 200 OK\r\n")
 
 
 @pytest.mark.parametrize("line", [b"x: " + b"a" * 10**7, b"x: a\r\n" * 10**6], ids=["long", "many"])
-def test_what_comes_behind_a_body_has_a_limit(server: Running, line: bytes) -> None:
-    """It ends the connection like a head that is too long, however it comes."""
+def test_oversized_trailers_are_rejected(server: ServerThread, line: bytes) -> None:
+    """One long trailer or many short ones close the connection, as oversized headers do."""
     with connected(server) as sock:
         with contextlib.suppress(ConnectionError):
             sock.sendall(chunked_query(line + b"\r\n"))
         assert until_closed(sock).startswith(b"HTTP/1.1 400 Bad Request\r\n")
 
 
-def test_a_target_may_name_the_host(server: Running) -> None:
-    """Every server takes the form that proxies are sent (RFC 9112, 3.2.2)."""
+def test_absolute_form_request_target_is_accepted(server: ServerThread) -> None:
+    """RFC 9112, section 3.2.2, requires this of every server."""
     with connected(server) as sock:
-        asked = http1_query("1", b"connection: close\r\n")
-        sock.sendall(asked.replace(b" /query/1", b" http://x:8443/query/1"))
+        request = http1_query("1", b"connection: close\r\n")
+        sock.sendall(request.replace(b" /query/1", b" http://x:8443/query/1"))
         assert until_closed(sock).startswith(b"HTTP/1.1 200 OK\r\n")
 
 
-def test_expect_is_answered_before_the_body(server: Running) -> None:
-    """A client that waits for 100 Continue is told to go on."""
+def test_expect_header_gets_100_continue(server: ServerThread) -> None:
     body = query_body("1")
     with connected(server) as sock:
         sock.sendall(
@@ -221,46 +216,49 @@ def test_expect_is_answered_before_the_body(server: Running) -> None:
 
 @pytest.mark.parametrize("http2", [False, True])
 def test_a_body_over_the_limit_is_413(http2: bool) -> None:
-    """The limit is told, the connection to others stays, and nothing is kept."""
+    """The body is released, and the server continues to serve other clients."""
     with (
-        running(Limits(request_bytes_max=100_000)) as server,
+        running_server(Limits(request_bytes_max=100_000)) as server,
         httpx.Client(http1=not http2, http2=http2, timeout=HANG_S) as client,
     ):
-        answer = client.post(f"{server.url}/query/1", headers=AUTH, content=b"x" * 100_001)
-        assert 413 == answer.status_code
+        response = client.post(f"{server.url}/query/1", headers=AUTH, content=b"x" * 100_001)
+        assert 413 == response.status_code
         assert {
             "error": {
                 "code": "request_size_exceeded",
                 "message": "Request entity is too large",
             }
-        } == answer.json()
-        still_answers(server)
-        assert 0 == server.front.hub.bodies_bytes
-        assert [] == server.database.asked
+        } == response.json()
+        assert_still_serving(server)
+        assert 0 == server.http_server.state.bodies_bytes
+        assert [] == server.database.queries
 
 
 def test_a_chunked_body_over_the_limit_is_413() -> None:
-    """A body whose length nobody announced is bounded too."""
-    with running(Limits(request_bytes_max=100_000)) as server, connected(server) as sock:
+    """The limit also applies to a body without a Content-Length."""
+    with running_server(Limits(request_bytes_max=100_000)) as server, connected(server) as sock:
         sock.sendall(
             b"POST /query/1 HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n"
             b"ffff\r\n" + b"x" * 0xFFFF + b"\r\nffff\r\n" + b"x" * 0xFFFF + b"\r\n"
         )
         assert until_closed(sock).startswith(b"HTTP/1.1 413")
-        assert 0 == server.front.hub.bodies_bytes
+        assert 0 == server.http_server.state.bodies_bytes
 
 
-def test_half_read_bodies_share_one_limit() -> None:
-    """Many clients that never finish cannot fill the memory: the next one is told to wait."""
-    with running(Limits(bodies_bytes_max=100_000)) as server, contextlib.ExitStack() as stack:
+def test_partial_bodies_share_one_memory_limit() -> None:
+    """Clients that never finish their requests cannot exhaust memory. The next one gets 429."""
+    with (
+        running_server(Limits(bodies_bytes_max=100_000)) as server,
+        contextlib.ExitStack() as stack,
+    ):
         head = b"POST /query/1 HTTP/1.1\r\nhost: x\r\ncontent-length: 60000\r\n\r\n"
         first, second = (stack.enter_context(connected(server)) for _ in range(2))
         first.sendall(head + b"x" * 50_001)
-        wait_until(lambda: server.front.hub.bodies_bytes == 50_001)
+        wait_until(lambda: server.http_server.state.bodies_bytes == 50_001)
         second.sendall(head + b"x" * 50_000)
         assert until_closed(second).startswith(b"HTTP/1.1 429")
         first.close()
-        wait_until(lambda: server.front.hub.bodies_bytes == 0)
+        wait_until(lambda: server.http_server.state.bodies_bytes == 0)
 
 
 @pytest.mark.parametrize(
@@ -279,20 +277,20 @@ def test_half_read_bodies_share_one_limit() -> None:
         b"PRI * HTTP/1.1\r\n\r\n",
     ],
 )
-def test_broken_http_ends_the_connection(server: Running, sent: bytes) -> None:
-    """Broken bytes get a 400 (or a goodbye) and an end; the next client is served."""
+def test_malformed_http_closes_the_connection(server: ServerThread, sent: bytes) -> None:
+    """The client gets 400, GOAWAY or nothing, and other clients are still served."""
     with connected(server) as sock:
         with contextlib.suppress(ConnectionError):
             sock.sendall(sent)
         received = until_closed(sock)
 
     assert not received or received.startswith((b"HTTP/1.1 400", b"\x00\x00"))
-    still_answers(server)
+    assert_still_serving(server)
 
 
-def test_random_bytes_never_hurt(server: Running) -> None:
-    """Whatever comes first, others are served, and nothing stays behind."""
-    chance = random.Random(1)
+def test_random_bytes_do_not_affect_the_server(server: ServerThread) -> None:
+    """Other clients are still served, and no connection or memory is leaked."""
+    rng = random.Random(1)
     starts = [
         b"",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
@@ -303,34 +301,37 @@ def test_random_bytes_never_hurt(server: Running) -> None:
     for nth in range(FUZZ):
         with connected(server) as sock:
             start = starts[nth % len(starts)]
-            sock.sendall(mutated(start, chance) + chance.randbytes(chance.randrange(200)))
-    still_answers(server)
-    wait_until(lambda: server.front.hub.connections == 0)
-    assert (0, 0) == (server.front.hub.bodies_bytes, server.front.hub.requests_in_flight)
+            sock.sendall(mutated(start, rng) + rng.randbytes(rng.randrange(200)))
+    assert_still_serving(server)
+    wait_until(lambda: server.http_server.state.connections == 0)
+    assert (0, 0) == (
+        server.http_server.state.bodies_bytes,
+        server.http_server.state.requests_in_flight,
+    )
 
 
-def mutated(data: bytes, chance: random.Random) -> bytes:
+def mutated(data: bytes, rng: random.Random) -> bytes:
     changed = bytearray(data)
-    if changed and chance.randrange(2):
-        changed[chance.randrange(len(changed))] = chance.randrange(256)
+    if changed and rng.randrange(2):
+        changed[rng.randrange(len(changed))] = rng.randrange(256)
     return bytes(changed)
 
 
 @pytest.mark.parametrize(
-    "drip",
+    "partial",
     [b"", b"P", b"PRI * HTTP/2.0\r\n", b"POST /query/1 HTTP/1.1\r\nx: y\r\n"],
 )
-def test_a_slow_loris_is_dropped(drip: bytes) -> None:
-    """A request that never ends ends with 408 or a closed connection."""
-    with running(Limits(request_s=0.2, idle_s=0.2)) as server, connected(server) as sock:
-        sock.sendall(drip)
+def test_slowloris_client_is_dropped(partial: bytes) -> None:
+    """An incomplete request times out with 408 or a closed connection."""
+    with running_server(Limits(request_s=0.2, idle_s=0.2)) as server, connected(server) as sock:
+        sock.sendall(partial)
         received = until_closed(sock)
         assert not received or received.startswith(b"HTTP/1.1 408")
 
 
-def test_an_idle_connection_is_closed() -> None:
-    """Keep-alive has an end, over both protocols."""
-    with running(Limits(idle_s=0.2)) as server:
+def test_idle_connection_is_closed() -> None:
+    """The idle timeout applies to both protocols."""
+    with running_server(Limits(idle_s=0.2)) as server:
         with connected(server) as sock:
             sock.sendall(b"GET /ping HTTP/1.1\r\nhost: x\r\n\r\n")
             assert until_closed(sock).startswith(b"HTTP/1.1 200")
@@ -339,91 +340,96 @@ def test_an_idle_connection_is_closed() -> None:
             until_closed(sock)
 
 
-def test_a_client_that_does_not_read_is_dropped() -> None:
-    """Answers that nobody takes are not collected for ever; the client is cut off."""
-    with running(Limits(write_s=0.3)) as server, connected(server) as sock:
+def test_client_that_does_not_read_is_dropped() -> None:
+    """Unsent responses must not accumulate without limit."""
+    with running_server(Limits(write_s=0.3)) as server, connected(server) as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         big = http1_query("x" * 1_000_000)
         with contextlib.suppress(ConnectionError, TimeoutError):
             for _ in range(100):
                 sock.sendall(big)
-        wait_until(lambda: server.front.hub.connections == 0)
-        assert len(server.database.asked) < 100
-        assert 0 == server.front.hub.bodies_bytes
+        wait_until(lambda: server.http_server.state.connections == 0)
+        assert len(server.database.queries) < 100
+        assert 0 == server.http_server.state.bodies_bytes
 
 
 def test_clients_that_do_not_read_share_one_limit() -> None:
-    """Each may wait for less than its own: together they would fill the memory."""
-    with running(Limits(unsent_bytes_max=10_000_000)) as server, contextlib.ExitStack() as stack:
+    """Clients that are each within their own limit could still exhaust memory together."""
+    with (
+        running_server(Limits(unsent_bytes_max=10_000_000)) as server,
+        contextlib.ExitStack() as stack,
+    ):
         socks = [stack.enter_context(connected(server)) for _ in range(8)]
         for sock in socks:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             with contextlib.suppress(ConnectionError, TimeoutError):
                 sock.sendall(http1_query("x" * 7_000_000))
-        wait_until(lambda: server.front.hub.connections < len(socks))
-        wait_until(lambda: server.front.hub.unsent_bytes <= 10_000_000)
+        wait_until(lambda: server.http_server.state.connections < len(socks))
+        wait_until(lambda: server.http_server.state.unsent_bytes <= 10_000_000)
 
 
-def test_too_many_connections_are_refused() -> None:
-    """One connection over the limit is closed at once; the others go on."""
-    with running(Limits(connections_max=2)) as server, contextlib.ExitStack() as stack:
-        kept = [stack.enter_context(connected(server)) for _ in range(2)]
-        wait_until(lambda: server.front.hub.connections == 2)
+def test_connection_over_the_limit_is_closed() -> None:
+    """The existing connections are not affected."""
+    with running_server(Limits(connections_max=2)) as server, contextlib.ExitStack() as stack:
+        accepted = [stack.enter_context(connected(server)) for _ in range(2)]
+        wait_until(lambda: server.http_server.state.connections == 2)
         assert b"" == until_closed(stack.enter_context(connected(server)))
-        for sock in kept:
+        for sock in accepted:
             sock.sendall(http1_query("1", b"connection: close\r\n"))
             assert until_closed(sock).startswith(b"HTTP/1.1 200")
 
 
 def test_too_many_requests_in_flight_are_429() -> None:
-    """What is over the limit of all requests is refused while the others wait."""
-    with running(Limits(requests_in_flight_max=1)) as server, contextlib.ExitStack() as stack:
+    """The limit applies across connections, and the requests within it still complete."""
+    with (
+        running_server(Limits(requests_in_flight_max=1)) as server,
+        contextlib.ExitStack() as stack,
+    ):
         server.database.held = []
         first, second = (stack.enter_context(connected(server)) for _ in range(2))
         first.sendall(http1_query("1", b"connection: close\r\n"))
-        wait_until(lambda: server.front.hub.requests_in_flight == 1)
+        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
         second.sendall(http1_query("2", b"connection: close\r\n"))
-        refused = until_closed(second)
-        assert refused.startswith(b"HTTP/1.1 429")
-        assert b"retry-after: 1\r\n" in refused
-        server.answer_held()
+        rejected = until_closed(second)
+        assert rejected.startswith(b"HTTP/1.1 429")
+        assert b"retry-after: 1\r\n" in rejected
+        server.release_held()
         assert until_closed(first).startswith(b"HTTP/1.1 200")
 
 
-def test_an_answer_to_nobody_is_harmless(server: Running) -> None:
-    """A client that left does not disturb the answer to its own query."""
+def test_response_to_a_disconnected_client_is_discarded(server: ServerThread) -> None:
     server.database.held = []
     with connected(server) as sock:
         sock.sendall(http1_query() * 3)
-        wait_until(lambda: server.front.hub.requests_in_flight == 1)
-    server.answer_held()
-    wait_until(lambda: server.front.hub.requests_in_flight == 0)
-    wait_until(lambda: server.front.hub.connections == 0)
-    assert 0 == server.front.hub.bodies_bytes
-    still_answers(server)
+        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+    server.release_held()
+    wait_until(lambda: server.http_server.state.requests_in_flight == 0)
+    wait_until(lambda: server.http_server.state.connections == 0)
+    assert 0 == server.http_server.state.bodies_bytes
+    assert_still_serving(server)
 
 
-def test_drain_answers_what_was_asked_and_closes() -> None:
-    """A member that stops answers the requests that it has, and accepts nobody."""
-    with running() as server, contextlib.ExitStack() as stack:
+def test_drain_completes_pending_requests_and_closes() -> None:
+    """Idle connections are closed immediately."""
+    with running_server() as server, contextlib.ExitStack() as stack:
         server.database.held = []
         busy, idle = (stack.enter_context(connected(server)) for _ in range(2))
         busy.sendall(http1_query())
-        wait_until(lambda: server.front.hub.requests_in_flight == 1)
-        wait_until(lambda: server.front.hub.connections == 2)
+        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+        wait_until(lambda: server.http_server.state.connections == 2)
         server.drain()
         assert b"" == until_closed(idle)
-        server.answer_held()
-        answer = until_closed(busy)
-        assert answer.startswith(b"HTTP/1.1 200")
-        assert b"connection: close" in answer
+        server.release_held()
+        response = until_closed(busy)
+        assert response.startswith(b"HTTP/1.1 200")
+        assert b"connection: close" in response
 
 
 # ---------------------------------------------------------------- HTTP/2
 
 
 class H2Client:
-    """A client of one connection, by h2, for what httpx does not do."""
+    """A low-level HTTP/2 client, for behaviour that httpx cannot produce."""
 
     def __init__(self, sock: socket.socket) -> None:
         self.sock = sock
@@ -442,7 +448,7 @@ class H2Client:
     def flush(self) -> None:
         self.sock.sendall(self.h2.data_to_send())
 
-    def ask(self, text: str = "1") -> int:
+    def send_query(self, text: str = "1") -> int:
         stream = self.h2.get_next_available_stream_id()
         headers = [
             (":method", "POST"),
@@ -462,50 +468,49 @@ class H2Client:
         return events
 
     def receive_until(self, kind: type[h2.events.Event], count: int = 1) -> None:
-        give_up = time.monotonic() + HANG_S
+        deadline = time.monotonic() + HANG_S
         while sum(isinstance(event, kind) for event in self.events) < count:
-            assert time.monotonic() < give_up
+            assert time.monotonic() < deadline
             self.receive()
             self.flush()
 
 
-def test_streams_run_side_by_side(server: Running) -> None:
-    """A hundred streams of one connection are under way together, and all are answered."""
+def test_http2_streams_run_concurrently(server: ServerThread) -> None:
+    """A hundred requests on one connection are in flight at once."""
     server.database.held = []
     with connected(server) as sock:
         client = H2Client(sock)
         client.begin()
         for n in range(100):
-            client.ask(str(n))
+            client.send_query(str(n))
         client.flush()
-        wait_until(lambda: server.front.hub.requests_in_flight == 100)
-        server.answer_held()
+        wait_until(lambda: server.http_server.state.requests_in_flight == 100)
+        server.release_held()
         client.receive_until(h2.events.StreamEnded, 100)
 
 
-def test_a_client_that_says_goodbye_gets_its_answers() -> None:
-    """The JavaScript driver does so when it has waited for five seconds (RFC 9113, 6.8)."""
-    goodbye = b"\0\0\x08\x07\0" + bytes(4 + 8)
-    with running() as server, connected(server) as sock:
+def test_pending_requests_complete_after_client_goaway() -> None:
+    """The JavaScript driver sends GOAWAY after waiting five seconds (RFC 9113, section 6.8)."""
+    goaway = b"\0\0\x08\x07\0" + bytes(4 + 8)
+    with running_server() as server, connected(server) as sock:
         server.database.held = []
         client = H2Client(sock)
         client.begin()
-        client.ask("1")
+        client.send_query("1")
         client.flush()
-        wait_until(lambda: server.front.hub.requests_in_flight == 1)
-        sock.sendall(goodbye)
-        time.sleep(0.1)  # it has arrived
-        server.answer_held()
+        wait_until(lambda: server.http_server.state.requests_in_flight == 1)
+        sock.sendall(goaway)
+        time.sleep(0.1)  # let the frame arrive
+        server.release_held()
         client.receive_until(h2.events.StreamEnded)
-        wait_until(lambda: server.front.hub.connections == 0)
+        wait_until(lambda: server.http_server.state.connections == 0)
 
 
-def test_a_small_window_gets_the_answer_in_pieces(server: Running) -> None:
-    """An answer larger than the client's window is sent as the window opens."""
+def test_response_respects_a_small_flow_control_window(server: ServerThread) -> None:
     with connected(server) as sock:
         client = H2Client(sock)
         client.begin(window=10)
-        stream = client.ask("x" * 100)
+        stream = client.send_query("x" * 100)
         client.flush()
         data = b""
         while not any(isinstance(event, h2.events.StreamEnded) for event in client.events):
@@ -520,20 +525,18 @@ def test_a_small_window_gets_the_answer_in_pieces(server: Running) -> None:
     assert ["x" * 100] == json.loads(data)["data"]
 
 
-def test_a_window_that_never_opens_is_cut_off() -> None:
-    """Who asks and never takes is dropped, and nothing of it stays."""
-    with running(Limits(write_s=0.2)) as server, connected(server) as sock:
+def test_client_whose_window_never_opens_is_dropped() -> None:
+    with running_server(Limits(write_s=0.2)) as server, connected(server) as sock:
         client = H2Client(sock)
         client.begin(window=0)
-        client.ask("x" * 100)
+        client.send_query("x" * 100)
         client.flush()
         until_closed(sock)
-        wait_until(lambda: server.front.hub.connections == 0)
+        wait_until(lambda: server.http_server.state.connections == 0)
 
 
-def test_an_unfinished_stream_is_reset() -> None:
-    """A request over HTTP/2 that never ends is cancelled."""
-    with running(Limits(request_s=0.2)) as server, connected(server) as sock:
+def test_unfinished_http2_request_is_reset() -> None:
+    with running_server(Limits(request_s=0.2)) as server, connected(server) as sock:
         client = H2Client(sock)
         client.begin()
         stream = client.h2.get_next_available_stream_id()
@@ -544,30 +547,30 @@ def test_an_unfinished_stream_is_reset() -> None:
         client.h2.send_data(stream, b"{")
         client.flush()
         client.receive_until(h2.events.StreamReset)
-        wait_until(lambda: server.front.hub.bodies_bytes == 0)
+        wait_until(lambda: server.http_server.state.bodies_bytes == 0)
 
 
-def test_rapid_resets_end_the_connection() -> None:
-    """Opening and cancelling without end is answered with a goodbye, not with work."""
-    with running(Limits(resets_max=20, requests_per_connection_max=10)) as server:
+def test_rapid_resets_close_the_connection() -> None:
+    """A client that keeps opening and cancelling streams causes only a limited amount of work."""
+    with running_server(Limits(resets_max=20, requests_per_connection_max=10)) as server:
         server.database.held = []
         with connected(server) as sock:
             client = H2Client(sock)
             client.begin()
             with contextlib.suppress(ConnectionError):
                 for _ in range(50):
-                    stream = client.ask()
+                    stream = client.send_query()
                     client.h2.reset_stream(stream)
                     client.flush()
             until_closed(sock)
-        assert len(server.database.asked) <= 10
-        server.answer_held()
-        wait_until(lambda: server.front.hub.requests_in_flight == 0)
-        still_answers(server)
+        assert len(server.database.queries) <= 10
+        server.release_held()
+        wait_until(lambda: server.http_server.state.requests_in_flight == 0)
+        assert_still_serving(server)
 
 
-def wait_until(holds: Callable[[], bool]) -> None:
-    give_up = time.monotonic() + HANG_S
-    while not holds():
-        assert time.monotonic() < give_up, "it never came true"
+def wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + HANG_S
+    while not condition():
+        assert time.monotonic() < deadline, "timed out waiting for the condition"
         time.sleep(0.005)

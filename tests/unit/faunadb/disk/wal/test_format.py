@@ -1,4 +1,6 @@
-"""What the decoders of the log accept: exactly what the encoders make."""
+"""Tests of the WAL format: round trips, and rejection of anything that the encoders cannot
+produce.
+"""
 
 import os
 from collections.abc import Callable
@@ -8,9 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from faunadb.disk.marker_files import unseal
+from faunadb.disk.marker_files import decode_marker
 from faunadb.disk.snapshots import Manifest, decode_manifest
-from faunadb.disk.state_dirs import Clean, Valid
+from faunadb.disk.state_dirs import CleanMarker, ValidMarker
 from faunadb.disk.wal.format import (
     FRAME_HEADER_BYTES,
     HEADER_BYTES,
@@ -21,23 +23,23 @@ from faunadb.disk.wal.format import (
     Restart,
     SegmentHeader,
     Truncate,
+    crc_seed,
     decode_data,
     decode_frame,
     decode_header,
-    decode_twin,
+    decode_mirror,
     encode_data,
     encode_frame,
     encode_header,
-    encode_twin,
+    encode_mirror,
     find_frames,
     frame_bytes,
-    seed_of,
 )
 from faunadb.errors import Malformed
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
 from support.disk.member import CLUSTER, SALT, entry
 
-FUZZ = int(os.environ.get("FAUNA_FUZZ", "2000"))  # inputs of each decoder
+FUZZ = int(os.environ.get("FAUNA_FUZZ", "2000"))  # number of inputs per decoder
 HEADER = SegmentHeader(
     cluster_id=CLUSTER,
     member_id=MemberId(7),
@@ -50,20 +52,20 @@ HEADER = SegmentHeader(
     previous_crc=0xDEADBEEF,
     reopened=True,
 )
-SEED = seed_of(HEADER.salt)
+SEED = crc_seed(HEADER.salt)
 STATE = HardState(Term(3), MemberId(2), Index(9))
 OPERATIONS = (Truncate(Index(4)), Append((entry(4), entry(5))), Restart(EntryId(Term(3), Index(9))))
 
 
 def test_header_round_trip() -> None:
-    """A header is one sector and comes back as it was."""
+    """A header takes exactly one sector and decodes to the original value."""
     assert HEADER_BYTES == len(encode_header(HEADER)) == SECTOR_BYTES
     assert HEADER == decode_header(encode_header(HEADER))
 
 
 @pytest.mark.parametrize("at", range(0, 104, 3))
-def test_a_header_with_a_flipped_bit_is_refused(at: int) -> None:
-    """No bit of a header may change; what follows the checksum is padding."""
+def test_header_with_flipped_bit_is_rejected(at: int) -> None:
+    """The bytes after the checksum are padding and are not tested."""
     block = bytearray(encode_header(HEADER))
     block[at] ^= 1
 
@@ -72,27 +74,26 @@ def test_a_header_with_a_flipped_bit_is_refused(at: int) -> None:
 
 
 @pytest.mark.parametrize("length", [0, 1, 511])
-def test_a_short_header_is_refused(length: int) -> None:
-    """A header that is cut off is none."""
+def test_truncated_header_is_rejected(length: int) -> None:
     with pytest.raises(Malformed):
         decode_header(encode_header(HEADER)[:length])
 
 
 def test_data_round_trip() -> None:
-    """Hard state and operations come back in order."""
+    """The hard state and the operations are decoded in their original order."""
     assert (STATE, OPERATIONS) == decode_data(encode_data(STATE, OPERATIONS))
     assert (STATE, ()) == decode_data(encode_data(STATE, ()))
 
 
-def test_twin_round_trip() -> None:
-    """A twin holds term and vote, not the commit index: its entries may be torn away."""
-    assert (STATE.term, STATE.vote) == decode_twin(encode_twin(STATE))
+def test_mirror_round_trip() -> None:
+    """A mirror frame omits the commit index, because the entries of its data frame may be torn."""
+    assert (STATE.term, STATE.vote) == decode_mirror(encode_mirror(STATE))
 
 
 @settings(max_examples=50, deadline=None)
 @given(st.binary(max_size=3000), st.integers(0, 1000))
 def test_frame_round_trip(payload: bytes, number: int) -> None:
-    """Any payload fits a frame, which takes whole sectors."""
+    """A frame holds any payload and is padded to a multiple of the sector size."""
     block, crc = encode_frame(FrameKind.DATA, FrameFlag.JOINED, number, payload, SEED)
     frame = decode_frame(b"x" * SECTOR_BYTES + block, SECTOR_BYTES, SEED)
 
@@ -101,34 +102,33 @@ def test_frame_round_trip(payload: bytes, number: int) -> None:
 
 
 @pytest.mark.parametrize("at", range(0, FRAME_HEADER_BYTES + 40, 2))
-def test_a_frame_with_a_flipped_bit_is_refused(at: int) -> None:
-    """No bit of header or payload may change."""
-    block = bytearray(encode_frame(FrameKind.TWIN, FrameFlag.NONE, 3, b"p" * 40, SEED)[0])
+def test_frame_with_flipped_bit_is_rejected(at: int) -> None:
+    """The checksum covers both the frame header and the payload."""
+    block = bytearray(encode_frame(FrameKind.MIRROR, FrameFlag.NONE, 3, b"p" * 40, SEED)[0])
     block[at] ^= 0x10
 
     with pytest.raises(Malformed):
         decode_frame(bytes(block), 0, SEED)
 
 
-def test_a_frame_of_another_salt_is_refused() -> None:
-    """What a recycled segment still holds, or a document hides, never verifies."""
-    block, _ = encode_frame(FrameKind.DATA, FrameFlag.NONE, 0, b"forged", seed_of(b"\0" * 8))
+def test_frame_with_another_salt_is_rejected() -> None:
+    """Stale frames in a recycled segment and frames embedded in a document must not verify."""
+    block, _ = encode_frame(FrameKind.DATA, FrameFlag.NONE, 0, b"forged", crc_seed(b"\0" * 8))
 
     with pytest.raises(Malformed):
         decode_frame(block, 0, SEED)
 
 
 @pytest.mark.parametrize("offset", [-512, 1, 100, 512, 1 << 40])
-def test_a_frame_starts_at_a_sector_of_its_segment(offset: int) -> None:
-    """Elsewhere there is none."""
+def test_unaligned_or_out_of_range_frame_offset_is_rejected(offset: int) -> None:
     block, _ = encode_frame(FrameKind.DATA, FrameFlag.NONE, 0, b"x", SEED)
 
     with pytest.raises(Malformed):
         decode_frame(block, offset, SEED)
 
 
-def test_look_ahead_finds_later_frames_only_at_sectors() -> None:
-    """A frame inside a payload that is not at a multiple of 512 is not found, others are."""
+def test_find_frames_searches_only_at_sector_boundaries() -> None:
+    """A frame that is embedded in a payload at an unaligned offset is not found."""
     inner, _ = encode_frame(FrameKind.DATA, FrameFlag.NONE, 5, b"inner", SEED)
     outer, _ = encode_frame(FrameKind.DATA, FrameFlag.NONE, 1, inner, SEED)
     later, _ = encode_frame(FrameKind.DATA, FrameFlag.NONE, 2, b"later", SEED)
@@ -153,47 +153,47 @@ def test_look_ahead_finds_later_frames_only_at_sectors() -> None:
         bytes(24) + b"\x02\x08\0\0\0" + b"\xff" * 8,
     ],
 )
-def test_broken_payloads_are_refused(payload: bytes) -> None:
-    """Cut off, empty, unknown, beyond 2**63: all `Malformed`."""
+def test_invalid_data_payload_is_rejected(payload: bytes) -> None:
+    """The payload is truncated or empty, or has an unknown operation or a number above 2**63."""
     with pytest.raises(Malformed):
         decode_data(payload)
 
 
 @pytest.mark.parametrize("payload", [b"", bytes(15), bytes(17), b"\xff" * 16])
-def test_broken_twins_are_refused(payload: bytes) -> None:
-    """A twin is sixteen bytes with two sane numbers."""
+def test_invalid_mirror_payload_is_rejected(payload: bytes) -> None:
+    """A mirror payload is exactly 16 bytes and holds two numbers within range."""
     with pytest.raises(Malformed):
-        decode_twin(payload)
+        decode_mirror(payload)
 
 
-def test_every_decoder_is_total() -> None:
-    """Random, truncated and bit-flipped bytes give a value or `Malformed`, nothing else."""
-    chance = Random(3)
-    good = [
+def test_decoders_raise_only_malformed() -> None:
+    """Random, truncated and mutated input either decodes or raises `Malformed`."""
+    rng = Random(3)
+    valid = [
         encode_header(HEADER),
         encode_frame(FrameKind.DATA, FrameFlag.NONE, 0, encode_data(STATE, OPERATIONS), SEED)[0],
         encode_data(STATE, OPERATIONS),
-        encode_twin(STATE),
+        encode_mirror(STATE),
     ]
     decoders: list[Callable[[bytes], object]] = [
         decode_header,
         lambda block: decode_frame(block, 0, SEED),
         decode_data,
-        decode_twin,
+        decode_mirror,
         decode_manifest,
-        lambda block: unseal(b"FaunaVAL", Valid, block),
-        lambda block: unseal(b"FaunaCLN", Clean, block),
-        lambda block: unseal(b"FaunaSNP", Manifest, block),
+        lambda block: decode_marker(b"FaunaVAL", ValidMarker, block),
+        lambda block: decode_marker(b"FaunaCLN", CleanMarker, block),
+        lambda block: decode_marker(b"FaunaSNP", Manifest, block),
         lambda block: list(find_frames(block, 0, SEED, 0)),
     ]
     for _ in range(FUZZ):
-        block = bytearray(chance.choice([*good, chance.randbytes(chance.randrange(700))]))
-        for _ in range(chance.randrange(4)):
+        block = bytearray(rng.choice([*valid, rng.randbytes(rng.randrange(700))]))
+        for _ in range(rng.randrange(4)):
             if block:
-                block[chance.randrange(len(block))] = chance.randrange(256)
-        cut = bytes(block[: chance.randrange(len(block) + 1)] if chance.random() < 0.3 else block)
+                block[rng.randrange(len(block))] = rng.randrange(256)
+        mutated = bytes(block[: rng.randrange(len(block) + 1)] if rng.random() < 0.3 else block)
         for decode in decoders:
             try:
-                decode(cut)
+                decode(mutated)
             except Malformed:
                 continue

@@ -1,4 +1,7 @@
-"""A torn tail is cut, damage is said: the table of what recovery does with a bad frame."""
+"""Tests of the startup scan of the WAL, which drops a torn tail and reports all other damage.
+
+"Safety rule" refers to docs/internals/safety.md.
+"""
 
 from collections.abc import Callable
 from random import Random
@@ -11,12 +14,12 @@ from faunadb.disk.wal.format import (
     Append,
     FrameFlag,
     FrameKind,
+    crc_seed,
     decode_header,
     encode_data,
     encode_frame,
     encode_header,
-    encode_twin,
-    seed_of,
+    encode_mirror,
 )
 from faunadb.disk.wal.scan import READ_AHEAD_BYTES, scan_log
 from faunadb.disk.wal.writer import WalLimits, segment_path
@@ -38,7 +41,7 @@ from support.disk.member import CONFIGURATION, Storage, entry
 
 @pytest.fixture
 def storage() -> Storage:
-    """A member whose newest segment has frames of one sector each: 0 (and twin), 2, 3, 4."""
+    """Provide a member whose segment has five one-sector frames. Frame 1 mirrors frame 0."""
     storage = Storage(SimDisk(Random(5)), Random(5))
     storage.open()
     for _ in range(3):
@@ -47,7 +50,7 @@ def storage() -> Storage:
 
 
 def sector(storage: Storage, number: int) -> int:
-    """Return where the sector of frame `number` starts."""
+    """Return the byte offset of frame `number`, assuming one sector per frame."""
     return HEADER_BYTES + 512 * number
 
 
@@ -61,8 +64,7 @@ def reopen(storage: Storage) -> None:
     storage.open()
 
 
-def test_the_last_frame_torn(storage: Storage) -> None:
-    """A bad last frame, with nothing behind it, is a write that was interrupted."""
+def test_invalid_last_frame_is_dropped_as_torn(storage: Storage) -> None:
     storage.disk.flip_bit(newest(storage), sector(storage, 4) + 20)
     storage.pending = (storage.reported,)
     storage.reported = type(storage.reported)(
@@ -75,8 +77,8 @@ def test_the_last_frame_torn(storage: Storage) -> None:
 
 
 @pytest.mark.parametrize("number", [0, 1, 2, 3])
-def test_a_frame_before_the_last_damaged(storage: Storage, number: int) -> None:
-    """A valid later frame proves that the bad one was synced: `Corrupt`, nothing is cut."""
+def test_invalid_frame_before_the_last_is_corruption(storage: Storage, number: int) -> None:
+    """A valid later frame proves that the invalid one had been synced."""
     storage.disk.flip_bit(newest(storage), sector(storage, number) + 20)
 
     with pytest.raises(Corrupt) as caught:
@@ -87,8 +89,8 @@ def test_a_frame_before_the_last_damaged(storage: Storage, number: int) -> None:
 
 
 @pytest.mark.parametrize("at", [0, 4, 5, 8, 12, 16, 40])
-def test_any_part_of_a_frame_damaged(storage: Storage, at: int) -> None:
-    """Length, kind, flags, checksum, number or payload: it makes no difference."""
+def test_damage_to_any_frame_field_is_corruption(storage: Storage, at: int) -> None:
+    """The offsets cover the length, kind, flags, checksum, number and payload."""
     storage.disk.flip_bit(newest(storage), sector(storage, 2) + at)
 
     with pytest.raises(Corrupt) as caught:
@@ -97,8 +99,8 @@ def test_any_part_of_a_frame_damaged(storage: Storage, at: int) -> None:
     assert "frame" == caught.value.reason
 
 
-def test_a_frame_of_a_sealed_segment_damaged(storage: Storage) -> None:
-    """A sealed segment has no tail that may be torn."""
+def test_invalid_frame_in_sealed_segment_is_corruption(storage: Storage) -> None:
+    """Only the newest segment can have a torn tail."""
     path = newest(storage)
     reopen(storage)
     storage.disk.flip_bit(path, sector(storage, 3) + 20)
@@ -109,8 +111,8 @@ def test_a_frame_of_a_sealed_segment_damaged(storage: Storage) -> None:
     assert "frame" == caught.value.reason
 
 
-def test_a_torn_frame_is_not_damage_at_the_next_start(storage: Storage) -> None:
-    """Recovery ends the segment before the torn frame and goes on in a new one."""
+def test_torn_frame_is_not_corruption_on_later_restarts(storage: Storage) -> None:
+    """Recovery seals the segment before the torn frame and continues in a new one."""
     path = newest(storage)
     storage.disk.flip_bit(path, sector(storage, 4) + 20)
     storage.pending = (type(storage.reported)(ids=storage.reported.ids[:-1]),)
@@ -122,23 +124,23 @@ def test_a_torn_frame_is_not_damage_at_the_next_start(storage: Storage) -> None:
     assert [1, 2, 3, 4, 5] == [e.index for e in storage.opened.recovered.entries] + [5]
 
 
-@pytest.mark.parametrize("tear_twin", [False, True])
-def test_a_vote_survives_the_loss_of_either_copy(storage: Storage, tear_twin: bool) -> None:
-    """A frame that changes the vote has a twin under the same fsync (SAFETY 20)."""
+@pytest.mark.parametrize("tear_mirror", [False, True])
+def test_vote_survives_the_loss_of_either_copy(storage: Storage, tear_mirror: bool) -> None:
+    """A frame that changes the vote shares its fsync with a mirror frame (safety rule 20)."""
     state = HardState(Term(7), MemberId(3), Index(0))
     storage.write(Write(Token(Term(7), 1), state, None, (entry(4, 7),)))
-    storage.disk.flip_bit(newest(storage), sector(storage, 6 if tear_twin else 5) + 20)
+    storage.disk.flip_bit(newest(storage), sector(storage, 6 if tear_mirror else 5) + 20)
     without = type(storage.reported)(ids=storage.reported.ids[:-1], hard_state=state)
     storage.reported, storage.pending = without, (storage.reported,)
 
     reopen(storage)
 
     assert state == storage.opened.recovered.hard_state
-    assert (4 if tear_twin else 3) == storage.opened.recovered.entries[-1].index
+    assert (4 if tear_mirror else 3) == storage.opened.recovered.entries[-1].index
 
 
-def test_a_twin_does_not_excuse_damage_before_later_frames(storage: Storage) -> None:
-    """A frame behind the twin proves that both were synced."""
+def test_invalid_mirrored_frame_before_later_frames_is_corruption(storage: Storage) -> None:
+    """A frame after the mirror proves that both copies had been synced."""
     reopen(storage)
     storage.vote()
     storage.append(1)
@@ -147,11 +149,11 @@ def test_a_twin_does_not_excuse_damage_before_later_frames(storage: Storage) -> 
     with pytest.raises(Corrupt) as caught:
         reopen(storage)
 
-    assert "but frame 4 behind it is whole" in caught.value.detail
+    assert "but frame 4 after it is intact" in caught.value.detail
 
 
-def test_forged_frames_in_documents_change_nothing(storage: Storage) -> None:
-    """A document full of frames, with guessed salts, at every place of a sector."""
+def test_forged_frames_in_documents_are_ignored(storage: Storage) -> None:
+    """The documents hold frames with guessed salts at various offsets within a sector."""
     forged = b"".join(
         encode_frame(FrameKind.DATA, FrameFlag.NONE, number, bytes(24), seed)[0]
         for seed in (0, 1)
@@ -169,8 +171,7 @@ def test_forged_frames_in_documents_change_nothing(storage: Storage) -> None:
     assert storage.reported.last_index == first - 1
 
 
-def test_a_missing_segment(storage: Storage) -> None:
-    """A hole in the chain of segments is damage."""
+def test_missing_segment_is_corruption(storage: Storage) -> None:
     reopen(storage)
     reopen(storage)
     storage.disk.remove(segment_path(2))
@@ -190,10 +191,10 @@ def test_a_missing_segment(storage: Storage) -> None:
         (lambda disk: disk.remove(segment_path(2)), "log"),
     ],
 )
-def test_damage_to_what_names_a_segment(
+def test_damaged_segment_header_or_name_is_corruption(
     storage: Storage, damage: Callable[[SimDisk], None], reason: str
 ) -> None:
-    """Headers are synced before a segment has its name: a bad one is never a torn write."""
+    """A header is synced before its segment is renamed into place, so it cannot be torn."""
     reopen(storage)
     storage.disk.remove(segment_path(1))
     damage(storage.disk)
@@ -204,8 +205,8 @@ def test_damage_to_what_names_a_segment(
     assert reason == caught.value.reason
 
 
-def test_the_frame_that_was_repeated_may_not_be_missing(storage: Storage) -> None:
-    """It stands for a frame that its predecessor leaves out."""
+def test_loss_of_the_frame_rewritten_by_recovery_is_corruption(storage: Storage) -> None:
+    """It replaces the last frame of the previous segment, which is no longer read."""
     reopen(storage)
     path = newest(storage)
     for number in (0, 1):
@@ -217,10 +218,11 @@ def test_the_frame_that_was_repeated_may_not_be_missing(storage: Storage) -> Non
     assert "frame" == caught.value.reason
 
 
-def test_what_recovery_read_is_repeated_once_more() -> None:
-    """kill -9 between write and fdatasync, a start, loss of power: what was told stays (SAFETY 14).
+def test_unsynced_frame_read_by_recovery_survives_power_loss() -> None:
+    """Recovery rewrites the last frame, which may exist only in the page cache (safety rule 14).
 
-    The frame was only in the page cache; the first start acknowledges it from there.
+    The process is killed between write and fdatasync. After the restart the member may acknowledge
+    that frame, so it must survive a later power loss.
     """
     for seed in range(40):
         storage = Storage(SimDisk(Random(seed)), Random(seed))
@@ -239,8 +241,8 @@ def test_what_recovery_read_is_repeated_once_more() -> None:
         assert 3 == storage.reported.last_index
 
 
-def test_the_hard_state_outlives_a_cut_between_roll_and_sync() -> None:
-    """The segment with the newest synced frame is never given up."""
+def test_hard_state_survives_compaction_between_roll_and_sync() -> None:
+    """Compaction never removes the segment that holds the newest synced frame."""
     for seed in range(20):
         storage = Storage(SimDisk(Random(seed)), Random(seed))
         storage.open()
@@ -248,7 +250,7 @@ def test_the_hard_state_outlives_a_cut_between_roll_and_sync() -> None:
         write = Write(storage.token(), None, None, (entry(1, 1, bytes(9000)),))
         storage.pending = (storage.reported.after(write),)
         storage.opened.wal.write([write])
-        storage.opened.wal.cut(Index(10))
+        storage.opened.wal.compact(Index(10))
         storage.disk.lose_power()
 
         storage.open()
@@ -256,8 +258,8 @@ def test_the_hard_state_outlives_a_cut_between_roll_and_sync() -> None:
         assert Term(1) == storage.opened.recovered.hard_state.term
 
 
-def test_truncation_is_a_record() -> None:
-    """A conflict voids entries of earlier segments; the write position never moves back."""
+def test_truncation_is_appended_as_a_record() -> None:
+    """It invalidates entries in earlier segments, and the write position never moves back."""
     storage = Storage(SimDisk(Random(1)), Random(1))
     storage.open()
     for _ in range(20):
@@ -274,11 +276,11 @@ def test_truncation_is_a_record() -> None:
     assert [EntryId(Term(2), Index(i)) for i in (5, 6)] == ids[4:]
 
 
-def whole_frame(storage: Storage, number: int, payload: bytes, kind: FrameKind) -> None:
-    """Write a frame with a right checksum where the next one belongs."""
+def write_valid_frame(storage: Storage, number: int, payload: bytes, kind: FrameKind) -> None:
+    """Write a frame with a correct checksum at the end of the log."""
     path = newest(storage)
     file = storage.disk.open(path)
-    seed = seed_of(decode_header(file.pread(HEADER_BYTES, 0)).salt)
+    seed = crc_seed(decode_header(file.pread(HEADER_BYTES, 0)).salt)
     block, _ = encode_frame(kind, FrameFlag.NONE, number, payload, seed)
     file.pwrite(block, storage.opened.wal.position().end)
 
@@ -290,17 +292,17 @@ STATE = HardState(Term(1), MemberId(0), Index(0))
     ("number", "payload", "kind", "reason"),
     [
         (5, b"nonsense", FrameKind.DATA, "frame"),
-        (5, encode_twin(STATE), FrameKind.TWIN, "frame"),
+        (5, encode_mirror(STATE), FrameKind.MIRROR, "frame"),
         (4, encode_data(STATE, ()), FrameKind.DATA, "frame"),
         (6, encode_data(STATE, ()), FrameKind.DATA, "frame"),
         (5, encode_data(STATE, (Append((entry(9),)),)), FrameKind.DATA, "gap"),
     ],
 )
-def test_a_whole_frame_that_does_not_belong(
+def test_inconsistent_frame_with_valid_checksum_is_corruption(
     storage: Storage, number: int, payload: bytes, kind: FrameKind, reason: str
 ) -> None:
-    """Nonsense with a right checksum, a wrong number, a lonely twin, a gap: never cut, but said."""
-    whole_frame(storage, number, payload, kind)
+    """The frame has a bad payload, a wrong number or an index gap, or is an unexpected mirror."""
+    write_valid_frame(storage, number, payload, kind)
 
     with pytest.raises(Corrupt) as caught:
         reopen(storage)
@@ -308,16 +310,17 @@ def test_a_whole_frame_that_does_not_belong(
     assert reason == caught.value.reason
 
 
-def test_a_twin_that_contradicts_its_frame(storage: Storage) -> None:
-    """Both were written from one value."""
+def test_mirror_that_contradicts_its_data_frame_is_corruption(storage: Storage) -> None:
     position = storage.opened.wal.position()
     file = storage.disk.open(newest(storage))
-    seed = seed_of(decode_header(file.pread(HEADER_BYTES, 0)).salt)
-    data, _ = encode_frame(FrameKind.DATA, FrameFlag.TWIN_FOLLOWS, 5, encode_data(STATE, ()), seed)
+    seed = crc_seed(decode_header(file.pread(HEADER_BYTES, 0)).salt)
+    data, _ = encode_frame(
+        FrameKind.DATA, FrameFlag.MIRROR_FOLLOWS, 5, encode_data(STATE, ()), seed
+    )
     other = HardState(Term(2), MemberId(0), Index(0))
-    twin, _ = encode_frame(FrameKind.TWIN, FrameFlag.NONE, 6, encode_twin(other), seed)
+    mirror, _ = encode_frame(FrameKind.MIRROR, FrameFlag.NONE, 6, encode_mirror(other), seed)
     file.truncate(position.end + 1024)
-    file.pwrite(data + twin, position.end)
+    file.pwrite(data + mirror, position.end)
 
     with pytest.raises(Corrupt) as caught:
         reopen(storage)
@@ -337,10 +340,10 @@ def test_a_twin_that_contradicts_its_frame(storage: Storage) -> None:
         ({"seq": 9}, "header"),
     ],
 )
-def test_a_header_that_contradicts_the_chain(
+def test_header_that_contradicts_the_chain_is_corruption(
     storage: Storage, change: dict[str, object], reason: str
 ) -> None:
-    """What a header says of its predecessor and its owner is held against both."""
+    """A header is checked against the previous segment and against IDENTITY."""
     reopen(storage)
     file = storage.disk.open(newest(storage))
     header = decode_header(file.pread(HEADER_BYTES, 0))
@@ -352,8 +355,8 @@ def test_a_header_that_contradicts_the_chain(
     assert reason == caught.value.reason
 
 
-def test_memory_begins_behind_what_is_committed(storage: Storage) -> None:
-    """Of the log before that the names are enough, and the configurations."""
+def test_scan_keeps_old_committed_entries_as_stubs(storage: Storage) -> None:
+    """Configuration entries and uncommitted entries keep their payloads regardless of the limit."""
     configuration = Entry.make(
         Term(1), Index(4), EntryKind.CONFIGURATION, encode_configuration(CONFIGURATION)
     )
@@ -362,27 +365,26 @@ def test_memory_begins_behind_what_is_committed(storage: Storage) -> None:
     storage.vote()
 
     scan = scan_log(storage.disk, storage.identity(), WalLimits(memory_bytes=1))
-    assert [1, 2, 3, 5, 6, 7, 8] == [entry.index for entry in scan.entries if entry.is_hollow]
+    assert [1, 2, 3, 5, 6, 7, 8] == [entry.index for entry in scan.entries if entry.is_stub]
     assert [*range(1, 11)] == [entry.index for entry in scan.entries]
-    some = WalLimits(memory_bytes=5 * len(scan.entries[-1].raw))
-    scan = scan_log(storage.disk, storage.identity(), some)
-    assert not any(entry.is_hollow for entry in scan.entries[-5:])
-    assert scan.entries[2].is_hollow
+    five_entries = WalLimits(memory_bytes=5 * len(scan.entries[-1].raw))
+    scan = scan_log(storage.disk, storage.identity(), five_entries)
+    assert not any(entry.is_stub for entry in scan.entries[-5:])
+    assert scan.entries[2].is_stub
 
 
-def test_truncation_is_counted(storage: Storage) -> None:
-    """What is gone takes no place in memory."""
+def test_truncated_entries_do_not_count_toward_memory_limit(storage: Storage) -> None:
     for _ in range(20):
         storage.append(2)
         storage.vote()
         storage.replace_tail()
     storage.append(1, commit=storage.reported.last_index)
     storage.vote()
-    whole = scan_log(storage.disk, storage.identity(), WalLimits())
-    held = sum(len(entry.raw) for entry in whole.entries)
+    full_scan = scan_log(storage.disk, storage.identity(), WalLimits())
+    total_bytes = sum(len(entry.raw) for entry in full_scan.entries)
 
-    scan = scan_log(storage.disk, storage.identity(), WalLimits(memory_bytes=held))
-    assert not any(entry.is_hollow for entry in scan.entries)
+    scan = scan_log(storage.disk, storage.identity(), WalLimits(memory_bytes=total_bytes))
+    assert not any(entry.is_stub for entry in scan.entries)
 
 
 def with_large_segments() -> Storage:
@@ -392,18 +394,18 @@ def with_large_segments() -> Storage:
     return storage
 
 
-def test_frames_of_any_size_are_read_across_what_was_read_ahead() -> None:
-    storage, chance = with_large_segments(), Random(1)
+def test_frames_can_span_the_read_ahead_buffer() -> None:
+    storage, rng = with_large_segments(), Random(1)
     for _ in range(200):
-        storage.append(1, large=chance.randint(1, chance.choice([1000, 2 * READ_AHEAD_BYTES])))
+        storage.append(1, large=rng.randint(1, rng.choice([1000, 2 * READ_AHEAD_BYTES])))
 
     scan = scan_log(storage.disk, storage.identity(), WalLimits())
 
     assert [*range(1, 201)] == [entry.index for entry in scan.entries]
 
 
-def test_a_whole_frame_is_looked_for_beyond_what_was_read_ahead() -> None:
-    """The length of a large frame is damaged, so that it seems to be a small, torn one."""
+def test_search_for_valid_frame_extends_beyond_read_ahead() -> None:
+    """The length of a large frame is damaged, so that it looks like a small torn frame."""
     storage = with_large_segments()
     storage.append(1)
     at = storage.opened.wal.position().end
@@ -411,11 +413,11 @@ def test_a_whole_frame_is_looked_for_beyond_what_was_read_ahead() -> None:
     storage.append(1)
     storage.disk.open(newest(storage)).pwrite(bytes(4), at)
 
-    with pytest.raises(Corrupt, match="behind it is whole"):
+    with pytest.raises(Corrupt, match="after it is intact"):
         scan_log(storage.disk, storage.identity(), WalLimits())
 
 
-def test_frames_that_were_cut_out_of_a_segment_are_no_torn_tail() -> None:
+def test_frames_missing_from_mid_segment_are_corruption() -> None:
     storage = with_large_segments()
     for _ in range(20):
         storage.append(1)
@@ -423,5 +425,5 @@ def test_frames_that_were_cut_out_of_a_segment_are_no_torn_tail() -> None:
     file.pwrite(file.pread(512, end - 512), sector(storage, 3))
     file.truncate(sector(storage, 4))
 
-    with pytest.raises(Corrupt, match="behind it is whole"):
+    with pytest.raises(Corrupt, match="after it is intact"):
         scan_log(storage.disk, storage.identity(), WalLimits())
