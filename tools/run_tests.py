@@ -68,7 +68,7 @@ SELECTIONS = {
     ),
     "extended-e2e-data": _extended_e2e("backup", "recovery", "restore"),
     "extended-e2e-platform": _extended_e2e(
-        "chart", "container", "encryption", "make_run", "plugin", "rbac", "run"
+        "chart", "container", "encryption", "make_run", "plugin", "rbac", "run", "tutorial"
     ),
 }
 EXTENDED = [name for name in SELECTIONS if name.startswith("extended-")]
