@@ -1,16 +1,16 @@
-/* Makes a disk slow, or makes it fail, for one program and while a file says so.
+/* Makes a disk slow, or makes it fail, for one program while a control file exists.
  *
  * Preloaded into a program. BAD_DISK names the file, or it is ".bad-disk" in the folder that
- * BAD_DISK_DEFAULT names when this is compiled. While it exists it holds one line of words:
+ * BAD_DISK_DEFAULT names when this is compiled. While it exists it holds one rule:
  *
  *     sync-slow <milliseconds> <part>    fsync, fdatasync and msync wait before they begin
  *     sync-fails <errno> <part>          they fail, and nothing is synced
  *     write-fails <errno> <part>         write, pwrite, writev and pwritev fail
  *     read-fails <errno> <part>          read, pread and preadv fail
  *
- * and, if only the n-th such call of a program and the later ones are meant, a number n behind it;
- * for files whose path holds the part; "/" is in every path, and sockets and pipes have none.
- * The trap: io_uring and stores into a mapped page do not come by here.
+ * An optional number n after the rule applies it only from the n-th matching call on. A rule matches
+ * files whose path contains <part>. "/" matches every file, but no socket or pipe.
+ * Note: io_uring and writes to memory-mapped pages bypass this library.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -74,7 +74,7 @@ static void pause_ms(long milliseconds)
         ;
 }
 
-/* Count the calls that an order means; a new order begins anew. */
+/* Count the calls that match the rule. A new rule resets the count. */
 static int is_due(const struct order *order)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;

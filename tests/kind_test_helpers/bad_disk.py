@@ -1,9 +1,11 @@
-"""How does the disk of one program become slow, or fail, where the kernel has no device-mapper?
+"""Injection of disk latency and I/O errors into one program, without device-mapper.
 
-A library (`bad_disk.c`), compiled here and preloaded into the program, obeys a file while it is
-there: `slow` and `failing` say what stands in it. `Faults.shimmed` preloads it into a member's pod
-and `Faults.bad_disk` writes the file into its volume. House rule: whoever writes an order takes it
-away. The trap: what was written before an order and not synced is still in the page cache.
+`bad_disk.c` is compiled into a library and preloaded into the program. The library applies the rule
+in a control file for as long as that file exists. `slow` and `failing` build such rules. On
+Kubernetes, `Faults.shimmed` preloads the library into a pod and `Faults.bad_disk` writes the
+control file into its volume.
+
+Note: data that was written but not synced before a rule took effect stays in the page cache.
 """
 
 import contextlib
@@ -20,7 +22,7 @@ SOURCE = Path(__file__).with_name("bad_disk.c")
 
 
 def slow(seconds: float, part: str = "/") -> str:
-    """An order: syncs of files whose path holds `part` take so much longer.
+    """Return a rule that delays each sync of a file whose path contains `part`.
 
     >>> slow(0.5, "/wal/")
     'sync-slow 500 /wal/'
@@ -29,7 +31,7 @@ def slow(seconds: float, part: str = "/") -> str:
 
 
 def failing(call: Call, part: str = "/", code: int = errno.EIO, nth: int = 1) -> str:
-    """An order: such calls on files whose path holds `part` fail with an errno, from the n-th on.
+    """Return a rule that fails calls on files whose path contains `part`, from the `nth` call on.
 
     >>> failing("sync")
     'sync-fails 5 / 1'
@@ -47,19 +49,19 @@ def compile_shim(folder: Path) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class BadDisk:
-    """The library for programs of this machine, and the file that it obeys."""
+    """The compiled library and its control file, for a program on this machine."""
 
     library: Path
     order: Path
 
     @property
     def environment(self) -> dict[str, str]:
-        """What a program needs in its environment to be hurt."""
+        """The environment variables that preload the library."""
         return {"LD_PRELOAD": str(self.library), "BAD_DISK": str(self.order)}
 
     @contextlib.contextmanager
     def obeys(self, order: str) -> Iterator[None]:
-        """Give an order while the block runs; it is read whole or not at all."""
+        """Apply a rule for the duration of the block. The control file is replaced atomically."""
         fresh = self.order.with_suffix(".tmp")
         fresh.write_text(order)
         fresh.rename(self.order)

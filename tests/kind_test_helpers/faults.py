@@ -1,10 +1,11 @@
-"""What can go wrong in a cluster, made to go wrong on purpose?
+"""Fault injection for the processes, nodes, networks and disks of a Kubernetes cluster.
 
-Every fault that lasts is a context manager: it ends with the block, also when the block fails.
-House rules: rules go into chains of our own inside the node's network, never into the host's; a
-fault says what it could not find instead of doing nothing. The trap: this kernel has no netem, so
-loss is made by iptables, slowness by tbf, and delay by a relay; nor a device-mapper, so a bad disk
-is made by a library (`bad_disk.py`).
+A lasting fault is a context manager and ends with its block. iptables rules go into dedicated
+chains in the node's network namespace, never into the host's. A fault that cannot find its target
+raises an error.
+
+Note: the kernel may lack netem and device-mapper. Packet loss therefore uses iptables, bandwidth
+limits use tbf, latency uses `relay.py`, and disk faults use `bad_disk.py`.
 """
 
 import base64
@@ -19,24 +20,24 @@ from typing import Self
 
 from devcluster.api import Api, Json
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.failures import CommandFailed, Unavailable
 from devcluster.nodes import FaultyNode
 from devcluster.select_provider import NAMED
 
-CABLE = "eth0"
+INTERFACE = "eth0"
 INCOMING = ("raw", "PREROUTING", "-i")
 OUTGOING = ("mangle", "POSTROUTING", "-o")
 CONTROL_DAEMONS = ("etcd", "apiserver", "controller-manager", "scheduler", "coredns")  # as started
 GONE_SECONDS_MAX = 60.0
 Direction = tuple[str, str, str]
 
-# Prints the pids of a container as its node counts them: whichever the version of cgroups.
+# Prints a container's PIDs in the node's PID namespace, for either cgroup version.
 PIDS = 'find /sys/fs/cgroup -path "*$1*" -name cgroup.procs -exec cat {} + | sort -un'
 SIGNAL = f'pids=$({PIDS}); test -n "$pids" && kill -"$2" $pids'
 FILL = 'dd if=/dev/zero of="$1" bs=64k 2>/dev/null; sync -f "$1"; truncate -s "-$2" "$1"'
 
-# Into the topmost layer of the image of a process's root, because a container's root is read only.
+# The library goes into the image's top layer, because the container's root is read-only.
 LAYER = """awk '$5 == "/"' /proc/$1/mountinfo | sed -n 's/.*[,:]lowerdir=\\([^:,]*\\).*/\\1/p'"""
 PRELOAD = (
     'mkdir -p "$1/etc" && echo "$2" | base64 -d > "$1/bad_disk.so" && chmod 755 "$1/bad_disk.so"'
@@ -47,7 +48,7 @@ ORDER = 'echo "$2" > "$1.tmp" && chmod 644 "$1.tmp" && mv "$1.tmp" "$1"'
 
 @dataclass(frozen=True, slots=True)
 class Faults:
-    """The faults of one cluster; `control` starts (True) and stops daemons of the control plane."""
+    """The faults of one cluster. `control` starts (True) or stops a control-plane daemon."""
 
     api: Api
     nodes: Mapping[str, FaultyNode]
@@ -63,7 +64,7 @@ class Faults:
     # Processes.
 
     def kill(self, namespace: str, pod: str, sent: signal.Signals = signal.SIGKILL) -> None:
-        """Send a signal to every process of a pod's only container, around the kubelet."""
+        """Send a signal to every process of a pod's only container, bypassing the kubelet."""
         found = self._pod(namespace, pod)
         [status] = found["status"]["containerStatuses"]
         container = status["containerID"].rpartition("/")[2]
@@ -72,7 +73,7 @@ class Faults:
 
     @contextlib.contextmanager
     def stopped(self, namespace: str, pod: str) -> Iterator[None]:
-        """SIGSTOP a pod's processes: its connections stay open and nobody answers."""
+        """Suspend a pod's processes with SIGSTOP. Its connections stay open but get no response."""
         self.kill(namespace, pod, signal.SIGSTOP)
         try:
             yield
@@ -81,7 +82,7 @@ class Faults:
                 self.kill(namespace, pod, signal.SIGCONT)
 
     def delete(self, namespace: str, pod: str, *, force: bool = False) -> None:
-        """Delete a pod; forced, it is gone from the API at once, whatever its node does."""
+        """Delete a pod. With `force`, the object is removed at once, whatever its node does."""
         options: Json = {"gracePeriodSeconds": 0} if force else {}
         self.api.delete(f"/api/v1/namespaces/{namespace}/pods/{pod}", options)
 
@@ -97,10 +98,10 @@ class Faults:
             self._node(node).freeze(frozen=False)
 
     @contextlib.contextmanager
-    def limited(self, *nodes: str, processors: float) -> Iterator[None]:
-        """Give each node a share of a processor that no other one can use up."""
+    def limited(self, *nodes: str, cpus: float) -> Iterator[None]:
+        """Limit each node to `cpus` CPUs, so that no node can use up another's share."""
         for node in nodes:
-            self._node(node).limit(processors)
+            self._node(node).limit(cpus)
         try:
             yield
         finally:
@@ -109,7 +110,7 @@ class Faults:
 
     @contextlib.contextmanager
     def without(self, node: str, daemon: str) -> Iterator[None]:
-        """Keep a node's `kubelet` or `containerd` down; its containers go on."""
+        """Stop a node's `kubelet` or `containerd`. Its containers keep running."""
         self._node(node).stop(daemon)
         try:
             yield
@@ -118,7 +119,7 @@ class Faults:
 
     @contextlib.contextmanager
     def powered_off(self, *nodes: str) -> Iterator[None]:
-        """Pull the plug of nodes, all at once; they start again on their disks afterwards."""
+        """Power off nodes. They restart with their existing disks when the block ends."""
         for node in nodes:
             self._node(node).power_off()
         try:
@@ -143,7 +144,7 @@ class Faults:
 
     @contextlib.contextmanager
     def cut_off(self, node: str) -> Iterator[None]:
-        """Take down a node's cable: it is alone, and so is everybody with it."""
+        """Disconnect a node and its pods from the network."""
         self._node(node).unplug(unplugged=True)
         try:
             yield
@@ -152,7 +153,7 @@ class Faults:
 
     @contextlib.contextmanager
     def deaf(self, node: str, *, to: str | None = None) -> Iterator[None]:
-        """Drop what arrives at a node, from another node only when one is named: one way."""
+        """Drop a node's incoming packets, or only those from the node `to`."""
         with contextlib.ExitStack() as stack:
             for network in self._networks(to):
                 stack.enter_context(self._rule(node, INCOMING, *network, "-j", "DROP"))
@@ -160,55 +161,55 @@ class Faults:
 
     @contextlib.contextmanager
     def mute(self, node: str) -> Iterator[None]:
-        """Drop what leaves a node, while it still hears the others."""
+        """Drop a node's outgoing packets."""
         with self._rule(node, OUTGOING, "-j", "DROP"):
             yield
 
     @contextlib.contextmanager
     def closed(self, node: str, port: int) -> Iterator[None]:
-        """Drop what comes to and from one TCP port of a node's pods; all else goes on."""
+        """Drop the traffic of one TCP port of a node's pods."""
         tcp = ("-p", "tcp", "-m", "multiport", "--ports", str(port), "-j", "DROP")
         with self._rule(node, INCOMING, *tcp), self._rule(node, OUTGOING, *tcp):
             yield
 
     @contextlib.contextmanager
     def parted(self, one: str, other: str) -> Iterator[None]:
-        """Let two nodes hear nothing of each other, while both hear everybody else."""
+        """Partition two nodes from each other. Both can still reach all other nodes."""
         with self.deaf(one, to=other), self.deaf(other, to=one):
             yield
 
     @contextlib.contextmanager
     def lossy(self, node: str, probability: float) -> Iterator[None]:
-        """Lose a share of the packets to and from a node, by chance."""
-        chance = ("-m", "statistic", "--mode", "random", "--probability", f"{probability:.4f}")
+        """Drop each packet to and from a node with the given probability."""
+        sampled = ("-m", "statistic", "--mode", "random", "--probability", f"{probability:.4f}")
         with (
-            self._rule(node, INCOMING, *chance, "-j", "DROP"),
-            self._rule(node, OUTGOING, *chance, "-j", "DROP"),
+            self._rule(node, INCOMING, *sampled, "-j", "DROP"),
+            self._rule(node, OUTGOING, *sampled, "-j", "DROP"),
         ):
             yield
 
     @contextlib.contextmanager
     def narrow(self, node: str, rate: str) -> Iterator[None]:
-        """Limit what a node can send, in tc's words: `1mbit`."""
+        """Limit a node's outgoing bandwidth to a tc rate, such as `1mbit`."""
         limit = ("rate", rate, "burst", "32k", "latency", "400ms")
-        self._node(node).run("tc", "qdisc", "add", "dev", CABLE, "root", "tbf", *limit)
+        self._node(node).run("tc", "qdisc", "add", "dev", INTERFACE, "root", "tbf", *limit)
         try:
             yield
         finally:
-            self._node(node).run("tc", "qdisc", "del", "dev", CABLE, "root")
+            self._node(node).run("tc", "qdisc", "del", "dev", INTERFACE, "root")
 
     @contextlib.contextmanager
     def delayed(self, node: str, port: int, seconds: float) -> Iterator[None]:
-        """Delay TCP connections that come to one port of a node's pods, each way.
+        """Add latency in both directions to TCP connections to one port of a node's pods.
 
-        Only connections opened from now on, and those of before are cut, so that none goes round.
+        Existing connections are reset, so that none bypasses the delay.
         """
         relay_port = 20_000 + secrets.randbelow(10_000)
         name = f"relay-{port}"
         module = "kind_test_helpers.relay"
         self._node(node).launch(name, module, f"0.0.0.0:{relay_port}", str(seconds))
         listening = f"ss -Hltn sport = :{relay_port} | grep -q ."
-        await_that(
+        wait_for(
             "the relay",
             lambda: self._succeeds(node, listening),
             seconds_max=GONE_SECONDS_MAX,
@@ -226,20 +227,21 @@ class Faults:
     # Disks.
 
     def destroy_volume(self, namespace: str, claim: str, folder: str = "") -> None:
-        """Remove every file of a claim's volume, or of a folder, under a pod that uses it too."""
+        """Delete every file in a PVC's volume, or in one folder of it, even while a pod uses it."""
         node, path = self._volume(namespace, claim)
         node.run("find", f"{path}/{folder}", "-mindepth", "1", "-delete")
 
     def found(self, namespace: str, claim: str, pattern: str) -> list[str]:
-        """The paths in a claim's volume that fit a pattern of find."""
+        """Return the paths in a PVC's volume that match a `find -path` pattern."""
         node, path = self._volume(namespace, claim)
         return node.run("find", path, "-path", f"{path}/{pattern}").split()
 
     @contextlib.contextmanager
     def full(self, namespace: str, claim: str, *, leave_bytes: int = 0) -> Iterator[None]:
-        """Fill the disk of a claim of the capped class, save some bytes.
+        """Fill the volume of a PVC, except for `leave_bytes`.
 
-        Raises `Unavailable` for a claim without a disk of its own: it would fill the machine's.
+        Raises `Unavailable` unless the volume has a size limit, because it would fill the host's
+        disk.
         """
         node, path = self._volume(namespace, claim)
         if node.run("stat", "-c", "%m", path).strip() != path:
@@ -256,10 +258,11 @@ class Faults:
 
     @contextlib.contextmanager
     def shimmed(self, namespace: str, pod: str, library: Path) -> Iterator[None]:
-        """Start a pod's container again with the library of a bad disk; afterwards without.
+        """Restart a pod's container with the `bad_disk` library, and without it after the block.
 
-        Every container of this image that starts on this node meanwhile has it too, and none
-        obeys before `bad_disk`. Overlays only: raises `CommandFailed` for another snapshotter.
+        Any container of the same image that starts on this node meanwhile also loads the library,
+        which has no effect until `bad_disk` is called. Raises `CommandFailed` unless the
+        snapshotter is overlayfs.
         """
         node = self._node(self._pod(namespace, pod)["spec"]["nodeName"])
         layer = node.run("sh", "-c", LAYER, "sh", self._main_process(namespace, pod)).strip()
@@ -269,7 +272,7 @@ class Faults:
         node.run("sh", "-c", PRELOAD, "sh", layer, content)
         try:
             self.kill(namespace, pod)
-            await_that(
+            wait_for(
                 f"{pod} to start with {library.name}",
                 lambda: self._has_loaded(namespace, pod, "bad_disk.so"),
                 seconds_max=GONE_SECONDS_MAX,
@@ -282,7 +285,7 @@ class Faults:
 
     @contextlib.contextmanager
     def bad_disk(self, namespace: str, claim: str, order: str) -> Iterator[None]:
-        """Give an order of `bad_disk.py` to whatever runs `shimmed` on a claim."""
+        """Apply a rule from `bad_disk.py` to the `shimmed` pod that uses a PVC."""
         node, path = self._volume(namespace, claim)
         node.run("sh", "-c", ORDER, "sh", f"{path}/.bad-disk", order)
         try:
@@ -291,7 +294,7 @@ class Faults:
             node.run("rm", "-f", f"{path}/.bad-disk")
 
     def _main_process(self, namespace: str, pod: str) -> str:
-        """The first process of a pod's only container, as its node counts."""
+        """Return the PID, on its node, of the first process of a pod's only container."""
         found = self._pod(namespace, pod)
         [status] = found["status"]["containerStatuses"]
         container = status["containerID"].rpartition("/")[2]
@@ -322,10 +325,10 @@ class Faults:
         return self._node(on_node["values"][0]), path
 
     def _networks(self, node: str | None) -> list[tuple[str, ...]]:
-        """What comes from a node: from its own address or from one of its pods."""
+        """Return iptables source matches for a node's own address and those of its pods."""
         if node is None:
             return [()]
-        addresses = self._node(node).run("ip", "-4", "-o", "address", "show", "dev", CABLE)
+        addresses = self._node(node).run("ip", "-4", "-o", "address", "show", "dev", INTERFACE)
         own = addresses.split()[3].partition("/")[0]
         found = self.api.items(f"/api/v1/pods?fieldSelector=spec.nodeName={node}")
         pods = {each["status"].get("podIP", own) for each in found}
@@ -333,11 +336,11 @@ class Faults:
 
     @contextlib.contextmanager
     def _rule(self, node: str, direction: Direction, *rule: str) -> Iterator[None]:
-        """Put one rule into a chain of its own, and take both away afterwards."""
+        """Add one iptables rule in its own chain for the duration of the block."""
         table, hook, side = direction
         chain = f"FAUNA-FAULT-{secrets.token_hex(4)}"
         tables = ("iptables", "-w", "-t", table)
-        jump = (hook, side, CABLE, "-m", "comment", "--comment", "fauna: a fault", "-j", chain)
+        jump = (hook, side, INTERFACE, "-m", "comment", "--comment", "fauna: a fault", "-j", chain)
         run = self._node(node).run
         run(*tables, "-N", chain)
         run(*tables, "-A", chain, *rule)
@@ -350,9 +353,9 @@ class Faults:
             run(*tables, "-X", chain)
 
     def _forget_connections(self, node: str, port: int) -> None:
-        """Cut the connections to a port, so that they are opened anew and meet the rules.
+        """Reset the connections to a port, so that new ones are subject to the rules.
 
-        A second is ten heartbeats of the database: time for each peer to send and be refused.
+        One second is ten Raft heartbeats, which is enough for every peer to send and be reset.
         """
         reset = ("-p", "tcp", "--dport", str(port), "-j", "REJECT", "--reject-with", "tcp-reset")
         with self._rule(node, ("filter", "FORWARD", "-i"), *reset):

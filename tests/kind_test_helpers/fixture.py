@@ -1,9 +1,9 @@
-"""How does a test get a Kubernetes?
+"""The pytest fixtures that provide a Kubernetes cluster.
 
-Name the fixture `kubernetes` for a cluster of six nodes, shared by the whole session, and
-`namespace` for a fresh namespace in it under the restricted standard. When a test that used it
-fails, objects, events and logs are written to `.run/failures/TEST/`. `FAUNA_KEEP_CLUSTER=1` leaves
-the cluster for the next session, which then finds it; `make down` takes it away.
+`kubernetes` is a six-node cluster that the whole session shares. `namespace` is a new namespace
+with the restricted Pod Security Standard. When a test fails, objects, events and logs are saved in
+`.run/failures/TEST/`. `FAUNA_KEEP_CLUSTER=1` keeps the cluster for the next session, and `make
+down` removes it.
 """
 
 import os
@@ -25,7 +25,7 @@ KEEP = "FAUNA_KEEP_CLUSTER"
 
 @pytest.fixture(scope="session")
 def kubernetes() -> Iterator[Cluster]:
-    """A real cluster of six nodes; fails, never skips, where none can be had."""
+    """A real six-node cluster. The test fails, and is not skipped, if none is available."""
     worker = os.environ.get("PYTEST_XDIST_WORKER", "alone")
     folder = run_folder() / f"test-{worker}"
     kept = bool(os.environ.get(KEEP))
@@ -44,7 +44,7 @@ def kubernetes() -> Iterator[Cluster]:
 
 @pytest.fixture
 def namespace(kubernetes: Cluster) -> Iterator[str]:
-    """The name of a namespace of this test's own."""
+    """The name of a namespace that only this test uses."""
     name = f"test-{secrets.token_hex(3)}"
     kubernetes.make_namespace(name)
     yield name
@@ -53,7 +53,7 @@ def namespace(kubernetes: Cluster) -> Iterator[str]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
-    """Skip what a cluster of somebody else's kind cannot suffer; one of our own can do all."""
+    """Skip a test whose fault the provider cannot inject. The local provider never skips."""
     try:
         return (yield)
     except Unavailable as reason:
@@ -66,7 +66,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Write down the state of the cluster while the failed test's objects are still there."""
+    """Save the cluster's state while the failed test's objects still exist."""
     report = yield
     funcargs = getattr(item, "funcargs", {})
     if report.failed and report.when == "call" and "kubernetes" in funcargs:

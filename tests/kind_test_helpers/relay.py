@@ -1,10 +1,10 @@
-"""How does a packet take longer, where the kernel has no netem?
+"""A TCP relay that adds network latency, for kernels without netem.
 
-`python -m kind_test_helpers.relay LISTEN:PORT SECONDS [HOST:PORT]` hands on TCP streams, every
-piece delayed by the same time in both directions; what is sent in a burst arrives in a burst, so
-that only the delay changes and not the throughput. Without a target it hands on to where the
-connection was going before iptables redirected it. The trap: it must not run as a pod's neighbour
-in the redirected path of its own connections; redirection in PREROUTING leaves its own alone.
+Usage: `python -m kind_test_helpers.relay LISTEN:PORT SECONDS [HOST:PORT]`. Every chunk is delayed
+by the same time in both directions, so throughput is unaffected. Without a target, the relay
+connects to the destination that the connection had before iptables redirected it.
+
+Note: the relay's own connections must not be redirected, which holds for a rule in PREROUTING.
 """
 
 import asyncio
@@ -15,41 +15,43 @@ import sys
 from dataclasses import dataclass
 
 PIECE_BYTES_MAX = 64 * 1024
-PIECES_MAX = 4096  # 256 MiB under way in one direction; more waits at the sender
+PIECES_MAX = 4096  # up to 256 MiB in flight in each direction
 SO_ORIGINAL_DST = 80  # linux/netfilter_ipv4.h
 CONNECT_SECONDS_MAX = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class Relay:
-    """Where to, and how late; no target means the redirected connection's own."""
+    """A relay with a fixed delay. Without a `target`, it uses each connection's original
+    destination.
+    """
 
     delay: float  # seconds, one way
     target: tuple[str, int] | None = None
 
     async def serve(self, host: str, port: int) -> None:
         """Accept connections until cancelled."""
-        server = await asyncio.start_server(self.hand_on, host, port)
+        server = await asyncio.start_server(self.forward, host, port)
         async with server:
             await server.serve_forever()
 
-    async def hand_on(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Hand on one connection until either side ends it."""
+    async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Forward one connection until either side closes it."""
         host, port = self.target or original_target(writer.get_extra_info("socket"))
         try:
             async with asyncio.timeout(CONNECT_SECONDS_MAX):
-                far_reader, far_writer = await asyncio.open_connection(host, port)
+                upstream_reader, upstream_writer = await asyncio.open_connection(host, port)
         except OSError:
             writer.transport.abort()
             return
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._one_way(reader, far_writer))
-                group.create_task(self._one_way(far_reader, writer))
+                group.create_task(self._one_way(reader, upstream_writer))
+                group.create_task(self._one_way(upstream_reader, writer))
         except* OSError:
             pass
         finally:
-            for each in (writer, far_writer):
+            for each in (writer, upstream_writer):
                 each.transport.abort()
 
     async def _one_way(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -79,7 +81,7 @@ class Relay:
 
 
 def original_target(connection: socket.socket) -> tuple[str, int]:
-    """Where a redirected connection was going."""
+    """Return the original destination of a redirected connection."""
     packed = connection.getsockopt(socket.SOL_IP, SO_ORIGINAL_DST, 16)
     port, address = struct.unpack("!2xH4s8x", packed)
     return socket.inet_ntoa(address), port

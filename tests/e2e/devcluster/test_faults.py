@@ -1,4 +1,4 @@
-"""Every fault does what its name says, seen from inside pods of a real cluster."""
+"""Tests that each injected fault has its intended effect, as seen from pods of a real cluster."""
 
 import json
 import time
@@ -10,7 +10,7 @@ import pytest
 
 from devcluster.api import Json
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.failures import CommandFailed
 from kind_test_helpers.faults import Faults
 from support.e2e.markers import of_our_own
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.e2e
 
 PORT = 7500
 HANG_SECONDS = 120.0
-# Answers each line with the same line, notes datagrams; a file in the volume counts its starts.
+# A TCP echo server that also records UDP datagrams and counts its starts in its volume.
 ECHO = f"""
 import os, socketserver, threading
 with open("/data/starts", "a") as file:
@@ -39,7 +39,7 @@ class Server(socketserver.ThreadingTCPServer):
     daemon_threads = True
 Server(("0.0.0.0", {PORT}), Echo).serve_forever()
 """
-ASK = """
+PROBE = """
 import socket, sys, time
 began = time.monotonic()
 with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=float(sys.argv[3])) as peer:
@@ -69,14 +69,14 @@ class Pair:
     def pod(self, pod: str) -> Json:
         return self.cluster.get("pod", pod, self.namespace)
 
-    def hears(self, asking: str, asked: str, seconds: float = 1.0) -> float | None:
-        """Seconds until the answer of one pod reached the other; None if it did not."""
-        address = self.pod(asked)["status"].get("podIP")  # a pod that comes back has none at first
-        return self.ask(asking, str(address), PORT, seconds) if address else None
+    def round_trip_s(self, source: str, target: str, seconds: float = 1.0) -> float | None:
+        """Return the round-trip time from one pod to another, or None if there is no response."""
+        address = self.pod(target)["status"].get("podIP")  # a pod that comes back has none at first
+        return self.probe(source, str(address), PORT, seconds) if address else None
 
-    def ask(self, asking: str, host: str, port: int, seconds: float = 1.0) -> float | None:
+    def probe(self, source: str, host: str, port: int, seconds: float = 1.0) -> float | None:
         try:
-            return float(self.python(asking, ASK, host, str(port), str(seconds)))
+            return float(self.python(source, PROBE, host, str(port), str(seconds)))
         except CommandFailed:
             return None
 
@@ -88,10 +88,10 @@ class Pair:
         [status] = self.pod(pod)["status"]["containerStatuses"]
         return int(status["restartCount"])
 
-    def await_hearing(self, asking: str, asked: str) -> None:
-        await_that(
-            f"{asking} to hear {asked}",
-            lambda: self.hears(asking, asked),
+    def wait_until_reachable(self, source: str, target: str) -> None:
+        wait_for(
+            f"{source} to reach {target}",
+            lambda: self.round_trip_s(source, target),
             seconds_max=HANG_SECONDS,
         )
 
@@ -110,82 +110,74 @@ def pair(kubernetes: Cluster) -> Iterator[Pair]:
     kubernetes.kubectl("delete", "namespace", namespace, "--wait=false")
 
 
-def test_a_killed_process_starts_again_within_seconds(pair: Pair) -> None:
-    """kill -9 around the kubelet is a restart of the container, not of the pod."""
+def test_killed_container_restarts_in_the_same_pod(pair: Pair) -> None:
     before, uid = pair.restarts("a"), pair.pod("a")["metadata"]["uid"]
 
     Faults.of(pair.cluster).kill(pair.namespace, "a")
 
-    await_that("a restart", lambda: pair.restarts("a") == before + 1, seconds_max=HANG_SECONDS)
+    wait_for("a restart", lambda: pair.restarts("a") == before + 1, seconds_max=HANG_SECONDS)
     pair.cluster.await_pod(pair.namespace, "a")
     assert uid == pair.pod("a")["metadata"]["uid"]
 
 
-def test_a_stopped_process_does_not_answer_and_goes_on(pair: Pair) -> None:
-    """SIGSTOP keeps the port open and the answer away."""
+def test_stopped_process_does_not_respond_until_resumed(pair: Pair) -> None:
     before = pair.restarts("a")
 
     with Faults.of(pair.cluster).stopped(pair.namespace, "a"):
-        assert pair.hears("b", "a") is None
+        assert pair.round_trip_s("b", "a") is None
 
-    pair.await_hearing("b", "a")
+    pair.wait_until_reachable("b", "a")
     assert before == pair.restarts("a")
 
 
-def test_a_frozen_node_is_silent_and_goes_on(pair: Pair) -> None:
-    """The freezer holds every process of a node."""
+def test_frozen_node_does_not_respond_until_thawed(pair: Pair) -> None:
     with Faults.of(pair.cluster).frozen(pair.node("a")):
-        assert pair.hears("b", "a") is None
+        assert pair.round_trip_s("b", "a") is None
 
-    pair.await_hearing("b", "a")
+    pair.wait_until_reachable("b", "a")
 
 
-def test_a_node_without_a_cable_is_alone(pair: Pair) -> None:
-    """With the cable down nothing passes; with it up everything does."""
+def test_disconnected_node_is_unreachable(pair: Pair) -> None:
     with Faults.of(pair.cluster).cut_off(pair.node("a")):
-        assert pair.hears("b", "a") is None
+        assert pair.round_trip_s("b", "a") is None
 
-    pair.await_hearing("b", "a")
+    pair.wait_until_reachable("b", "a")
 
 
-def test_parted_nodes_hear_only_others(pair: Pair) -> None:
-    """A cut between two nodes leaves the API server and the rest within reach."""
+def test_partitioned_nodes_still_reach_the_api_server(pair: Pair) -> None:
     with Faults.of(pair.cluster).parted(pair.node("a"), pair.node("b")):
-        assert (None, None) == (pair.hears("a", "b"), pair.hears("b", "a"))
+        assert (None, None) == (pair.round_trip_s("a", "b"), pair.round_trip_s("b", "a"))
         assert pair.python("a", "print('reached')") == "reached\n"
 
-    pair.await_hearing("a", "b")
+    pair.wait_until_reachable("a", "b")
 
 
-def test_one_way_cuts_are_one_way(pair: Pair) -> None:
-    """What a deaf node says arrives, and the answer does not."""
+def test_node_that_drops_incoming_packets_can_still_send(pair: Pair) -> None:
     send = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(*eval(sys.argv[1]))"
-    letter = (b"one way", (pair.pod("b")["status"]["podIP"], PORT))
+    datagram = (b"one way", (pair.pod("b")["status"]["podIP"], PORT))
 
     with Faults.of(pair.cluster).deaf(pair.node("a"), to=pair.node("b")):
-        assert pair.hears("a", "b") is None
-        pair.python("a", send, repr(letter))
+        assert pair.round_trip_s("a", "b") is None
+        pair.python("a", send, repr(datagram))
 
     assert "b'one way'\n" == pair.python("b", "print(open('/data/heard', 'rb').read())")
 
 
-def test_a_mute_node_is_not_heard(pair: Pair) -> None:
-    """What a mute node sends does not arrive."""
+def test_node_that_drops_outgoing_packets_does_not_respond(pair: Pair) -> None:
     with Faults.of(pair.cluster).mute(pair.node("a")):
-        assert pair.hears("b", "a") is None
+        assert pair.round_trip_s("b", "a") is None
 
-    pair.await_hearing("b", "a")
+    pair.wait_until_reachable("b", "a")
 
 
-def test_loss_takes_its_share(pair: Pair) -> None:
-    """With every packet lost nothing is heard; with a tenth, TCP gets through."""
+def test_total_packet_loss_blocks_tcp_and_partial_loss_does_not(pair: Pair) -> None:
     with Faults.of(pair.cluster).lossy(pair.node("a"), 1.0):
-        assert pair.hears("b", "a") is None
+        assert pair.round_trip_s("b", "a") is None
     with Faults.of(pair.cluster).lossy(pair.node("a"), 0.1):
-        pair.await_hearing("b", "a")
+        pair.wait_until_reachable("b", "a")
 
 
-def test_a_narrow_cable_takes_longer(pair: Pair) -> None:
+def test_bandwidth_limit_slows_a_transfer(pair: Pair) -> None:
     """A megabyte takes at least four times as long at 4 Mbit/s as without a limit."""
     receive = """
 import socket, sys, time
@@ -205,20 +197,18 @@ print(time.monotonic() - began)
     assert limited > 4 * free
 
 
-def test_a_delay_is_added_each_way(pair: Pair) -> None:
-    """A question and its answer take at least twice the delay."""
+def test_latency_is_added_in_both_directions(pair: Pair) -> None:
     with Faults.of(pair.cluster).delayed(pair.node("a"), PORT, seconds=0.3):
-        delayed = pair.hears("b", "a", seconds=30)
+        delayed = pair.round_trip_s("b", "a", seconds=30)
         assert delayed is not None
         assert delayed >= 0.6
 
-    direct = pair.hears("b", "a", seconds=30)
+    direct = pair.round_trip_s("b", "a", seconds=30)
     assert direct is not None
     assert direct < delayed
 
 
-def test_a_full_disk_refuses_and_recovers(pair: Pair) -> None:
-    """A file system without a free block says ENOSPC, and takes writes again afterwards."""
+def test_full_volume_returns_enospc_until_space_is_freed(pair: Pair) -> None:
     write = "import os; f = open('/data/more', 'wb'); f.write(bytes(1 << 20)); os.fsync(f.fileno())"
 
     with (
@@ -231,32 +221,29 @@ def test_a_full_disk_refuses_and_recovers(pair: Pair) -> None:
 
 
 @of_our_own
-def test_a_larger_claim_gets_a_larger_volume(pair: Pair) -> None:
-    """A claim that asks for more tells soon that it has it, while it is used."""
+def test_pvc_expands_while_in_use(pair: Pair) -> None:
     patch = {"spec": {"resources": {"requests": {"storage": "128Mi"}}}}
     pair.cluster.kubectl(*("patch", "pvc", "data-b", "-n", pair.namespace, "-p", json.dumps(patch)))
 
-    def told() -> bool:
+    def is_resized() -> bool:
         claim = pair.cluster.get("pvc", "data-b", pair.namespace)
         return bool(claim["status"]["capacity"]["storage"] == "128Mi")
 
-    await_that("the claim to tell its size", told, seconds_max=HANG_SECONDS)
+    wait_for("the PVC to report its new size", is_resized, seconds_max=HANG_SECONDS)
 
 
-def test_containers_go_on_without_their_keepers(pair: Pair) -> None:
-    """Neither a dead kubelet nor a dead containerd ends a container."""
+def test_containers_survive_without_kubelet_or_containerd(pair: Pair) -> None:
     node, before = pair.node("a"), pair.restarts("a")
 
     for daemon in ("kubelet", "containerd"):
         with Faults.of(pair.cluster).without(node, daemon):
-            assert pair.hears("b", "a", seconds=30) is not None
+            assert pair.round_trip_s("b", "a", seconds=30) is not None
 
     pair.cluster.await_pod(pair.namespace, "a")
     assert before == pair.restarts("a")
 
 
-def test_pods_go_on_without_an_api_server(pair: Pair) -> None:
-    """With API server and etcd down, the nodes keep what runs."""
+def test_pods_keep_running_without_the_api_server(pair: Pair) -> None:
     address = str(pair.pod("a")["status"]["podIP"])
     other = Faults.of(pair.cluster).nodes[pair.node("b")]
 
@@ -265,12 +252,11 @@ def test_pods_go_on_without_an_api_server(pair: Pair) -> None:
             pair.cluster.kubectl("get", "nodes")
         assert "hello\n" == other.run("bash", "-c", HELLO, "bash", address, str(PORT))
 
-    await_that("the API server", lambda: pair.pod("a"), seconds_max=HANG_SECONDS)
-    pair.await_hearing("b", "a")
+    wait_for("the API server", lambda: pair.pod("a"), seconds_max=HANG_SECONDS)
+    pair.wait_until_reachable("b", "a")
 
 
-def test_a_forced_deletion_is_at_once(pair: Pair) -> None:
-    """A forced deletion removes the pod from the API while its node cannot be asked."""
+def test_forced_deletion_does_not_wait_for_the_node(pair: Pair) -> None:
     capped = pair.cluster.capped_storage_class or pair.cluster.storage_class
     with Faults.of(pair.cluster).frozen(pair.node("a")):
         Faults.of(pair.cluster).delete(pair.namespace, "a", force=True)
@@ -281,31 +267,29 @@ def test_a_forced_deletion_is_at_once(pair: Pair) -> None:
     pair.cluster.await_pod(pair.namespace, "a")
 
 
-def test_everything_comes_back_on_its_disks_after_a_power_cut(pair: Pair) -> None:
-    """All nodes off at once, then on: the same pods start again and find what they wrote."""
+def test_pods_restart_with_their_data_after_a_power_failure(pair: Pair) -> None:
     before = {name: int(pair.python(name, STARTS)) for name in ("a", "b")}
 
     with Faults.of(pair.cluster).powered_off(*pair.cluster.node_names):
         time.sleep(0.5)
 
     for name, count in before.items():
-        await_that(
+        wait_for(
             f"{name} to start again",
             partial(started_again, pair, name, count),
             seconds_max=HANG_SECONDS,
         )
-    pair.await_hearing("a", "b")
+    pair.wait_until_reachable("a", "b")
 
 
-def test_a_destroyed_volume_is_empty(pair: Pair) -> None:
-    """The files are gone under the pod that uses them."""
+def test_destroyed_volume_is_empty(pair: Pair) -> None:
     Faults.of(pair.cluster).destroy_volume(pair.namespace, "data-b")
 
     assert "[]\n" == pair.python("b", "import os; print(os.listdir('/data'))")
 
 
 def started_again(pair: Pair, pod: str, before: int) -> bool:
-    """Whether the server noted one more start in its volume."""
+    """Return whether the server has recorded another start in its volume."""
     try:
         return int(pair.python(pod, STARTS)) > before
     except CommandFailed:
@@ -313,7 +297,7 @@ def started_again(pair: Pair, pod: str, before: int) -> bool:
 
 
 def echo(name: str, namespace: str, image: str, storage_class: str) -> tuple[Json, Json]:
-    """A claim and a pod that keeps away from the other one, both under the restricted standard."""
+    """Return a PVC and an echo server pod that avoids the other pod's node."""
     apart: Json = {
         "labelSelector": {"matchLabels": {"app": "echo"}},
         "topologyKey": "kubernetes.io/hostname",

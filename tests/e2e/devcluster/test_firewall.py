@@ -1,4 +1,4 @@
-"""A host that filters bridged packets lets ours pass by one chain that goes again."""
+"""Tests of the iptables chain that lets cluster traffic through a host that filters bridges."""
 
 import subprocess
 import sys
@@ -10,7 +10,7 @@ from support.e2e.markers import of_our_own
 
 pytestmark = [pytest.mark.e2e, of_our_own]
 
-# In a network of its own, so that the host's rules are neither read nor written.
+# Runs in its own network namespace, so that the host's rules are not touched.
 SCENARIO = """
 from devcluster.commands import run
 from devcluster.providers.local import network
@@ -34,8 +34,7 @@ assert before == rules()
 """
 
 
-def test_our_chain_comes_and_goes_and_touches_no_other() -> None:
-    """Policies and the rules of others are as before; closing twice is closing once."""
+def test_firewall_chain_is_added_and_removed_without_changing_other_rules() -> None:
     done = subprocess.run(
         ["unshare", "--net", sys.executable, "-c", SCENARIO],
         env={"PYTHONPATH": str(PACKAGE.parent), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},

@@ -1,4 +1,4 @@
-"""A cluster leaves nothing on the machine, however its run ended."""
+"""Tests that a local cluster leaves nothing on the machine, however its run ended."""
 
 import os
 import signal
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.leftovers import assert_same, commands, traces
 from devcluster.paths import PACKAGE
 from devcluster.providers.local import cluster as local
@@ -32,7 +32,7 @@ def folder(tmp_path: Path) -> Iterator[Path]:
     local.down(tmp_path)
 
 
-def test_down_leaves_the_machine_as_up_found_it(folder: Path) -> None:
+def test_down_restores_the_state_of_the_machine(folder: Path) -> None:
     """iptables, namespaces, mounts, cgroups, routes, sysctls and processes are as before."""
     before = traces()
 
@@ -46,8 +46,7 @@ def test_down_leaves_the_machine_as_up_found_it(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.3, 1.5, 3.0, 5.0])
-def test_down_works_after_a_killed_up(folder: Path, seconds: float) -> None:
-    """kill -9 of the starting program at any time leaves nothing that `down` does not find."""
+def test_down_cleans_up_after_up_is_killed(folder: Path, seconds: float) -> None:
     before = traces()
 
     starting = subprocess.Popen(
@@ -63,20 +62,22 @@ def test_down_works_after_a_killed_up(folder: Path, seconds: float) -> None:
     assert_same(before)
 
 
-def test_down_ends_the_command_that_a_killed_up_waited_for(folder: Path) -> None:
-    """An orphan would write into the folder that is being removed, or wait for ever."""
+def test_down_kills_a_command_orphaned_by_a_killed_up(folder: Path) -> None:
+    """An orphaned command would write into the folder that is being removed, or hang."""
     before = traces()
-    stuck, said = folder / "openssl", folder / "pid"
-    stuck.write_text(f"#!/bin/sh\necho $$ > {said}.tmp; mv {said}.tmp {said}; exec sleep 300\n")
+    stuck, pid_file = folder / "openssl", folder / "pid"
+    stuck.write_text(
+        f"#!/bin/sh\necho $$ > {pid_file}.tmp; mv {pid_file}.tmp {pid_file}; exec sleep 300\n"
+    )
     stuck.chmod(0o755)
     paths = {"PYTHONPATH": str(PACKAGE.parent), "PATH": f"{folder}:{os.environ['PATH']}"}
     with subprocess.Popen(
         [sys.executable, "-c", STARTER.format(str(folder))], env={**os.environ, **paths}
     ) as starting:
-        await_that("the first certificate", said.exists, seconds_max=HANG_SECONDS)
+        wait_for("the first certificate", pid_file.exists, seconds_max=HANG_SECONDS)
         starting.kill()
-    orphan = f"{said.read_text().strip()} sleep 300 "
-    await_that("the orphan", lambda: orphan in commands(), seconds_max=HANG_SECONDS)
+    orphan = f"{pid_file.read_text().strip()} sleep 300 "
+    wait_for("the orphan", lambda: orphan in commands(), seconds_max=HANG_SECONDS)
 
     local.down(folder)
 
@@ -84,8 +85,7 @@ def test_down_ends_the_command_that_a_killed_up_waited_for(folder: Path) -> None
     assert_same(before)
 
 
-def test_down_ends_what_is_frozen(folder: Path) -> None:
-    """A node that a test left frozen goes too."""
+def test_down_removes_a_frozen_node(folder: Path) -> None:
     before = traces()
 
     cluster = local.up(folder, 2)
@@ -95,8 +95,7 @@ def test_down_ends_what_is_frozen(folder: Path) -> None:
     assert_same(before)
 
 
-def test_down_twice_is_down_once(folder: Path) -> None:
-    """`down` without a cluster does nothing."""
+def test_down_is_idempotent(folder: Path) -> None:
     before = traces()
 
     local.up(folder, 1)
@@ -106,14 +105,13 @@ def test_down_twice_is_down_once(folder: Path) -> None:
     assert_same(before)
 
 
-def test_up_twice_is_one_cluster(folder: Path) -> None:
-    """A second `up` finds the first one's cluster, and one that lost a machine is replaced."""
+def test_up_reuses_a_running_cluster_and_replaces_a_broken_one(folder: Path) -> None:
     first = local.up(folder, 1)
     again = local.up(folder, 1)
     assert first == again
 
     os.kill(first.control.machine.init, signal.SIGKILL)
-    await_that("the end", lambda: not first.control.machine.is_on, seconds_max=HANG_SECONDS)
+    wait_for("the end", lambda: not first.control.machine.is_on, seconds_max=HANG_SECONDS)
     third = local.up(folder, 1)
 
     assert third != first

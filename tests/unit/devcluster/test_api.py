@@ -1,4 +1,4 @@
-"""Whatever rights a kubeconfig holds are used, or refused with a sentence."""
+"""Tests of the credentials that the API client accepts from a kubeconfig."""
 
 import pytest
 
@@ -11,15 +11,13 @@ def kubeconfig(user: Json) -> Json:
     return {"clusters": [{"cluster": server}], "users": [{"user": user}]}
 
 
-def test_a_token_is_a_right() -> None:
-    """A service account's kubeconfig has no certificate."""
+def test_token_is_accepted_without_a_certificate() -> None:
     api = Api.of(kubeconfig({"token": "t"}))
 
     assert ("kubernetes.example", 6443) == (api.host, api.port)
     assert {"Authorization": "Bearer t"} == api.authorization
 
 
-def test_rights_that_a_program_gets_are_refused_with_a_way_out() -> None:
-    """Clouds give kubeconfigs that name a program of theirs."""
+def test_credential_plugin_is_rejected_with_advice() -> None:
     with pytest.raises(Unavailable, match="kubectl create token"):
         Api.of(kubeconfig({"exec": {"command": "cloud-login"}}))

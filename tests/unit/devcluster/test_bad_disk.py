@@ -1,4 +1,4 @@
-"""The library that makes a disk slow or broken, preloaded into a small program."""
+"""Tests of the disk fault library, preloaded into a small program."""
 
 import errno
 import os
@@ -40,7 +40,7 @@ def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def disk(shim: Path, tmp_path: Path) -> BadDisk:
-    """A disk for this test, which does as it should."""
+    """A disk that has no fault until the test applies a rule."""
     return BadDisk(shim, tmp_path / "order")
 
 
@@ -58,10 +58,9 @@ def codes(disk: BadDisk, folder: Path) -> dict[tuple[str, str], int]:
 
 
 @pytest.mark.parametrize("call", ["write", "sync", "read"])
-def test_a_call_fails_where_and_while_it_is_ordered(
+def test_only_matching_calls_fail_and_only_while_the_rule_applies(
     disk: BadDisk, tmp_path: Path, call: Call
 ) -> None:
-    """Only the ordered call on the ordered file fails, and only until the order is gone."""
     with disk.obeys(failing(call, "/wal/")):
         hurt = codes(disk, tmp_path)
 
@@ -69,14 +68,12 @@ def test_a_call_fails_where_and_while_it_is_ordered(
     assert codes(disk, tmp_path) == WELL
 
 
-def test_any_errno_can_be_ordered(disk: BadDisk, tmp_path: Path) -> None:
-    """A full disk is an errno like another."""
+def test_rule_can_specify_any_errno(disk: BadDisk, tmp_path: Path) -> None:
     with disk.obeys(failing("write", "/state/", errno.ENOSPC)):
         assert {**WELL, ("state", "write"): errno.ENOSPC} == codes(disk, tmp_path)
 
 
-def test_a_sync_takes_as_long_as_is_ordered(disk: BadDisk, tmp_path: Path) -> None:
-    """The ordered time is waited before the sync, and the sync is done."""
+def test_slow_rule_delays_a_sync_that_still_succeeds(disk: BadDisk, tmp_path: Path) -> None:
     with disk.obeys(slow(SLOW_S, "/wal/")):
         found = measured(disk, tmp_path)
 

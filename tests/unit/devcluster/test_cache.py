@@ -1,4 +1,6 @@
-"""A tool is made once, appears whole, and is made anew when its recipe changes."""
+"""Tests of the tool cache: tools are built once, atomically, and again when their recipe
+changes.
+"""
 
 from dataclasses import replace
 from pathlib import Path
@@ -7,7 +9,7 @@ import pytest
 
 from devcluster import tool_versions, tools
 from devcluster.builders import BUILDERS
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.paths import PACKAGE, cache
 from devcluster.tool_versions import GO, KUBERNETES_FROM_SOURCE, PAUSE, Recipe
 
@@ -19,8 +21,7 @@ def _cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("FAUNA_TOOLS", str(tmp_path))
 
 
-def test_every_recipe_has_a_builder_and_a_name_of_its_own() -> None:
-    """No recipe is only written down."""
+def test_every_recipe_has_a_builder_and_a_unique_name() -> None:
     written = {each for each in vars(tool_versions).values() if isinstance(each, Recipe)}
 
     assert written == set(BUILDERS)
@@ -37,13 +38,11 @@ def test_every_recipe_has_a_builder_and_a_name_of_its_own() -> None:
         replace(TOY, sources=(Path(__file__),)),
     ],
 )
-def test_a_changed_recipe_has_another_folder(changed: Recipe) -> None:
-    """Whatever decides the result decides the folder."""
+def test_changed_recipe_has_another_folder(changed: Recipe) -> None:
     assert TOY.folder != changed.folder
 
 
-def test_a_changed_need_changes_who_needs_it() -> None:
-    """Another Go is another Kubernetes."""
+def test_changed_dependency_changes_the_digest() -> None:
     other = replace(KUBERNETES_FROM_SOURCE, needs=(replace(GO, version="1.99"),))
 
     assert KUBERNETES_FROM_SOURCE.digest != other.digest
@@ -76,8 +75,7 @@ def test_source_build_has_the_same_kubernetes_version_as_the_prebuilt_programs()
     assert "go.etcd.io/etcd/server/v3 v3.6." in modules  # the benchmark compares with etcd 3.6
 
 
-def test_a_tool_is_made_once() -> None:
-    """The second time nothing is built."""
+def test_tool_is_built_once() -> None:
     built: list[Recipe] = []
 
     def build(recipe: Recipe, folder: Path) -> None:
@@ -89,8 +87,7 @@ def test_a_tool_is_made_once() -> None:
     assert "made" == TOY.path.read_text()
 
 
-def test_a_killed_build_leaves_nothing_finished() -> None:
-    """What stands in `.tmp` is thrown away by the next build."""
+def test_interrupted_build_is_discarded() -> None:
 
     def build(recipe: Recipe, folder: Path) -> None:
         assert [] == list(folder.iterdir())
@@ -108,24 +105,23 @@ def test_a_killed_build_leaves_nothing_finished() -> None:
     assert "whole" == tools.ensure(TOY, {TOY: finish}).read_text()
 
 
-def test_nobody_waits_until_the_leftovers_of_go_are_gone() -> None:
-    """They leave their place at once, and the cache soon; also those of an interrupted removal."""
-    left = [cache() / "go-work" / "build", cache() / f"{tools.GO_LEFTOVERS}1" / "build"]
+def test_go_build_cache_is_removed_in_the_background() -> None:
+    left = [cache() / "go-work" / "build", cache() / f"{tools.GO_TRASH_PREFIX}1" / "build"]
     for folder in left:
         folder.mkdir(parents=True)
 
-    tools.forget_go_work()
+    tools.remove_go_build_cache()
 
     assert not left[0].exists()
-    await_that("gone", lambda: [cache() / "locks"] == list(cache().iterdir()), seconds_max=60)
+    wait_for("gone", lambda: [cache() / "locks"] == list(cache().iterdir()), seconds_max=60)
 
 
-def test_an_unknown_tool_is_refused_by_name(capsys: pytest.CaptureFixture[str]) -> None:
-    """The command says what there is."""
+def test_unknown_tool_is_rejected_with_the_list_of_tools(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert 64 == tools.main(["nothing"])
     assert "unknown: nothing; there are go, node" in capsys.readouterr().err
 
 
-def test_folders_tell_name_version_and_digest() -> None:
-    """`{name}-{version}-{digest}` in the cache that the environment names."""
+def test_folder_name_contains_name_version_and_digest() -> None:
     assert cache() / f"pause-{PAUSE.version}-{PAUSE.digest}" == PAUSE.folder

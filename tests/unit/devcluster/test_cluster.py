@@ -1,4 +1,4 @@
-"""What a test holds in its hand works the same for every provider."""
+"""Tests of the provider-independent `Cluster` handle."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ import pytest
 from devcluster.cluster import Cluster, is_ready
 
 FORWARDS = """#!/bin/sh
-echo "$*" > "$0.asked"
+echo "$*" > "$0.arguments"
 echo 'Forwarding from 127.0.0.1:40123 -> 8443'
 exec sleep 60
 """
@@ -15,7 +15,7 @@ REFUSES = "#!/bin/sh\necho 'pods \"a\" not found' >&2; exit 1\n"
 
 
 def cluster(folder: Path, kubectl: str) -> Cluster:
-    """A cluster that is not there, with a script for kubectl."""
+    """Return a fake cluster whose kubectl is the given script."""
     program = folder / "kubectl"
     program.write_text(kubectl)
     program.chmod(0o755)
@@ -32,26 +32,23 @@ def cluster(folder: Path, kubectl: str) -> Cluster:
     )
 
 
-def test_a_pod_is_reached_through_the_api_server(tmp_path: Path) -> None:
-    """Its own address may be one that only nodes know."""
-    with cluster(tmp_path, FORWARDS).forwarded("here", "a", 8443) as door:
-        assert ("127.0.0.1", 40123) == door
+def test_pod_port_is_forwarded_through_the_api_server(tmp_path: Path) -> None:
+    with cluster(tmp_path, FORWARDS).forwarded("here", "a", 8443) as address:
+        assert ("127.0.0.1", 40123) == address
 
-    asked = (tmp_path / "kubectl.asked").read_text()
-    assert asked.endswith("port-forward --address=127.0.0.1 --namespace=here pod/a :8443\n")
+    arguments = (tmp_path / "kubectl.arguments").read_text()
+    assert arguments.endswith("port-forward --address=127.0.0.1 --namespace=here pod/a :8443\n")
 
 
-def test_a_pod_that_cannot_be_reached_is_named(tmp_path: Path) -> None:
-    """kubectl ends without a port."""
+def test_failed_port_forward_names_the_pod(tmp_path: Path) -> None:
     refusing = cluster(tmp_path, REFUSES).forwarded("here", "a", 8443)
 
-    with pytest.raises(AssertionError, match="port-forward to a said"), refusing:
+    with pytest.raises(AssertionError, match="port-forward to a printed"), refusing:
         pass
 
 
 @pytest.mark.parametrize("status", ["True", "False", "Unknown"])
-def test_a_node_is_ready_when_it_says_so(status: str) -> None:
-    """kind returns while its workers are still joining; they are waited for."""
+def test_node_readiness_follows_its_ready_condition(status: str) -> None:
     conditions = [{"type": "DiskPressure", "status": "False"}, {"type": "Ready", "status": status}]
 
     assert (status == "True") is is_ready({"metadata": {}, "status": {"conditions": conditions}})

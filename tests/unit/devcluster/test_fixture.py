@@ -1,4 +1,4 @@
-"""What the fixture of a Kubernetes does with a test that its cluster cannot serve."""
+"""Tests of how the Kubernetes fixture handles faults that a provider cannot inject."""
 
 import pytest
 
@@ -24,10 +24,9 @@ def test_hurt(kubernetes):
 @pytest.mark.parametrize(
     ("provider", "outcome"), [("named", "skipped"), ("kind", "skipped"), ("local", "failed")]
 )
-def test_what_a_cluster_cannot_suffer_is_skipped(
+def test_unsupported_fault_skips_the_test_except_on_the_local_provider(
     pytester: pytest.Pytester, provider: str, outcome: str
 ) -> None:
-    """With its own words as the reason; a cluster of our own has no excuse."""
     pytester.makeconftest(CONFTEST.format(provider))
     pytester.makepyfile(HURT)
 

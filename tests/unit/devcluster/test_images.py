@@ -1,4 +1,4 @@
-"""An image's tag is decided by exactly what a build reads."""
+"""Tests that an image's tag depends on exactly the files that the build reads."""
 
 import json
 import shutil
@@ -28,8 +28,7 @@ def repository(tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     "changed", [*(each for each in COPIED if each != ".dockerignore"), "database/faunadb/more.py"]
 )
-def test_what_is_read_decides_the_tag(repository: Path, changed: str) -> None:
-    """A new line anywhere in what a build reads is a new image."""
+def test_changing_a_build_input_changes_the_tag(repository: Path, changed: str) -> None:
     before = tag_of(repository)
 
     with (repository / changed).open("a") as file:
@@ -48,8 +47,7 @@ def test_what_is_read_decides_the_tag(repository: Path, changed: str) -> None:
         ".venv/pyvenv.cfg",
     ],
 )
-def test_what_is_not_read_does_not(repository: Path, changed: str) -> None:
-    """A new test does not build a new image."""
+def test_changing_another_file_keeps_the_tag(repository: Path, changed: str) -> None:
     before = tag_of(repository)
 
     path = repository / changed
@@ -59,8 +57,7 @@ def test_what_is_not_read_does_not(repository: Path, changed: str) -> None:
     assert before == tag_of(repository)
 
 
-def test_every_copied_path_is_let_in() -> None:
-    """What the Dockerfile copies from the checkout is in the tag."""
+def test_every_path_copied_by_the_dockerfile_is_a_build_input() -> None:
     lines = (REPOSITORY / "Dockerfile").read_text().splitlines()
     copied = {
         word.rstrip("*")
@@ -73,8 +70,7 @@ def test_every_copied_path_is_let_in() -> None:
     assert copied <= {*read, "LICENSE"}
 
 
-def test_nothing_but_packages_and_their_description_is_let_in() -> None:
-    """A secret in the checkout, or a test, never reaches an image."""
+def test_build_context_holds_only_packages_and_their_metadata() -> None:
     tops = {path.relative_to(REPOSITORY).parts[0] for path in sources(REPOSITORY)}
 
     assert tops <= {
@@ -83,8 +79,7 @@ def test_nothing_but_packages_and_their_description_is_let_in() -> None:
     }
 
 
-def test_an_archive_names_its_image(tmp_path: Path) -> None:
-    """A node can tell whether it has the image of an archive without loading it."""
+def test_image_reference_can_be_read_from_an_archive(tmp_path: Path) -> None:
     archive = tmp_path / "image.tar"
     layer = layer_of([Entry("pause", b"program", 0o755)])
     write_image(
@@ -98,8 +93,7 @@ def test_an_archive_names_its_image(tmp_path: Path) -> None:
         assert {"User": "1"} == json.load(configuration)["config"]
 
 
-def test_the_same_content_is_the_same_bytes(tmp_path: Path) -> None:
-    """Times and order of the unpacked files do not change a layer."""
+def test_layers_are_reproducible(tmp_path: Path) -> None:
     layers = []
     for order in (("a", "b"), ("b", "a")):
         packed = tmp_path / f"{order[0]}.tar"

@@ -1,4 +1,4 @@
-"""Names and addresses of a local cluster follow from its layout."""
+"""Tests of the names and addresses of a local cluster."""
 
 from ipaddress import IPv4Network
 
@@ -11,8 +11,7 @@ INTERFACE_CHARACTERS_MAX = 15  # linux/if.h, IFNAMSIZ without its end
 SOCKET_CHARACTERS_MAX = 107  # unix(7), sun_path without its end
 
 
-def test_addresses_do_not_meet() -> None:
-    """Machines, pods of each node and services lie apart, all inside the cluster's network."""
+def test_machine_pod_and_service_networks_do_not_overlap() -> None:
     machines = IPv4Network("10.207.0.0/24")
     pods = [LAYOUT.pods_of(node) for node in LAYOUT.node_names]
     networks = [machines, *pods, LAYOUT.services]
@@ -27,8 +26,7 @@ def test_addresses_do_not_meet() -> None:
     ]
 
 
-def test_every_machine_has_an_address_of_its_own() -> None:
-    """The gateway, the control plane and the nodes never share one."""
+def test_machine_addresses_are_unique() -> None:
     machines = [CONTROL, *LAYOUT.node_names]
     addresses = {LAYOUT.gateway, *(LAYOUT.address(machine) for machine in machines)}
 

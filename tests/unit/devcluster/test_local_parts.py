@@ -21,24 +21,21 @@ cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0
 SECOND = "cgroup2 /sys/fs/cgroup cgroup2 rw,nsdelegate 0 0\n"
 
 
-def test_version_one_is_told_by_its_freezer() -> None:
-    """With a tree for each controller, processes are counted where they can be frozen."""
+def test_cgroup_v1_uses_the_freezer_hierarchy() -> None:
     found = Hierarchies.mounted(FIRST)
 
     assert (1, Path("/sys/fs/cgroup/freezer")) == (found.version, found.main)
     assert ["cpu,cpuacct", "freezer", "unified"] == [path.name for path in found.all]
 
 
-def test_version_two_is_one_tree() -> None:
-    """Everything is done in the only tree."""
+def test_cgroup_v2_uses_the_unified_hierarchy() -> None:
     found = Hierarchies.mounted(SECOND)
 
     assert (2, Path("/sys/fs/cgroup")) == (found.version, found.main)
     assert (found.main,) == found.all
 
 
-def test_a_ledger_is_read_as_it_was_written(tmp_path: Path) -> None:
-    """Everything needed to clean up survives the program that wrote it."""
+def test_ledger_round_trips(tmp_path: Path) -> None:
     ledger = Ledger(Layout("a1b2c3", 207, 3), ["/var/lib/cni"], ["cpuset"], firewall=True)
 
     assert Ledger.load(tmp_path) is None
@@ -56,7 +53,6 @@ def test_quantities_are_bytes(quantity: str, expected: int) -> None:
 
 
 def test_a_relay_delays_both_ways_and_keeps_the_order() -> None:
-    """A question and its answer take twice the delay; bytes arrive whole and in order."""
     sent = bytes(range(256)) * 4096
 
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -85,8 +81,7 @@ def test_a_relay_delays_both_ways_and_keeps_the_order() -> None:
     assert took >= 0.2
 
 
-def test_a_relay_without_a_target_to_reach_ends_the_connection() -> None:
-    """A refused connection is refused here too, not left open."""
+def test_relay_closes_the_connection_if_the_target_is_unreachable() -> None:
 
     async def scenario() -> bytes:
         closed = await asyncio.start_server(lambda _, __: None, "127.0.0.1", 0)

@@ -15,7 +15,7 @@ import pytest
 from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.deploy import Database, summary
-from devcluster.failures import HangLimit
+from devcluster.failures import WaitTimeout
 from devcluster.progress import Reporter
 
 HANG_S = 60.0
@@ -204,7 +204,7 @@ def test_conditions_appear_only_in_the_timeout_error(
     resource: Json = {"spec": {"replicas": 3}, "status": status}
     monkeypatch.setattr(Database, "resource", lambda _: resource)
 
-    with pytest.raises(HangLimit, match=f"Ready=False Pending: {message}"):
+    with pytest.raises(WaitTimeout, match=f"Ready=False Pending: {message}"):
         Database(cast("Cluster", None), "default").await_ready(seconds_max=0)
 
     printed = capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""Which Kubernetes a machine gives, and what has to be there for it."""
+"""Tests of provider selection and of the tools that each provider needs."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -16,7 +16,7 @@ Docker = Callable[[str], None]
 
 @pytest.fixture
 def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Docker:
-    """Put a program called docker first on PATH, which is this script."""
+    """Return a function that installs a script as `docker` on the PATH."""
 
     def put(script: str) -> None:
         program = tmp_path / "docker"
@@ -38,10 +38,9 @@ def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Docker:
         ({NAMED: "", CHOSEN: ""}, True, Provider.KIND),
     ],
 )
-def test_what_was_said_goes_before_what_is_found(
+def test_environment_takes_precedence_over_detection(
     environment: dict[str, str], answers: bool, expected: Provider
 ) -> None:
-    """A named cluster, then a chosen provider, then Docker, then a cluster of our own."""
     assert expected == choose(environment, lambda: answers)
 
 
@@ -61,17 +60,15 @@ def test_an_unknown_provider_is_refused() -> None:
     ],
     ids=["docker", "no daemon", "no daemon and no exit code", "podman"],
 )
-def test_docker_is_there_when_its_daemon_answers(
+def test_docker_is_usable_only_if_its_daemon_responds(
     docker: Docker, script: str, expected: bool
 ) -> None:
-    """A program called docker is not enough."""
     docker(script)
 
     assert expected is docker_answers()
 
 
-def test_without_docker_there_is_none(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """A machine without the program is no error."""
+def test_missing_docker_is_not_an_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
 
     assert docker_answers() is False
@@ -87,6 +84,6 @@ def test_each_provider_needs_its_own_tools() -> None:
     assert all({GO, KUBERNETES} <= set(each) for each in (local, kind, named))
 
 
-def test_nothing_is_removed_for_what_is_installed() -> None:
-    """Debian's containerd excludes that of Docker's own packages."""
+def test_apt_never_removes_packages() -> None:
+    """Debian's containerd conflicts with Docker's own packages."""
     assert "--no-remove" in INSTALL
