@@ -1,4 +1,4 @@
-"""A member on a loopback port that does what a test tells it to: the other end of the client."""
+"""A scriptable HTTP server that stands in for a cluster member in the Python client's tests."""
 
 import contextlib
 import json
@@ -10,28 +10,32 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 Json = dict[str, Any]
-Answer = tuple[int, Json] | None  # None: the connection breaks without an answer
+Response = tuple[int, Json] | None  # None closes the connection without a response
 CLUSTER_ID = "ab" * 16
 
 
 class FakeMember:
-    """Answers `/query/1` by `script`, then with `data`; keeps the headers and bodies it got."""
+    """A member on a loopback port that records each query in `requests`.
+
+    Each query consumes the next entry of `script`. When the script is empty, queries succeed and
+    return `data`.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.script: list[Answer | Callable[[], Answer]] = []
+        self.script: list[Response | Callable[[], Response]] = []
         self.data: Any = None
-        self.asked: list[tuple[dict[str, str], Json]] = []
-        self.surveys = 0
-        self.known: list[FakeMember] = [self]
+        self.requests: list[tuple[dict[str, str], Json]] = []
+        self.discovery_requests = 0
+        self.peers: list[FakeMember] = [self]
         self.cluster_id = CLUSTER_ID
-        self.ahead_s = 0.0  # of our clock
+        self.ahead_s = 0.0  # how far the member's clock is ahead of the local one
         self.leader: str | None = name
         self.role = "voter"
-        self.hang = threading.Event()  # set: nothing is answered any more
+        self.hang = threading.Event()  # while set, requests receive no response
         self.released = threading.Event()
         self.sockets: set[socket.socket] = set()
-        self.peak = 0
+        self.peak_connections = 0
         self._lock = threading.Lock()
         self._server = self._listen(0)
         self.port = self._server.server_address[1]
@@ -41,7 +45,7 @@ class FakeMember:
         return f"http://127.0.0.1:{self.port}"
 
     def down(self) -> None:
-        """Refuse connections, and break those that are open."""
+        """Refuse new connections and close the open ones."""
         self._server.shutdown()
         self._server.server_close()
         for sock in list(self.sockets):
@@ -55,14 +59,14 @@ class FakeMember:
         self.released.set()
         self.down()
 
-    def ids(self) -> list[str]:
-        return [headers["x-fauna-request-id"] for headers, _ in self.asked]
+    def request_ids(self) -> list[str]:
+        return [headers["x-fauna-request-id"] for headers, _ in self.requests]
 
     def cluster(self) -> Json:
         return {
             "cluster_id": self.cluster_id,
-            "voters": sum(member.role == "voter" for member in self.known),
-            "learners": sum(member.role == "learner" for member in self.known),
+            "voters": sum(member.role == "voter" for member in self.peers),
+            "learners": sum(member.role == "learner" for member in self.peers),
             "members": [
                 {
                     "id": number,
@@ -71,28 +75,28 @@ class FakeMember:
                     "role": member.role,
                     "leader": member.name == self.leader,
                 }
-                for number, member in enumerate(self.known, 1)
+                for number, member in enumerate(self.peers, 1)
             ],
             "time_us": int((time.time() + self.ahead_s) * 1e6),
         }
 
-    def answer_query(self, headers: dict[str, str], body: Json) -> Answer:
+    def handle_query(self, headers: dict[str, str], body: Json) -> Response:
         with self._lock:
-            self.asked.append((headers, body))
-            planned = self.script.pop(0) if self.script else ok(self.data)
-        return planned() if callable(planned) else planned
+            self.requests.append((headers, body))
+            scripted = self.script.pop(0) if self.script else ok(self.data)
+        return scripted() if callable(scripted) else scripted
 
     def _listen(self, port: int) -> ThreadingHTTPServer:
         member = self
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
-            wbufsize = -1  # one packet for each answer
+            wbufsize = -1  # send each response in one packet
 
             def setup(self) -> None:
                 super().setup()
                 member.sockets.add(self.connection)
-                member.peak = max(member.peak, len(member.sockets))
+                member.peak_connections = max(member.peak_connections, len(member.sockets))
 
             def finish(self) -> None:
                 member.sockets.discard(self.connection)
@@ -100,19 +104,19 @@ class FakeMember:
                     super().finish()
 
             def do_GET(self) -> None:
-                member.surveys += 1
+                member.discovery_requests += 1
                 self._reply((200, member.cluster()) if self._is_allowed() else unauthorized())
 
             def do_POST(self) -> None:
                 body = json.loads(self.rfile.read(int(self.headers["content-length"])))
                 headers = {name.lower(): value for name, value in self.headers.items()}
-                reply = member.answer_query(headers, body) if self._is_allowed() else unauthorized()
+                reply = member.handle_query(headers, body) if self._is_allowed() else unauthorized()
                 self._reply(reply)
 
             def _is_allowed(self) -> bool:
                 return self.headers["authorization"] == "Bearer secret"
 
-            def _reply(self, reply: Answer) -> None:
+            def _reply(self, reply: Response) -> None:
                 if member.hang.is_set():
                     member.released.wait(30)
                     reply = None
@@ -127,14 +131,14 @@ class FakeMember:
                     self.wfile.write(content)
 
             def log_message(self, *_: Any) -> None:
-                """Say nothing."""
+                """Suppress the access log."""
 
         class Server(ThreadingHTTPServer):
             daemon_threads = True
             request_queue_size = 64
 
             def handle_error(self, *_: Any) -> None:
-                """Broken connections are what these tests are about."""
+                """Ignore connection errors, which the tests cause on purpose."""
 
         server = Server(("127.0.0.1", port), Handler)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -147,7 +151,7 @@ def ok(data: Any, txn_ts: int = 1_700_000_000_000_000, write_ops: int = 0) -> tu
 
 
 def error(status: int, code: str, message: str = "no", **more: Any) -> tuple[int, Json]:
-    return status, {"error": {"code": code, "message": message, **more}, "summary": "drawn"}
+    return status, {"error": {"code": code, "message": message, **more}, "summary": "error summary"}
 
 
 def unauthorized() -> tuple[int, Json]:
@@ -156,10 +160,10 @@ def unauthorized() -> tuple[int, Json]:
 
 @contextlib.contextmanager
 def members(count: int) -> Iterator[list[FakeMember]]:
-    """Members that know each other; the first one leads."""
+    """Run a cluster of `count` fake members, with the first as the leader."""
     started = [FakeMember(f"orders-{number}") for number in range(1, count + 1)]
     for member in started:
-        member.known, member.leader = started, "orders-1"
+        member.peers, member.leader = started, "orders-1"
     try:
         yield started
     finally:

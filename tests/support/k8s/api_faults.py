@@ -1,7 +1,8 @@
-"""What can go wrong between the operator and an API server: the half that all models share.
+"""The in-memory object store and fault injection that all fake Kubernetes environments share.
 
-A model keeps objects by kind and name and asks this before it reads and around each write. Faults
-are asked for by the test: a crash at a write, a lost answer, a read of the past, a server away.
+Subclasses implement the write operations and call the hooks of this class around each one. A test
+injects faults by setting `faults`: an operator crash, a lost response, stale reads or an
+unavailable API server.
 """
 
 import copy
@@ -14,88 +15,93 @@ from fauna_operator.errors import Stale, Unreachable
 
 
 class Crash(BaseException):
-    """The operator's process ends between two writes."""
+    """A simulated crash of the operator process between two writes."""
 
 
-class Broken(AssertionError):
-    """An invariant does not hold any more."""
+class InvariantViolation(AssertionError):
+    """The operator violated a safety invariant or failed to converge."""
 
 
 @dataclass
 class Faults:
-    """What goes wrong next. `crash_after` counts writes; -1 is never."""
+    """The faults to inject into the next requests.
+
+    `crash_after` is the number of writes that succeed before the operator crashes, or -1 for no
+    crash. `refuse_reads` and `refuse_writes` are numbers of requests to fail.
+    """
 
     crash_after: int = -1
-    lose_answer: bool = False
+    lose_response: bool = False
     stale: bool = False
     refuse_reads: int = 0
     refuse_writes: int = 0
 
 
 @dataclass
-class Faulty:
-    """Objects, what a stale read shows of them, and what goes wrong next."""
+class FaultyApiServer:
+    """Kubernetes objects keyed by kind and name, with a `log` of attempted writes."""
 
     objects: dict[tuple[str, str], Object] = field(default_factory=dict)
-    past: dict[tuple[str, str], Object] = field(default_factory=dict)
+    stale_view: dict[tuple[str, str], Object] = field(default_factory=dict)
     faults: Faults = field(default_factory=Faults)
-    number: int = 0  # the last uid or resourceVersion
+    last_id: int = 0  # the last uid or resourceVersion
     log: list[str] = field(default_factory=list)
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
-        self._may_read()
-        found = self._readable().get((kind, name))
+        self._begin_read()
+        found = self._visible_objects().get((kind, name))
         return copy.deepcopy(found) if found else None
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
-        self._may_read()
+        self._begin_read()
         key, _, value = selector.partition("=")
         return [
             copy.deepcopy(item)
-            for (of, _), item in sorted(self._readable().items())
-            if of == kind and (not key or item["metadata"].get("labels", {}).get(key) == value)
+            for (item_kind, _), item in sorted(self._visible_objects().items())
+            if item_kind == kind
+            and (not key or item["metadata"].get("labels", {}).get(key) == value)
         ]
 
-    def remember(self) -> None:
-        """Keep the present as what a stale read will show."""
-        self.past = copy.deepcopy(self.objects)
+    def save_stale_view(self) -> None:
+        """Save the current objects as the state that reads return while `faults.stale` is set."""
+        self.stale_view = copy.deepcopy(self.objects)
 
-    def _next(self) -> int:
-        self.number += 1
-        return self.number
+    def _next_id(self) -> int:
+        self.last_id += 1
+        return self.last_id
 
-    def _bump(self, item: Object) -> Object:
-        item["metadata"]["resourceVersion"] = str(self._next())
+    def _bump_version(self, item: Object) -> Object:
+        item["metadata"]["resourceVersion"] = str(self._next_id())
         return item
 
-    def _readable(self) -> dict[tuple[str, str], Object]:
-        return self.past if self.faults.stale and self.past else self.objects
+    def _visible_objects(self) -> dict[tuple[str, str], Object]:
+        return self.stale_view if self.faults.stale and self.stale_view else self.objects
 
-    def _may_read(self) -> None:
+    def _begin_read(self) -> None:
         if self.faults.refuse_reads > 0:
             self.faults.refuse_reads -= 1
-            raise Unreachable("the API server is away")
+            raise Unreachable("the API server is unavailable")
 
-    def _write(self, what: str) -> None:
+    def _begin_write(self, description: str) -> None:
         if self.faults.refuse_writes > 0:
             self.faults.refuse_writes -= 1
-            raise Unreachable("the API server is away")
-        self.log.append(what)
+            raise Unreachable("the API server is unavailable")
+        self.log.append(description)
         if self.faults.crash_after == 0:
             self.faults.crash_after = -1
             raise Crash
         self.faults.crash_after -= self.faults.crash_after > 0
 
-    def _answer(self) -> None:
-        if self.faults.lose_answer:
-            self.faults.lose_answer = False
-            raise Unreachable("the answer was lost")
+    def _finish_write(self) -> None:
+        if self.faults.lose_response:
+            self.faults.lose_response = False
+            raise Unreachable("the response was lost")
 
-    def _expect(self, live: Object, wanted: Mapping[str, Any]) -> None:
+    def _check_preconditions(self, live: Object, preconditions: Mapping[str, Any]) -> None:
         for key in ("uid", "resourceVersion"):
-            if key in wanted and wanted[key] != live["metadata"][key]:
+            if key in preconditions and preconditions[key] != live["metadata"][key]:
                 raise Stale(f"{live['metadata']['name']} changed")
 
-    def _hold(self, holds: bool, what: str) -> None:
+    def _check_invariant(self, holds: bool, description: str) -> None:
         if not holds:
-            raise Broken(what + "\n" + "\n".join(self.log[-20:]))
+            raise InvariantViolation(description + "\n" + "\n".join(self.log[-20:]))

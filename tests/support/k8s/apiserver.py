@@ -1,9 +1,10 @@
-"""An etcd and a real API server on loopback ports, and nothing else: no nodes, no controllers.
+"""A real etcd and kube-apiserver on loopback ports, without nodes or controllers.
 
-For those who ask how the operator treats the API and need no container. Whoever holds the token
-"program" is written to the audit log, call by call; the token "script" is not. House rule: both
-programs die with the thread that started them. The trap: without controllers nothing is collected
-as garbage, and a namespace never ends.
+It serves tests and benchmarks of the operator's API usage that need no containers. There are two
+users: requests by "program" (the operator) are written to the audit log, and requests by "script"
+(the test) are not. Both processes are killed when the thread that started them exits.
+
+Note: without controllers there is no garbage collection, and a namespace deletion never finishes.
 """
 
 import http.client
@@ -23,15 +24,15 @@ from typing import Any
 import yaml
 
 from devcluster.api import Json, Refused
-from devcluster.commands import await_that, run
+from devcluster.commands import run, wait_for
 from devcluster.tool_versions import KUBERNETES
 from devcluster.tools import ensure
 from support.process.cluster import is_free
 
-KINDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+CRD_PATH = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 CALL_S_MAX = 30.0
 CRDS = Path(__file__).parents[3] / "crds"
-TIED = ("setpriv", "--pdeathsig", "KILL", "--")
+DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL", "--")
 START_S_MAX = 240.0
 TOKENS = "".join(f'{name}-token,{name},{name},"system:masters"\n' for name in ("program", "script"))
 AUDIT_POLICY = """\
@@ -45,7 +46,7 @@ rules:
 
 
 @dataclass(frozen=True, slots=True)
-class Bare:
+class ApiServer:
     """A running API server; `folder` holds its files and kubeconfigs."""
 
     folder: Path
@@ -56,7 +57,10 @@ class Bare:
         return f"https://127.0.0.1:{self.port}"
 
     def kubeconfig(self, name: str, server: str = "") -> Path:
-        """Write the kubeconfig of "program" or "script", to this server or through another."""
+        """Write a kubeconfig for the user "program" or "script", and return its path.
+
+        If `server` is given, the kubeconfig points to that proxy instead of the API server.
+        """
         path = self.folder / f"{name}.kubeconfig"
         entry: dict[str, Any] = {"server": server or self.address}
         if not server:
@@ -76,7 +80,7 @@ class Bare:
         return path
 
     def call(self, method: str, path: str, body: Json | None = None) -> Json:
-        """Ask the API server something as "script"; a PATCH applies. Raises `Refused`."""
+        """Send a request as "script". PATCH is a server-side apply. Raises `Refused` on errors."""
         context = ssl.create_default_context(cafile=self.folder / "certificates" / "apiserver.crt")
         connection = http.client.HTTPSConnection(
             "127.0.0.1", self.port, context=context, timeout=CALL_S_MAX
@@ -86,18 +90,21 @@ class Bare:
         with closing(connection):
             connection.request(method, path, json.dumps(body) if body else None, headers)
             response = connection.getresponse()
-            answer: Json = json.loads(response.read() or b"{}")
+            result: Json = json.loads(response.read() or b"{}")
         if response.status >= http.client.BAD_REQUEST:
-            raise Refused(response.status, str(answer.get("message")))
-        return answer
+            raise Refused(response.status, str(result.get("message")))
+        return result
 
     @property
-    def said(self) -> int:
-        """The bytes of the audit log so far."""
+    def audit_log_bytes(self) -> int:
+        """The current size of the audit log, for use as the `since` argument of `calls`."""
         return (self.folder / "audit.log").stat().st_size
 
     def calls(self, since: int = 0) -> Counter[str]:
-        """Count what "program" asked since then, by verb and resource; a watch when it ends."""
+        """Count the requests by "program" after byte offset `since`, by verb and resource.
+
+        A watch is counted when it ends.
+        """
         with (self.folder / "audit.log").open("rb") as log:
             log.seek(since)
             lines = log.read().splitlines()
@@ -110,11 +117,11 @@ class Bare:
 
 
 @contextmanager
-def bare_kubernetes(folder: Path) -> Iterator[Bare]:
-    """Run etcd and an API server that has our kinds; their data go with the folder."""
+def standalone_api_server(folder: Path) -> Iterator[ApiServer]:
+    """Run etcd and an API server with the Fauna CRDs installed, keeping their data in `folder`."""
     programs = ensure(KUBERNETES).parent
     client, peer, port = free_ports(3)
-    bare = Bare(folder, port)
+    api_server = ApiServer(folder, port)
     (folder / "tokens.csv").write_text(TOKENS)
     (folder / "audit.yaml").write_text(AUDIT_POLICY)
     key, public = folder / "sa.key", folder / "sa.pub"
@@ -143,7 +150,8 @@ def bare_kubernetes(folder: Path) -> Iterator[Bare]:
                     "--service-account-issuer=https://kubernetes.default.svc",
                     f"--service-account-signing-key-file={key}",
                     f"--service-account-key-file={public}",
-                    "--disable-admission-plugins=ServiceAccount",  # nobody makes the accounts
+                    # No controller runs that would create the service accounts.
+                    "--disable-admission-plugins=ServiceAccount",
                     "--endpoint-reconciler-type=none",
                     f"--audit-policy-file={folder}/audit.yaml",
                     f"--audit-log-path={folder}/audit.log",
@@ -152,18 +160,20 @@ def bare_kubernetes(folder: Path) -> Iterator[Bare]:
                 folder / "apiserver.log",
             )
         )
-        await_that("the API server", lambda: _has_kinds(bare), seconds_max=START_S_MAX, every=0.5)
-        yield bare
+        wait_for(
+            "the API server", lambda: _install_crds(api_server), seconds_max=START_S_MAX, every=0.5
+        )
+        yield api_server
 
 
 @contextmanager
 def process(
     command: Sequence[str | Path], log: Path, **environment: str
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a program while the block runs; what it says goes to a file."""
+    """Run a program for the duration of the block, appending its output to `log`."""
     with log.open("ab") as output:
         running = subprocess.Popen(
-            [*TIED, *map(str, command)],
+            [*DIE_WITH_PARENT, *map(str, command)],
             stdout=output,
             stderr=output,
             stdin=subprocess.DEVNULL,
@@ -176,20 +186,20 @@ def process(
         running.wait()
 
 
-def _has_kinds(bare: Bare) -> bool:
-    """Apply our CRDs; tell whether objects of them can be listed already."""
+def _install_crds(api_server: ApiServer) -> bool:
+    """Apply the CRDs, and return whether their resources can be listed yet."""
     try:
         for path in sorted(CRDS.glob("*.yaml")):
             crd = yaml.safe_load(path.read_text())
             name = crd["metadata"]["name"]
-            bare.call("PATCH", f"{KINDS}/{name}?fieldManager=script&force=true", crd)
-            bare.call("GET", f"/apis/fauna.dev/v1alpha1/{crd['spec']['names']['plural']}")
+            api_server.call("PATCH", f"{CRD_PATH}/{name}?fieldManager=script&force=true", crd)
+            api_server.call("GET", f"/apis/fauna.dev/v1alpha1/{crd['spec']['names']['plural']}")
     except Refused as refused:
         if refused.status == HTTPStatus.UNPROCESSABLE_ENTITY:
-            raise  # the definition is wrong: waiting helps nobody
+            raise  # the CRD is invalid, so retrying cannot help
         return False
     except (OSError, ValueError, http.client.HTTPException):
-        return False  # it says so in words while it starts
+        return False  # a starting server refuses connections or responds in plain text
     return True
 
 

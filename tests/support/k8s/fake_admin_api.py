@@ -1,9 +1,11 @@
-"""Members that are only their admin API, over real TLS, for an operator process to talk to.
+"""Fake members that serve only the admin API, over real TLS, for a real operator process.
 
-The truth about each cluster is the small model of `fauna_operator_world`, with its invariants;
-this module carries it to loopback addresses and to a real API server: it binds claims, "runs" pods
-and answers for them. One FaunaCluster `orders` a namespace. The trap: pods are never scheduled, so
-that deleting one ends it at once, as no kubelet is there to confirm it.
+The state and invariants of each cluster come from `fake_cluster.ClusterEnvironment`. This module
+connects that model to a real API server: it binds PVCs, marks pods as running and serves each
+member's admin API on its own loopback address. Each namespace holds one FaunaCluster, `orders`.
+
+Note: pods are never assigned to a node. Deleting one therefore takes effect immediately, without a
+kubelet to confirm it.
 """
 
 import asyncio
@@ -24,123 +26,126 @@ from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Kube, Object, connect
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.render import names
-from support.k8s.api_faults import Broken
-from support.k8s.fake_cluster import NAME, World
+from support.k8s.api_faults import InvariantViolation
+from support.k8s.fake_cluster import NAME, ClusterEnvironment
 
 KINDS = (names.KIND, "Pod", "PersistentVolumeClaim")
-MEMBERS = f"{names.COMPONENT}=member"
-OCTETS = range(16, 240)  # 127.16/16 …: another test may run beside us
+MEMBER_SELECTOR = f"{names.COMPONENT}=member"
+OCTETS = range(16, 240)  # each run picks a random 127.N/16, so that tests can run in parallel
 
 
 @dataclass
-class FakeClusters:
-    """Every FaunaCluster of an API server, run by nobody; `every_s` is how often it looks."""
+class FakeAdminApi:
+    """The kubelets and members of every FaunaCluster on an API server."""
 
     kube: Kube
     runner: web.AppRunner
-    every_s: float = 0.5
+    poll_interval_s: float = 0.5
     network: int = field(default_factory=lambda: OCTETS[secrets.randbelow(len(OCTETS))])
-    worlds: dict[str, World] = field(default_factory=dict)  # by namespace
+    environments: dict[str, ClusterEnvironment] = field(default_factory=dict)  # by namespace
     listening: dict[str, tuple[str, int]] = field(default_factory=dict)  # ip -> member
-    broken: list[str] = field(default_factory=list)  # invariants that did not hold
+    violations: list[str] = field(default_factory=list)  # messages of violated invariants
 
     async def run(self) -> None:
-        """Be the kubelets and the members until cancelled."""
+        """Call `sync` periodically until cancelled."""
         while True:
             try:
-                await self.look()
+                await self.sync()
             except OperatorError as error:
                 if not isinstance(error, Stale | Unreachable):
                     raise
-            await asyncio.sleep(self.every_s)
+            await asyncio.sleep(self.poll_interval_s)
 
-    async def look(self) -> None:
-        """Bring what was asked for about."""
+    async def sync(self) -> None:
+        """Load the objects from the API server, advance the model and write back status changes."""
         found: dict[str, dict[tuple[str, str], Object]] = {}
         for kind in KINDS:
-            for item in await self.kube.find(kind, "", "" if kind == names.KIND else MEMBERS):
+            for item in await self.kube.find(
+                kind, "", "" if kind == names.KIND else MEMBER_SELECTOR
+            ):
                 metadata = item["metadata"]
                 found.setdefault(metadata["namespace"], {})[kind, metadata["name"]] = item
         for namespace, objects in found.items():
-            world = self.worlds.setdefault(namespace, World())
-            said = {key: item.get("status") for key, item in objects.items()}
-            world.objects = copy.deepcopy(objects)
-            world.marks, world.ceiling = world.marks + 1, 1  # a real leader is never quite idle
-            world.kubelets()
-            for key, item in world.objects.items():
+            env = self.environments.setdefault(namespace, ClusterEnvironment())
+            old_status = {key: item.get("status") for key, item in objects.items()}
+            env.objects = copy.deepcopy(objects)
+            # a real leader appends entries even when idle
+            env.idle_entries, env.ts_ceiling = env.idle_entries + 1, 1
+            env.run_kubelets()
+            for key, item in env.objects.items():
                 if key[0] == "Pod":
-                    item["status"] = await self._running(namespace, item)
-                if item.get("status") != said[key] and key[0] != names.KIND:
-                    await self._tell(item)
+                    item["status"] = await self._start_pod(namespace, item)
+                if item.get("status") != old_status[key] and key[0] != names.KIND:
+                    await self._patch_status(item)
 
-    def settled(self) -> int:
-        """Return of how many clusters the last look said that all is as asked."""
+    def ready_count(self) -> int:
+        """Return the number of clusters that were Ready at the last `sync`."""
         ready = [
             entry["status"]
-            for world in self.worlds.values()
-            for entry in world.objects[names.KIND, NAME].get("status", {}).get("conditions", ())
+            for env in self.environments.values()
+            for entry in env.objects[names.KIND, NAME].get("status", {}).get("conditions", ())
             if entry["type"] == "Ready"
         ]
         return ready.count("True")
 
-    async def _running(self, namespace: str, pod: Object) -> Object:
-        """Return the status of a pod; who runs listens."""
+    async def _start_pod(self, namespace: str, pod: Object) -> Object:
+        """Return the pod's status. If it is running, also start listening on its address."""
         status: Object = pod["status"]
         if "podIP" not in status:
             return status
-        serial = int(pod["metadata"]["labels"][names.SERIAL])
-        order = list(self.worlds).index(namespace)
-        ip = f"127.{self.network + order // 250}.{order % 250}.{serial}"
+        member_id = int(pod["metadata"]["labels"][names.MEMBER_ID])
+        position = list(self.environments).index(namespace)
+        ip = f"127.{self.network + position // 250}.{position % 250}.{member_id}"
         if ip not in self.listening:
-            leaf = await self.kube.get("Secret", namespace, f"{NAME}-member-tls-{serial}")
-            if leaf is None:
+            tls_secret = await self.kube.get("Secret", namespace, f"{NAME}-member-tls-{member_id}")
+            if tls_secret is None:
                 return {"phase": "Pending"}
-            site = web.TCPSite(self.runner, ip, names.ADMIN_PORT, ssl_context=_context(leaf))
+            site = web.TCPSite(self.runner, ip, names.ADMIN_PORT, ssl_context=_context(tls_secret))
             await site.start()
-            self.listening[ip] = namespace, serial
+            self.listening[ip] = namespace, member_id
         return {**status, "podIP": ip, "podIPs": [{"ip": ip}]}
 
-    async def _tell(self, item: Object) -> None:
+    async def _patch_status(self, item: Object) -> None:
         metadata = item["metadata"]
-        known = {key: metadata[key] for key in ("namespace", "name")}
-        kept = {key: item[key] for key in ("apiVersion", "kind", "status")}
-        await self.kube.patch({**kept, "metadata": known}, apply=False, status=True)
+        identity = {key: metadata[key] for key in ("namespace", "name")}
+        fields = {key: item[key] for key in ("apiVersion", "kind", "status")}
+        await self.kube.patch({**fields, "metadata": identity}, apply=False, status=True)
 
-    async def answer(self, request: web.Request) -> web.Response:
-        """Answer for the member whose address was called."""
+    async def handle(self, request: web.Request) -> web.Response:
+        """Serve a request as the member that owns the destination address."""
         assert request.transport is not None
         ip = request.transport.get_extra_info("sockname")[0]
-        namespace, serial = self.listening[ip]
-        world, where = self.worlds[namespace], Address(serial, ip, "")
+        namespace, member_id = self.listening[ip]
+        env, address = self.environments[namespace], Address(member_id, ip, "")
         try:
             if request.method == "GET":
-                return web.Response(body=msgspec.json.encode(await world.ask(where)))
-            await world.tell(where, request.path, await request.json())
+                return web.Response(body=msgspec.json.encode(await env.get_status(address)))
+            await env.post(address, request.path, await request.json())
         except Stale as error:
-            return _refusal("configuration_changed", error)
+            return _conflict_response("configuration_changed", error)
         except Refused as error:
-            return _refusal(error.code, error)
+            return _conflict_response(error.code, error)
         except Unreachable:
             request.transport.abort()
-        except Broken as error:
-            self.broken.append(str(error))
+        except InvariantViolation as error:
+            self.violations.append(str(error))
         return web.Response(body=b"{}")
 
 
 @asynccontextmanager
-async def fake_clusters(kubeconfig: Path) -> AsyncIterator[FakeClusters]:
-    """Run the members of every FaunaCluster while the block runs."""
+async def fake_admin_api(kubeconfig: Path) -> AsyncIterator[FakeAdminApi]:
+    """Run the fake members of every FaunaCluster for the duration of the block."""
 
-    async def answer(request: web.Request) -> web.Response:
-        return await fakes.answer(request)
+    async def handle(request: web.Request) -> web.Response:
+        return await fakes.handle(request)
 
     application = web.Application()
-    application.add_routes([web.route("*", "/{path:.*}", answer)])
+    application.add_routes([web.route("*", "/{path:.*}", handle)])
     runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
     await runner.setup()
     try:
         async with await connect(str(kubeconfig)) as client:
-            fakes = FakeClusters(Kube(client), runner)
+            fakes = FakeAdminApi(Kube(client), runner)
             async with asyncio.TaskGroup() as group:
                 task = group.create_task(fakes.run())
                 yield fakes
@@ -149,13 +154,13 @@ async def fake_clusters(kubeconfig: Path) -> AsyncIterator[FakeClusters]:
         await runner.cleanup()
 
 
-def _refusal(code: str, error: Exception) -> web.Response:
+def _conflict_response(code: str, error: Exception) -> web.Response:
     body = {"error": {"code": code, "message": str(error)}}
     return web.Response(status=409, body=msgspec.json.encode(body))
 
 
-def _context(leaf: Object) -> ssl.SSLContext:
-    files = {key: b64decode(value) for key, value in leaf["data"].items()}
+def _context(tls_secret: Object) -> ssl.SSLContext:
+    files = {key: b64decode(value) for key, value in tls_secret["data"].items()}
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=files["ca.crt"].decode())
     context.verify_mode = ssl.CERT_REQUIRED
     with tempfile.TemporaryDirectory() as folder:

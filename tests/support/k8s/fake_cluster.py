@@ -1,8 +1,8 @@
-"""A small model of Kubernetes, kubelets and members, for the operator to be wrong about.
+"""An in-memory model of Kubernetes, kubelets and members for testing the cluster controller.
 
-It implements the operator's two ports and keeps the truth: which directory lies on which volume,
-which configuration is committed, what each write was allowed to do. Faults are asked for by the
-test: a crash at a write, a lost answer, a stale read.
+The model implements both of the operator's clients: the Kubernetes API and the members' admin API.
+It tracks the data directory on each volume and the committed Raft configuration, and raises
+`InvariantViolation` on an unsafe write. Tests inject faults as described in `api_faults`.
 """
 
 import copy
@@ -17,46 +17,46 @@ import msgspec
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.cluster.reconciler import Cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import Answer, Configuration, ConfigurationId, Peer, Progress
+from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
 from fauna_operator.pki import KeyPair
 from fauna_operator.render import names
-from support.k8s.api_faults import Broken, Faulty
+from support.k8s.api_faults import FaultyApiServer, InvariantViolation
 
 NAMESPACE, NAME = "default", "orders"
 
 
 @dataclass
 class Directory:
-    """What lies on a volume."""
+    """The data directory on a volume."""
 
     nonce: str
-    member: bool = False  # accepted an append, or formed the cluster
+    member: bool = False  # True once it has accepted an append or bootstrapped the cluster
 
 
 @dataclass
-class World(Faulty):
-    """Kubernetes and the members, with the truth about both."""
+class ClusterEnvironment(FaultyApiServer):
+    """A fake Kubernetes cluster together with the members of one FaunaCluster."""
 
-    directories: dict[str, Directory] = field(default_factory=dict)  # by claim uid
-    voters: dict[int, str] = field(default_factory=dict)  # serial -> nonce
+    directories: dict[str, Directory] = field(default_factory=dict)  # by PVC UID
+    voters: dict[int, str] = field(default_factory=dict)  # member ID -> nonce
     learners: dict[int, str] = field(default_factory=dict)
-    highest: int = 0
+    highest_member_id: int = 0
     index: int = 0
-    formed: int = 0
+    bootstrap_count: int = 0
     open: bool = False
-    spare_max: int = 0  # learners that may stand beside one that is on its way to a vote
-    shuffle: random.Random | None = None  # the order of listings, and of members
-    bad_tag: str = "broken"  # an image that no kubelet finds
-    marks: int = 0  # entries that an idle leader appended by itself
-    ceiling: int = 0  # of time, in µs; it moves when clients write
-    rigid: bool = False  # whether the storage class refuses to grow a volume
-    nodes: int = 100  # each takes one pod; who has waited longest gets the next one that is free
-    preferred: int = 0  # who leads after a transfer
-    events: list[tuple[str, str]] = field(default_factory=list)  # reason and note, as told
+    read_replicas_max: int = 0  # learners allowed in addition to one that awaits promotion
+    shuffle: random.Random | None = None  # if set, randomizes the order of listings and members
+    bad_tag: str = "broken"  # an image tag that cannot be pulled
+    idle_entries: int = 0  # entries that an idle leader appended by itself
+    ts_ceiling: int = 0  # in µs; advances when clients write
+    refuse_resize: bool = False  # whether the storage class refuses to grow a volume
+    nodes: int = 100  # each node fits one pod; the oldest pending pod is scheduled first
+    preferred_leader: int = 0  # the target of the last leadership transfer
+    events: list[tuple[str, str]] = field(default_factory=list)  # (reason, note) of each Event
 
-    # -- the operator's port to Kubernetes ----------------------------------------------------
+    # -- Kubernetes API ------------------------------------------------------------------------
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
         found = await super().find(kind, namespace, selector)
@@ -66,257 +66,282 @@ class World(Faulty):
 
     async def create(self, manifest: Object) -> Object:
         key = (manifest["kind"], manifest["metadata"]["name"])
-        if key[0] == "Event":  # a courtesy, no write that anything stands on
+        if key[0] == "Event":  # Events are best effort and do not count as writes
             self.events.append((manifest["reason"], manifest["note"]))
             return manifest
-        self._write(f"create {key}")
+        self._begin_write(f"create {key}")
         if key in self.objects:
             raise Stale(f"{key} exists")
         if key[0] == "PersistentVolumeClaim":
-            serial = int(manifest["metadata"]["labels"][names.SERIAL])
-            self._hold(serial not in self.voters, f"new volume for voter {serial}")
+            member_id = int(manifest["metadata"]["labels"][names.MEMBER_ID])
+            self._check_invariant(member_id not in self.voters, f"new volume for voter {member_id}")
         stored = self.put(manifest)
-        self._answer()
+        self._finish_write()
         return stored
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         key = (manifest["kind"], manifest["metadata"]["name"])
-        self._write(f"patch {key}")
+        self._begin_write(f"patch {key}")
         live = self.objects.get(key)
         if live is None:
             if not apply or "resourceVersion" in manifest["metadata"]:
                 raise Stale(f"{key} is gone")
             stored = self.put(manifest)
         else:
-            self._expect(live, manifest["metadata"])
-            if self.rigid and key[0] == "PersistentVolumeClaim" and "spec" in manifest:
+            self._check_preconditions(live, manifest["metadata"])
+            if self.refuse_resize and key[0] == "PersistentVolumeClaim" and "spec" in manifest:
                 raise Refused("the storageclass must support resize", code="403")
             labels = manifest["metadata"].get("labels", {})
             if labels.get(names.QUARANTINED):
-                serial = int(live["metadata"]["labels"][names.SERIAL])
-                held = serial in self.voters or serial in self.learners
-                self._hold(not held, f"volume of configured member {serial} put aside")
-            stored = self._bump(_merged(live, manifest))
-        self._answer()
+                member_id = int(live["metadata"]["labels"][names.MEMBER_ID])
+                configured = member_id in self.voters or member_id in self.learners
+                self._check_invariant(
+                    not configured, f"volume of configured member {member_id} quarantined"
+                )
+            stored = self._bump_version(_merged(live, manifest))
+        self._finish_write()
         return copy.deepcopy(stored)
 
     async def replace_status(self, resource: Object) -> Object:
         live = self.objects[resource["kind"], resource["metadata"]["name"]]
-        if live.get("status") == resource["status"]:  # an API server writes nothing then
-            self._expect(live, resource["metadata"])
+        if live.get("status") == resource["status"]:  # a real API server skips a no-op update
+            self._check_preconditions(live, resource["metadata"])
             return copy.deepcopy(live)
-        self._write("status")
-        self._expect(live, resource["metadata"])
+        self._begin_write("status")
+        self._check_preconditions(live, resource["metadata"])
         live["status"] = copy.deepcopy(resource["status"])
-        stored = copy.deepcopy(self._bump(live))
-        self._answer()
+        stored = copy.deepcopy(self._bump_version(live))
+        self._finish_write()
         return stored
 
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
     ) -> None:
-        self._write(f"delete {kind} {name}")
+        self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
         if live is None:
             raise Stale(f"{name} is gone")
-        self._expect(live, preconditions)
-        serial = int(live["metadata"]["labels"][names.SERIAL])
+        self._check_preconditions(live, preconditions)
+        member_id = int(live["metadata"]["labels"][names.MEMBER_ID])
         if kind == "PersistentVolumeClaim":
-            self._hold(serial not in self.voters, f"volume of voter {serial} deleted")
-        elif serial in self.alive():
-            left = [s for s in self.voters if s in self.alive() and s != serial]
+            self._check_invariant(
+                member_id not in self.voters, f"volume of voter {member_id} deleted"
+            )
+        elif member_id in self.alive():
+            remaining = [s for s in self.voters if s in self.alive() and s != member_id]
             single = len(self.voters) == 1
-            enough = serial not in self.voters or 2 * len(left) > len(self.voters) or single
-            self._hold(enough, f"majority lost by deleting pod {serial}")
+            enough = member_id not in self.voters or 2 * len(remaining) > len(self.voters) or single
+            self._check_invariant(enough, f"majority lost by deleting pod {member_id}")
         del self.objects[kind, name]
-        self._answer()
+        self._finish_write()
 
-    # -- the operator's port to members -------------------------------------------------------
+    # -- Admin API -----------------------------------------------------------------------------
 
-    async def ask(self, address: Address) -> Answer:
-        directory = self._running(address.serial)
-        return self._say(address.serial, directory)
+    async def get_status(self, address: Address) -> MemberResponse:
+        directory = self._running_directory(address.member_id)
+        return self._member_status(address.member_id, directory)
 
-    async def tell(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
-        self._write(f"{path} {msgspec.json.encode(body).decode()}")
-        directory = self._running(address.serial)
+    async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
+        self._begin_write(f"{path} {msgspec.json.encode(body).decode()}")
+        directory = self._running_directory(address.member_id)
         if path == "/cluster/init":
             if not directory.member:
-                self.formed += 1
-                self._hold(self.formed == 1, "the cluster was formed twice")
+                self.bootstrap_count += 1
+                self._check_invariant(
+                    self.bootstrap_count == 1, "the cluster was bootstrapped twice"
+                )
                 directory.member = True
-                self.voters = {address.serial: directory.nonce}
-                self.highest, self.index = address.serial, 1
-        elif address.serial != self.leader():
+                self.voters = {address.member_id: directory.nonce}
+                self.highest_member_id, self.index = address.member_id, 1
+        elif address.member_id != self.leader():
             raise Stale("not the leader")
         elif path == "/cluster/open":
             if len(self.voters) < body["voters"]:
                 raise Refused("voters are missing", code="voters_missing")
             self.open = True
         elif path == "/cluster/transfer":
-            self.preferred = body["to"]
+            self.preferred_leader = body["to"]
         elif path == "/cluster/membership":
-            self._change(body)
-        self._answer()
+            self._change_membership(body)
+        self._finish_write()
 
     def trust(self, authority: KeyPair, cluster_id: str, now: float) -> None:
         pass
 
-    # -- the truth ----------------------------------------------------------------------------
+    # -- Model state ---------------------------------------------------------------------------
 
     def alive(self) -> set[int]:
-        """Return the members whose process runs on the directory that the configuration names."""
+        """Return the members that are running on the data directory recorded for them."""
         found = set()
-        for serial, nonce in {**self.learners, **self.voters}.items():
+        for member_id, nonce in {**self.learners, **self.voters}.items():
             try:
-                if self._running(serial).nonce == nonce:
-                    found.add(serial)
+                if self._running_directory(member_id).nonce == nonce:
+                    found.add(member_id)
             except Unreachable:
                 continue
         return found
 
     def leader(self) -> int | None:
-        """Return who leads: the preferred or lowest living voter, if a majority lives."""
-        living = sorted(self.alive() & set(self.voters), key=lambda s: (s != self.preferred, s))
-        return living[0] if 2 * len(living) > len(self.voters) else None
+        """Return the preferred or else the lowest live voter, or None without a live majority."""
+        live_voters = sorted(
+            self.alive() & set(self.voters), key=lambda s: (s != self.preferred_leader, s)
+        )
+        return live_voters[0] if 2 * len(live_voters) > len(self.voters) else None
 
     def put(self, manifest: Object) -> Object:
         """Store an object as the API server would."""
         stored = copy.deepcopy(manifest)
-        stored["metadata"]["uid"] = f"uid-{self._next()}"
+        stored["metadata"]["uid"] = f"uid-{self._next_id()}"
         stored["metadata"]["generation"] = 1
         stored["metadata"]["creationTimestamp"] = datetime.fromtimestamp(
             time.time(), UTC
         ).isoformat()
         self.objects[manifest["kind"], manifest["metadata"]["name"]] = stored
-        return copy.deepcopy(self._bump(stored))
+        return copy.deepcopy(self._bump_version(stored))
 
-    def kubelets(self) -> None:
-        """Bind claims, run pods, make them ready; deleting claims go when no pod uses them."""
+    def run_kubelets(self) -> None:
+        """Bind PVCs, start pods, update readiness and finish pending deletions."""
         for (kind, name), item in list(self.objects.items()):
             if kind == "PersistentVolumeClaim":
-                asked = item["spec"]["resources"]["requests"]
-                item.setdefault("status", {}).update({"phase": "Bound", "capacity": dict(asked)})
-                serial = item["metadata"]["labels"][names.SERIAL]
-                used = ("Pod", f"{NAME}-{serial}") in self.objects
+                requested = item["spec"]["resources"]["requests"]
+                item.setdefault("status", {}).update(
+                    {"phase": "Bound", "capacity": dict(requested)}
+                )
+                member_id = item["metadata"]["labels"][names.MEMBER_ID]
+                used = ("Pod", f"{NAME}-{member_id}") in self.objects
                 if "deletionTimestamp" in item["metadata"] and not used:
                     del self.objects[kind, name]
             if kind == "Pod" and item.get("status", {}).get("phase") != "Failed":
                 if "deletionTimestamp" in item["metadata"]:
                     del self.objects[kind, name]
                     continue
-                serial = int(item["metadata"]["labels"][names.SERIAL])
-                claim = self.objects.get(("PersistentVolumeClaim", f"data-{name}"))
+                member_id = int(item["metadata"]["labels"][names.MEMBER_ID])
+                pvc = self.objects.get(("PersistentVolumeClaim", f"data-{name}"))
                 if item["spec"]["containers"][0]["image"].endswith(f":{self.bad_tag}"):
                     waiting = {"waiting": {"reason": "ImagePullBackOff"}}
                     item["status"] = {"phase": "Pending", "containerStatuses": [{"state": waiting}]}
-                elif "podIP" not in item.get("status", {}) and self._placed() >= self.nodes:
-                    why = {"type": "PodScheduled", "status": "False", "message": "no node fits"}
-                    item["status"] = {"phase": "Pending", "conditions": [why]}
-                elif claim is not None:
-                    uid = claim["metadata"]["uid"]
-                    nonce = f"{self._next():032x}"
+                elif (
+                    "podIP" not in item.get("status", {})
+                    and self._scheduled_pod_count() >= self.nodes
+                ):
+                    condition = {
+                        "type": "PodScheduled",
+                        "status": "False",
+                        "message": "no node fits",
+                    }
+                    item["status"] = {"phase": "Pending", "conditions": [condition]}
+                elif pvc is not None:
+                    uid = pvc["metadata"]["uid"]
+                    nonce = f"{self._next_id():032x}"
                     self.directories.setdefault(uid, Directory(nonce))
-                    known = serial in self.voters or serial in self.learners
-                    ready = {"type": "Ready", "status": "True" if known else "False"}
+                    configured = member_id in self.voters or member_id in self.learners
+                    ready = {"type": "Ready", "status": "True" if configured else "False"}
                     item["status"] = {
                         "phase": "Running",
-                        "podIP": f"10.0.0.{serial}",
+                        "podIP": f"10.0.0.{member_id}",
                         "conditions": [ready],
                     }
         self._catch_up()
 
-    def collect(self, owner: str) -> None:
-        """Delete what belonged to an object that is gone, as the garbage collector does in time."""
+    def collect_garbage(self, owner: str) -> None:
+        """Delete the objects owned by the UID `owner`, as the garbage collector would."""
         for key, item in list(self.objects.items()):
             if owner in {each["uid"] for each in item["metadata"].get("ownerReferences") or ()}:
                 del self.objects[key]
 
-    def copy(self) -> "World":
-        """Return a world like this one that goes on by itself."""
+    def copy(self) -> "ClusterEnvironment":
+        """Return an independent copy of this environment."""
         return copy.deepcopy(self)
 
     def pods(self) -> list[str]:
         return [name for kind, name in sorted(self.objects) if kind == "Pod"]
 
-    # -- inside -------------------------------------------------------------------------------
+    # -- Internals -----------------------------------------------------------------------------
 
     def _catch_up(self) -> None:
-        """Let living learners get the log; the leader hears their nonce."""
-        for serial in self.learners:
+        """Replicate the log to running learners, which makes their nonces known to the leader."""
+        for member_id in self.learners:
             try:
-                directory = self._running(serial)
+                directory = self._running_directory(member_id)
             except Unreachable:
                 continue
-            if self.learners[serial] in ("", directory.nonce):
-                self.learners[serial] = directory.nonce
+            if self.learners[member_id] in ("", directory.nonce):
+                self.learners[member_id] = directory.nonce
                 directory.member = True
 
-    def _placed(self) -> int:
+    def _scheduled_pod_count(self) -> int:
         pods = [item for (kind, _), item in self.objects.items() if kind == "Pod"]
         return sum("podIP" in pod.get("status", {}) for pod in pods)
 
-    def _change(self, body: Mapping[str, Any]) -> None:
+    def _change_membership(self, body: Mapping[str, Any]) -> None:
         if body["if"]["index"] != self.index:
             raise Stale(f"the committed configuration is {self.index}")
-        serial, op = body["member"]["id"], body["op"]
+        member_id, op = body["member"]["id"], body["op"]
         if op == "add_learner":
-            if serial <= self.highest:
-                raise Refused(f"id {serial} was used", code="change_refused")
+            if member_id <= self.highest_member_id:
+                raise Refused(f"id {member_id} was used", code="change_refused")
             spec = self.objects[names.KIND, NAME]["spec"]
-            most = min(spec.get("replicas", 3), spec.get("maxVoters", 5))
-            spare = spec.get("replicas", 3) - (most if most % 2 else most - 1)
-            self.spare_max = max(self.spare_max, spare)
-            self._hold(len(self.learners) <= self.spare_max, "too many learners at once")
-            self.learners[serial], self.highest = "", serial
+            voters_max = min(spec.get("replicas", 3), spec.get("maxVoters", 5))
+            read_replicas = spec.get("replicas", 3) - (
+                voters_max if voters_max % 2 else voters_max - 1
+            )
+            self.read_replicas_max = max(self.read_replicas_max, read_replicas)
+            self._check_invariant(
+                len(self.learners) <= self.read_replicas_max, "too many learners at once"
+            )
+            self.learners[member_id], self.highest_member_id = "", member_id
         elif op == "remove":
-            left = [s for s in self.voters if s != serial and s in self.alive()]
-            after = len([s for s in self.voters if s != serial])
-            self._hold(serial in self.learners or 2 * len(left) > after, "majority removed")
-            self.voters.pop(serial, None)
-            self.learners.pop(serial, None)
+            remaining = [s for s in self.voters if s != member_id and s in self.alive()]
+            after = len([s for s in self.voters if s != member_id])
+            self._check_invariant(
+                member_id in self.learners or 2 * len(remaining) > after, "majority removed"
+            )
+            self.voters.pop(member_id, None)
+            self.learners.pop(member_id, None)
         else:
-            if serial not in self.alive() or self.learners[serial] != body["member"]["nonce"]:
+            if member_id not in self.alive() or self.learners[member_id] != body["member"]["nonce"]:
                 raise Refused("not caught up", code="change_refused")
-            self.voters[serial] = self.learners.pop(serial)
+            self.voters[member_id] = self.learners.pop(member_id)
             if op == "swap":
                 self.voters.pop(body["outgoing"])
         self.index += 1
 
-    def _say(self, serial: int, directory: Directory) -> Answer:
-        latch = self.objects["Pod", f"{NAME}-{serial}"]["spec"]["containers"][0]["args"]
-        flags = dict(arg.split("=", 1) for arg in latch[1:])
+    def _member_status(self, member_id: int, directory: Directory) -> MemberResponse:
+        identity = self.objects["Pod", f"{NAME}-{member_id}"]["spec"]["containers"][0]["args"]
+        flags = dict(arg.split("=", 1) for arg in identity[1:])
         common = {
             "cluster_id": flags["--cluster-id"],
             "incarnation": int(flags["--incarnation"]),
-            "member_id": serial,
+            "member_id": member_id,
         }
         if not directory.member:
-            return Answer(state="waiting", **common)
-        mine = {**self.voters, **self.learners}.get(serial)
-        answer = Answer(
-            state="removed" if mine is None and serial <= self.highest else "member",
+            return MemberResponse(state="waiting", **common)
+        configured_nonce = {**self.voters, **self.learners}.get(member_id)
+        response = MemberResponse(
+            state="removed"
+            if configured_nonce is None and member_id <= self.highest_member_id
+            else "member",
             nonce=directory.nonce,
             role="follower",
             term=1,
             open=self.open,
-            last=self.marks,
-            ts_ceiling=self.ceiling,
+            last=self.idle_entries,
+            ts_ceiling=self.ts_ceiling,
             **common,
         )
-        if self.leader() != serial:
-            return answer
+        if self.leader() != member_id:
+            return response
         peers = [*self.voters, *self.learners]
         if self.shuffle is not None:
             self.shuffle.shuffle(peers)
         return msgspec.structs.replace(
-            answer,
+            response,
             role="leader",
             configuration=Configuration(
                 id=ConfigurationId(1, 1, self.index),
                 voters=tuple(Peer(s, "", n) for s, n in self.voters.items()),
                 learners=tuple(Peer(s, "", n or None) for s, n in self.learners.items()),
-                highest_member_id=self.highest,
+                highest_member_id=self.highest_member_id,
             ),
             members=tuple(
                 Progress(
@@ -330,10 +355,10 @@ class World(Faulty):
             ),
         )
 
-    def _running(self, serial: int) -> Directory:
-        pod = self.objects.get(("Pod", f"{NAME}-{serial}"), {})
-        claim = self.objects.get(("PersistentVolumeClaim", f"data-{NAME}-{serial}"))
-        uid = claim["metadata"]["uid"] if claim else ""
+    def _running_directory(self, member_id: int) -> Directory:
+        pod = self.objects.get(("Pod", f"{NAME}-{member_id}"), {})
+        pvc = self.objects.get(("PersistentVolumeClaim", f"data-{NAME}-{member_id}"))
+        uid = pvc["metadata"]["uid"] if pvc else ""
         if pod.get("status", {}).get("phase") != "Running" or uid not in self.directories:
             raise Unreachable("connection refused")
         return self.directories[uid]
@@ -350,13 +375,13 @@ def _merged(live: Object, manifest: Object) -> Object:
             live.setdefault(key, {}).update(copy.deepcopy(value))
         else:
             live[key] = value
-    if manifest["kind"] == "ConfigMap":  # what one manager does not apply any more goes
+    if manifest["kind"] == "ConfigMap":  # server-side apply removes the keys that are omitted
         live["data"] = copy.deepcopy(manifest["data"])
     return live
 
 
 def resource(**spec: Any) -> Object:
-    """Return a FaunaCluster as a person writes it."""
+    """Return a minimal FaunaCluster manifest with the given spec fields."""
     return {
         "apiVersion": names.API_VERSION,
         "kind": names.KIND,
@@ -369,30 +394,37 @@ def resource(**spec: Any) -> Object:
     }
 
 
-async def settle(world: World, cluster: Cluster, *, passes: int = 200) -> int:
-    """Run passes and kubelets until two in a row change nothing; return how many it took."""
-    quiet = 0
-    for count in range(passes):
-        before = len(world.log)
+async def converge(
+    env: ClusterEnvironment, cluster: ClusterReconciler, *, reconciles_max: int = 200
+) -> int:
+    """Reconcile and run the kubelets until two consecutive rounds write nothing.
+
+    Returns the index of the last round. Raises `InvariantViolation` after `reconciles_max` rounds.
+    """
+    idle_count = 0
+    for count in range(reconciles_max):
+        before = len(env.log)
         try:
-            await cluster.one_pass()
+            await cluster.reconcile()
         except OperatorError:
             continue
-        world.kubelets()
-        quiet = quiet + 1 if len(world.log) == before else 0
-        if quiet == 2:
+        env.run_kubelets()
+        idle_count = idle_count + 1 if len(env.log) == before else 0
+        if idle_count == 2:
             return count
-    raise Broken("it does not settle:\n" + "\n".join(world.log[-30:]))
+    raise InvariantViolation(
+        "the operator did not converge; last writes:\n" + "\n".join(env.log[-30:])
+    )
 
 
-def fresh(**spec: Any) -> World:
-    """Return a world with one new FaunaCluster in it."""
-    world = World()
-    world.put(resource(**spec))
-    return world
+def new_environment(**spec: Any) -> ClusterEnvironment:
+    """Return an environment that contains one newly created FaunaCluster."""
+    env = ClusterEnvironment()
+    env.put(resource(**spec))
+    return env
 
 
-def conditions(world: World) -> dict[str, tuple[str, str]]:
-    """Return the conditions: type -> (status, reason)."""
-    found = world.objects[names.KIND, NAME]["status"]["conditions"]
+def conditions(env: ClusterEnvironment) -> dict[str, tuple[str, str]]:
+    """Return the FaunaCluster's conditions as type -> (status, reason)."""
+    found = env.objects[names.KIND, NAME]["status"]["conditions"]
     return {entry["type"]: (entry["status"], entry["reason"]) for entry in found}

@@ -1,7 +1,7 @@
-"""A small model of Kubernetes with Jobs and of an object store, for backups to be wrong about.
+"""An in-memory model of Kubernetes Jobs and an object store for testing the backup controllers.
 
-It implements the operator's port to Kubernetes and keeps the truth: which data lie in the store,
-who writes there now, and what every write of the operator was allowed to do.
+The model implements the operator's Kubernetes client. It tracks the data in the store and the pods
+that are writing to it, and raises `InvariantViolation` on an unsafe write.
 """
 
 import copy
@@ -16,136 +16,140 @@ from fauna_operator.controllers.backup.model import FINALIZER
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.render import names
-from support.k8s.api_faults import Faulty
+from support.k8s.api_faults import FaultyApiServer
 
-SPACE, CLUSTER = "default", "orders"
+NAMESPACE, CLUSTER = "default", "orders"
 CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 STORAGE = {"s3": {"bucket": "backups", "credentials": {"secretName": "s3"}}}
-PARTS = 3  # a pod writes so many, then the manifest
+PARTS = 3  # a backup pod writes this many parts, then the manifest
 
 
 @dataclass
-class World(Faulty):
-    """Objects, the store, and what goes wrong next."""
+class BackupEnvironment(FaultyApiServer):
+    """A fake Kubernetes namespace with a Job controller and an object store."""
 
-    store: dict[str, int] = field(default_factory=dict)  # backup id -> parts; PARTS + 1: complete
+    # Backup ID -> parts written. PARTS + 1 means that the manifest is written too.
+    store: dict[str, int] = field(default_factory=dict)
     now: float = 1_800_000_000.0
-    ending: bool = False  # the namespace
-    exits: list[tuple[int, str]] = field(default_factory=list)  # of the next pods that would work
+    terminating: bool = False  # whether the namespace is being deleted
+    # (exit code, termination message) with which the next running pods exit immediately.
+    forced_exits: list[tuple[int, str]] = field(default_factory=list)
 
-    # -- the operator's port to Kubernetes ----------------------------------------------------
+    # -- Kubernetes API ------------------------------------------------------------------------
 
     async def create(self, manifest: Object) -> Object:
         key = (manifest["kind"], manifest["metadata"]["name"])
-        self._write(f"create {key[0]} {key[1]}")
+        self._begin_write(f"create {key[0]} {key[1]}")
         if key in self.objects:
             raise Stale(f"{key} exists")
-        if self.ending:
+        if self.terminating:
             raise Refused("the namespace is being terminated", code="403")
         if key[0] == "Job":
             self._check_job(manifest)
         stored = self.put(manifest)
-        self._answer()
+        self._finish_write()
         return stored
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         key = (manifest["kind"], manifest["metadata"]["name"])
-        self._write(f"patch {key[0]} {key[1]}")
+        self._begin_write(f"patch {key[0]} {key[1]}")
         live = self.objects.get(key)
         if live is None and apply:
             stored = self.put(manifest)
-            self._answer()
+            self._finish_write()
             return stored
         if live is None:
             raise Stale(f"{key} is gone")
-        self._expect(live, manifest["metadata"])
+        self._check_preconditions(live, manifest["metadata"])
         live |= {part: manifest[part] for part in ("data", "spec") if part in manifest}
         if "finalizers" in manifest["metadata"]:
             live["metadata"]["finalizers"] = list(manifest["metadata"]["finalizers"])
-        self._bump(live)
+        self._bump_version(live)
         stored = copy.deepcopy(live)
-        self._collect()
-        self._answer()
+        self._collect_garbage()
+        self._finish_write()
         return stored
 
     async def replace_status(self, resource: Object) -> Object:
-        self._write(f"status {resource['metadata']['name']}")
+        self._begin_write(f"status {resource['metadata']['name']}")
         key = (resource["kind"], resource["metadata"]["name"])
         live = self.objects.get(key)
         if live is None:
             raise Stale(f"{key} is gone")
-        self._expect(live, resource["metadata"])
+        self._check_preconditions(live, resource["metadata"])
         old, new = live.get("status", {}), resource["status"]
         if old.get("completedAt"):
-            same = {k: v for k, v in old.items() if k not in ("phase", "conditions")}
-            self._hold(same.items() <= new.items(), "an ended backup was changed")
+            frozen_fields = {k: v for k, v in old.items() if k not in ("phase", "conditions")}
+            self._check_invariant(
+                frozen_fields.items() <= new.items(), "the status of a finished backup was changed"
+            )
         live["status"] = copy.deepcopy(new)
-        self._bump(live)
-        self._answer()
+        self._bump_version(live)
+        self._finish_write()
         return copy.deepcopy(live)
 
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
     ) -> None:
-        self._write(f"delete {kind} {name}")
+        self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
         if live is None:
             raise Stale(f"{name} is gone")
-        self._expect(live, preconditions)
+        self._check_preconditions(live, preconditions)
         self.remove(kind, name)
-        self._answer()
+        self._finish_write()
 
-    # -- what people and the rest of Kubernetes do --------------------------------------------
+    # -- Actions of users and Kubernetes controllers -------------------------------------------
 
     def put(self, manifest: Object) -> Object:
         """Store an object as the API server would."""
         stored = copy.deepcopy(manifest)
-        stored["metadata"].setdefault("namespace", SPACE)
-        stored["metadata"]["uid"] = f"{self._next():08x}-uid"
+        stored["metadata"].setdefault("namespace", NAMESPACE)
+        stored["metadata"]["uid"] = f"{self._next_id():08x}-uid"
         stored["metadata"]["generation"] = 1
         stored["metadata"]["creationTimestamp"] = iso(self.now)
-        self._bump(stored)
+        self._bump_version(stored)
         self.objects[manifest["kind"], manifest["metadata"]["name"]] = stored
         return copy.deepcopy(stored)
 
     def remove(self, kind: str, name: str) -> None:
-        """Delete an object as a person would; finalizers hold it."""
+        """Delete an object as a user would. Finalizers delay the deletion."""
         live = self.objects.get((kind, name))
         if live is None:
             return
         if live["metadata"].get("finalizers"):
             live["metadata"].setdefault("deletionTimestamp", iso(self.now))
-            self._bump(live)
+            self._bump_version(live)
         else:
             del self.objects[kind, name]
-        self._collect()
+        self._collect_garbage()
 
     def end_namespace(self) -> None:
-        """Delete the namespace: nothing new, and everything in it is deleted."""
-        self.ending = True
-        self.objects["Namespace", SPACE] = {
+        """Start deleting the namespace: reject new objects and delete the existing ones."""
+        self.terminating = True
+        self.objects["Namespace", NAMESPACE] = {
             "kind": "Namespace",
-            "metadata": {"name": SPACE, "deletionTimestamp": iso(self.now)},
+            "metadata": {"name": NAMESPACE, "deletionTimestamp": iso(self.now)},
         }
         for kind, name in list(self.objects):
             if kind != "Namespace":
                 self.remove(kind, name)
 
     def step(self) -> None:
-        """Let the Job controller and the kubelets do one thing each."""
+        """Advance every Job and every pod by one step."""
         for (kind, name), item in list(self.objects.items()):
             if kind == "Job" and (kind, name) in self.objects:
-                self._job(name, item)
+                self._sync_job(name, item)
         for (kind, name), item in list(self.objects.items()):
             if kind == "Pod" and (kind, name) in self.objects:
-                self._work(item)
-        self._collect()
+                self._step_pod(item)
+        self._collect_garbage()
 
     def kill_pod(self) -> bool:
-        """Kill a pod at work; tell whether there was one."""
+        """Kill one running pod, and return whether there was one."""
         for (kind, _), pod in self.objects.items():
             if kind == "Pod" and pod["status"]["phase"] == "Running":
-                _end(pod, 137, "")
+                _terminate(pod, 137, "")
                 return True
         return False
 
@@ -153,26 +157,34 @@ class World(Faulty):
         found: Object = self.objects["FaunaBackup", name].get("status", {})
         return found
 
-    # -- inside -------------------------------------------------------------------------------
+    # -- Internals -----------------------------------------------------------------------------
 
     def _check_job(self, manifest: Object) -> None:
-        """A backup's Job needs its record in the stored status, and no rival at work."""
+        """Check that the Job's backup is recorded in the status and that no other one is
+        running.
+        """
         backup = manifest["metadata"]["labels"][names.BACKUP]
         status = self.objects.get(("FaunaBackup", backup), {}).get("status", {})
-        words = _words(manifest)
-        self._hold(words["--backup-id"] == status.get("backupID"), "a Job before its record")
-        self._hold(not status.get("completedAt") or words["verb"] == "discard", "made again")
-        if words["verb"] == "backup":
-            busy = {labels[names.BACKUP] for labels in self._busy()} - {backup}
-            self._hold(not busy, f"{backup} and {busy} run together")
+        args = _job_args(manifest)
+        self._check_invariant(
+            args["--backup-id"] == status.get("backupID"),
+            "Job created before its backup ID was recorded",
+        )
+        self._check_invariant(
+            not status.get("completedAt") or args["verb"] == "delete-backup",
+            "finished backup was run again",
+        )
+        if args["verb"] == "backup":
+            busy = {labels[names.BACKUP] for labels in self._active_backups()} - {backup}
+            self._check_invariant(not busy, f"{backup} and {busy} run together")
 
-    def _busy(self) -> Iterator[Mapping[str, str]]:
-        """Yield the labels of what makes a backup, or will: pods at work, Jobs that go on."""
+    def _active_backups(self) -> Iterator[Mapping[str, str]]:
+        """Yield the labels of running backup pods and unfinished backup Jobs."""
         yield from self._writers()
         for (kind, _), item in self.objects.items():
             labels = item["metadata"].get("labels", {})
-            going = kind == "Job" and not item.get("status", {}).get("conditions")
-            if going and labels.get(names.COMPONENT) == "backup":
+            active = kind == "Job" and not item.get("status", {}).get("conditions")
+            if active and labels.get(names.COMPONENT) == "backup":
                 yield labels
 
     def _writers(self) -> Iterator[Mapping[str, str]]:
@@ -182,27 +194,27 @@ class World(Faulty):
             if running and labels.get(names.COMPONENT) == "backup":
                 yield labels
 
-    def _job(self, name: str, job: Object) -> None:
+    def _sync_job(self, name: str, job: Object) -> None:
         status = job.setdefault("status", {})
         if any(each["type"] in ("Complete", "Failed") for each in status.get("conditions", ())):
             return
-        mine = [
+        pods = [
             pod
             for (kind, _), pod in self.objects.items()
             if kind == "Pod" and job["metadata"]["uid"] in _owner_uids(pod)
         ]
-        phases = [pod["status"]["phase"] for pod in mine]
+        phases = [pod["status"]["phase"] for pod in pods]
         status["failed"] = phases.count("Failed")
-        late = self.now - epoch(job["metadata"]["creationTimestamp"])
-        if late > job["spec"]["activeDeadlineSeconds"]:
-            for pod in mine:
+        age_s = self.now - epoch(job["metadata"]["creationTimestamp"])
+        if age_s > job["spec"]["activeDeadlineSeconds"]:
+            for pod in pods:
                 if pod["status"]["phase"] == "Running":
-                    _end(pod, 143, "")
-            _conclude(status, "Failed", "DeadlineExceeded")
+                    _terminate(pod, 143, "")
+            _finish_job(status, "Failed", "DeadlineExceeded")
         elif "Succeeded" in phases:
-            _conclude(status, "Complete", "")
+            _finish_job(status, "Complete", "")
         elif status["failed"] > job["spec"]["backoffLimit"]:
-            _conclude(status, "Failed", "BackoffLimitExceeded")
+            _finish_job(status, "Failed", "BackoffLimitExceeded")
         elif "Running" not in phases:
             template = job["spec"]["template"]
             owner = {"kind": "Job", "uid": job["metadata"]["uid"], "controller": True}
@@ -210,7 +222,7 @@ class World(Faulty):
                 {
                     "kind": "Pod",
                     "metadata": {
-                        "name": f"{name}-{self._next()}",
+                        "name": f"{name}-{self._next_id()}",
                         "labels": template["metadata"]["labels"],
                         "ownerReferences": [owner],
                     },
@@ -218,24 +230,24 @@ class World(Faulty):
                     "status": {"phase": "Running"},
                 }
             )
-        self._bump(job)
+        self._bump_version(job)
 
-    def _work(self, pod: Object) -> None:
-        """Do what `faunadb backup` and `faunadb discard` do, one part at a time."""
+    def _step_pod(self, pod: Object) -> None:
+        """Simulate one step of `faunadb backup` or `faunadb delete-backup`."""
         if pod["status"]["phase"] != "Running":
             return
-        if self.exits:
-            _end(pod, *self.exits.pop(0))
+        if self.forced_exits:
+            _terminate(pod, *self.forced_exits.pop(0))
             return
-        words = _words({"spec": {"template": {"spec": pod["spec"]}}})
-        backup = words["--backup-id"]
-        if words["verb"] == "discard":
-            self._hold(
-                not any(each[names.BACKUP] == words["name"] for each in self._writers()),
-                "data are deleted while they are written",
+        args = _job_args({"spec": {"template": {"spec": pod["spec"]}}})
+        backup = args["--backup-id"]
+        if args["verb"] == "delete-backup":
+            self._check_invariant(
+                not any(each[names.BACKUP] == args["name"] for each in self._writers()),
+                "backup data deleted while a pod is writing it",
             )
             self.store.pop(backup, None)
-            _end(pod, 0, '{"objects_removed": 4}')
+            _terminate(pod, 0, '{"objects_removed": 4}')
         elif not pod.get("begun"):
             pod["begun"] = True
             if self.store.get(backup, 0) <= PARTS:
@@ -243,10 +255,10 @@ class World(Faulty):
         elif self.store.get(backup, 0) <= PARTS:
             self.store[backup] = self.store.get(backup, 0) + 1
         else:
-            _end(pod, 0, msgspec.json.encode(result(backup, words["--verify"])).decode())
+            _terminate(pod, 0, msgspec.json.encode(result(backup, args["--verify"])).decode())
 
-    def _collect(self) -> None:
-        """Remove what has no owner left, and what is deleted and held by nobody."""
+    def _collect_garbage(self) -> None:
+        """Remove orphaned objects, and deleted objects that have no finalizers left."""
         changed = True
         while changed:
             changed = False
@@ -261,7 +273,7 @@ class World(Faulty):
 
 
 def result(backup_id: str, verified: str, **more: Any) -> Object:
-    """Return what `faunadb backup` says last."""
+    """Return the result that `faunadb backup` prints as its last line."""
     return {
         "backup_id": backup_id,
         "cluster_id": CLUSTER_ID,
@@ -282,19 +294,19 @@ def result(backup_id: str, verified: str, **more: Any) -> Object:
 
 
 def backup(name: str = "one", **spec: Any) -> Object:
-    """Return a FaunaBackup as a person writes it."""
+    """Return a minimal FaunaBackup manifest with the given spec fields."""
     return {
         "apiVersion": names.API_VERSION,
         "kind": "FaunaBackup",
-        "metadata": {"name": name, "namespace": SPACE},
+        "metadata": {"name": name, "namespace": NAMESPACE},
         "spec": {"clusterRef": {"name": CLUSTER}, **spec},
     }
 
 
-def fresh() -> World:
-    """Return a world with a cluster that can be backed up."""
-    world = World()
-    world.put(
+def new_environment() -> BackupEnvironment:
+    """Return an environment with an available cluster and the Secrets that a backup needs."""
+    env = BackupEnvironment()
+    env.put(
         {
             "apiVersion": names.API_VERSION,
             "kind": "FaunaCluster",
@@ -309,17 +321,17 @@ def fresh() -> World:
         }
     )
     for secret in ("s3", f"{CLUSTER}-backup-tls"):
-        world.put({"kind": "Secret", "metadata": {"name": secret}})
-    return world
+        env.put({"kind": "Secret", "metadata": {"name": secret}})
+    return env
 
 
-def held(world: World, name: str = "one") -> bool:
-    """Tell whether our finalizer is on a FaunaBackup."""
-    found = world.objects.get(("FaunaBackup", name), {"metadata": {}})
+def has_finalizer(env: BackupEnvironment, name: str = "one") -> bool:
+    """Return whether the FaunaBackup exists and has the operator's finalizer."""
+    found = env.objects.get(("FaunaBackup", name), {"metadata": {}})
     return FINALIZER in found["metadata"].get("finalizers", ())
 
 
-def _words(manifest: Object) -> dict[str, str]:
+def _job_args(manifest: Object) -> dict[str, str]:
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
     verb, *flags = container["args"]
     found = dict(flag.split("=", 1) for flag in flags)
@@ -330,13 +342,17 @@ def _owner_uids(item: Object) -> set[str]:
     return {owner["uid"] for owner in item["metadata"].get("ownerReferences") or ()}
 
 
-def _end(pod: Object, code: int, message: str) -> None:
-    ended = {"exitCode": code, "message": message, "reason": "Completed" if code == 0 else "Error"}
+def _terminate(pod: Object, code: int, message: str) -> None:
+    terminated = {
+        "exitCode": code,
+        "message": message,
+        "reason": "Completed" if code == 0 else "Error",
+    }
     pod["status"] = {
         "phase": "Failed" if code else "Succeeded",
-        "containerStatuses": [{"state": {"terminated": ended}}],
+        "containerStatuses": [{"state": {"terminated": terminated}}],
     }
 
 
-def _conclude(status: Object, kind: str, reason: str) -> None:
+def _finish_job(status: Object, kind: str, reason: str) -> None:
     status.setdefault("conditions", []).append({"type": kind, "status": "True", "reason": reason})

@@ -1,8 +1,10 @@
-"""A world in which a majority can be lost for ever, and members of a former incarnation come back.
+"""An in-memory model of a cluster with several incarnations, for testing restores.
 
-On top of `fauna_operator_world`: each incarnation has a configuration of its own, volumes remember
-which incarnation they are of, pods can be out of the operator's sight while they serve, or stuck
-on a node that is not heard of, and Jobs fill volumes. The truth that must hold stands in `truth`.
+It extends `fake_cluster`. Each incarnation has its own Raft configuration, each volume records its
+incarnation, and restore Jobs populate volumes. A majority can be lost permanently, and members of
+an earlier incarnation can return. Members can also keep serving while the operator or Kubernetes
+cannot reach them. `commit_writes` checks the central invariant: no incarnation acknowledges a write
+after a later one has.
 """
 
 import contextlib
@@ -15,66 +17,66 @@ import msgspec
 
 from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.cluster.reconciler import Cluster
-from fauna_operator.controllers.restore.reconciler import Restore
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
-from fauna_operator.model import Answer, Configuration, ConfigurationId, Peer, Progress
-from fauna_operator.model.restores import HANDED_OVER
+from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
+from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from fauna_operator.render import names
-from support.k8s.api_faults import Broken
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, resource
+from support.k8s.api_faults import InvariantViolation
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, resource
 
-CLAIM, POD, RESTORE = "PersistentVolumeClaim", "Pod", "FaunaRestore"
+PVC, POD, RESTORE = "PersistentVolumeClaim", "Pod", "FaunaRestore"
 RESTORED_LAST = 5
-LOOK_SECONDS = 3.0
-QUIET_LOOKS = 7  # longer than a missing leader is waited for
+TICK_S = 3.0
+IDLE_TICKS = 7  # longer than the operator waits for a missing leader
 
 
 @dataclass
 class Group:
-    """The configuration of one incarnation."""
+    """The Raft group of one incarnation."""
 
     voters: dict[int, str] = field(default_factory=dict)
     learners: dict[int, str] = field(default_factory=dict)
-    highest: int = 0
+    highest_member_id: int = 0
     index: int = 0
     term: int = 1
     last: int = 0
-    led_s: float = 0.0  # when somebody led it last
+    last_led_s: float = 0.0  # when the group last had a leader
     open: bool = False
 
 
 @dataclass
 class Disk:
-    """What lies on a volume."""
+    """The data directory on a volume."""
 
     nonce: str
-    incarnation: int = 0  # 0: nothing
+    incarnation: int = 0  # 0 if the volume is empty
     last: int = 0
     term: int = 0
 
 
 @dataclass
-class RestoreWorld(World):
-    """Kubernetes and members of several incarnations."""
+class RestoreEnvironment(ClusterEnvironment):
+    """A fake Kubernetes cluster together with members of several incarnations."""
 
-    disks: dict[str, Disk] = field(default_factory=dict)  # by claim uid
+    disks: dict[str, Disk] = field(default_factory=dict)  # by PVC UID
     groups: dict[int, Group] = field(default_factory=dict)
-    unseen: set[int] = field(default_factory=set)  # serve, and do not answer the operator
-    stuck: set[int] = field(default_factory=set)  # their kubelet is not heard of
-    accepted: int = 0  # the latest incarnation that acknowledged a write
+    unreachable: set[int] = field(default_factory=set)  # serving, but cut off from the operator
+    kubelet_down: set[int] = field(default_factory=set)  # members whose pods cannot terminate
+    latest_writer: int = 0  # the latest incarnation that acknowledged a write
     seconds: float = 0.0
     job_fails: bool = False
-    unreadable: bool = False  # the Secret of the store is not there: its pods never start
-    homeless: set[int] = field(default_factory=set)  # their nodes take no pods for now
+    unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
+    unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
 
-    # -- the port to Kubernetes ---------------------------------------------------------------
+    # -- Kubernetes API ------------------------------------------------------------------------
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
         if kind == POD and selector.startswith("batch.kubernetes.io/job-name="):
             text = msgspec.json.encode({"index": RESTORED_LAST, "txn_ts": 1, "state_hash": "ab"})
-            ended = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
-            return [{"status": {"containerStatuses": [{"state": ended}]}}]
+            state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
+            return [{"status": {"containerStatuses": [{"state": state}]}}]
         return await super().find(kind, namespace, selector)
 
     async def create(self, manifest: Object) -> Object:
@@ -86,180 +88,192 @@ class RestoreWorld(World):
     async def delete(
         self, kind: str, namespace: str, name: str, preconditions: Object, *, force: bool = False
     ) -> None:
-        self._write(f"delete {kind} {name}")
+        self._begin_write(f"delete {kind} {name}")
         live = self.objects.get((kind, name))
         if live is None:
             raise Stale(f"{name} is gone")
-        self._expect(live, preconditions)
-        self._hold(kind != CLAIM, f"volume {name} deleted")
-        serial = int(live["metadata"]["labels"].get(names.SERIAL, "0"))
-        if kind == POD and serial in self.stuck and not force:
+        self._check_preconditions(live, preconditions)
+        self._check_invariant(kind != PVC, f"volume {name} deleted")
+        member_id = int(live["metadata"]["labels"].get(names.MEMBER_ID, "0"))
+        if kind == POD and member_id in self.kubelet_down and not force:
             live["metadata"]["deletionTimestamp"] = "now"
-            self._bump(live)
+            self._bump_version(live)
         else:
-            self._hold(serial not in self.stuck, f"pod {name} forced away while it runs")
+            self._check_invariant(
+                member_id not in self.kubelet_down,
+                f"pod {name} force-deleted while it may be running",
+            )
             del self.objects[kind, name]
-        self._answer()
+        self._finish_write()
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         if manifest["metadata"].get("labels", {}).get(names.QUARANTINED):
             live = self.objects[manifest["kind"], manifest["metadata"]["name"]]
-            serial = int(live["metadata"]["labels"][names.SERIAL])
-            now = self.groups.get(self.latched())
+            member_id = int(live["metadata"]["labels"][names.MEMBER_ID])
+            group = self.groups.get(self.current_incarnation())
             cluster = self.objects[names.KIND, NAME]["metadata"]["uid"]
-            mine = live["metadata"]["annotations"][names.CLUSTER_UID] == cluster
-            held = mine and now is not None and serial in {**now.voters, **now.learners}
-            self._hold(not held, f"volume of configured member {serial} put aside")
+            owned = live["metadata"]["annotations"][names.CLUSTER_UID] == cluster
+            configured = (
+                owned and group is not None and member_id in {**group.voters, **group.learners}
+            )
+            self._check_invariant(
+                not configured, f"volume of configured member {member_id} quarantined"
+            )
         stored = await super().patch(manifest, apply=apply, status=status)
         live = self.objects[manifest["kind"], manifest["metadata"]["name"]]["metadata"]
-        for part in ("labels", "annotations"):  # null takes away
+        for part in ("labels", "annotations"):  # null removes a key
             live[part] = {k: v for k, v in live.get(part, {}).items() if v is not None}
         return stored
 
-    # -- the port to members ------------------------------------------------------------------
+    # -- Admin API -----------------------------------------------------------------------------
 
-    async def ask(self, address: Address) -> Answer:
-        if address.serial in self.unseen:
-            raise Unreachable("no answer within 2 s")
-        return self._tells(address.serial)
+    async def get_status(self, address: Address) -> MemberResponse:
+        if address.member_id in self.unreachable:
+            raise Unreachable("no response within 2 s")
+        return self._status_in_group(address.member_id)
 
-    async def tell(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
-        self._write(f"{path} {msgspec.json.encode(body).decode()}")
-        serial, disk = address.serial, self._disk(address.serial)
-        if serial in self.unseen:
-            raise Unreachable("no answer within 2 s")
+    async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
+        self._begin_write(f"{path} {msgspec.json.encode(body).decode()}")
+        member_id, disk = address.member_id, self._disk(address.member_id)
+        if member_id in self.unreachable:
+            raise Unreachable("no response within 2 s")
         if path == "/cluster/init":
-            self._hold(not self.groups, "formed twice")
-            self.groups[1] = Group({serial: disk.nonce}, highest=serial, index=1, last=1)
+            self._check_invariant(not self.groups, "the cluster was bootstrapped twice")
+            self.groups[1] = Group(
+                {member_id: disk.nonce}, highest_member_id=member_id, index=1, last=1
+            )
             disk.incarnation, disk.last, disk.term = 1, 1, 1
-            self._answer()
+            self._finish_write()
             return
         group = self.groups[disk.incarnation]
-        if self.led_by(disk.incarnation) != serial:
+        if self.leader_of(disk.incarnation) != member_id:
             raise Stale("not the leader")
         if path == "/cluster/open":
             if len(group.voters) < body["voters"]:
                 raise Refused("voters are missing", code="voters_missing")
             group.open = True
         elif path == "/cluster/membership":
-            self._alter(group, disk.incarnation, body)
-        self._answer()
+            self._change_group(group, disk.incarnation, body)
+        self._finish_write()
 
-    # -- the truth ----------------------------------------------------------------------------
+    # -- Model state ---------------------------------------------------------------------------
 
-    def latched(self) -> int:
-        """Return the incarnation that status says."""
+    def current_incarnation(self) -> int:
+        """Return the incarnation recorded in the FaunaCluster's status."""
         status = self.objects[names.KIND, NAME].get("status") or {}
         return int(status.get("incarnation", 1))
 
-    def running(self, serial: int) -> Disk | None:
-        """Return the directory of a member whose process serves it."""
-        pod = self.objects.get((POD, f"{NAME}-{serial}"))
-        claim = self.objects.get((CLAIM, f"data-{NAME}-{serial}"))
-        if pod is None or pod.get("status", {}).get("phase") != "Running" or claim is None:
+    def running(self, member_id: int) -> Disk | None:
+        """Return the data directory of a running member, or None if it is not running."""
+        pod = self.objects.get((POD, f"{NAME}-{member_id}"))
+        pvc = self.objects.get((PVC, f"data-{NAME}-{member_id}"))
+        if pod is None or pod.get("status", {}).get("phase") != "Running" or pvc is None:
             return None
-        disk = self.disks.get(claim["metadata"]["uid"])
+        disk = self.disks.get(pvc["metadata"]["uid"])
         if disk is None or disk.incarnation not in (0, self._flag(pod, "--incarnation")):
             return None
         return disk
 
     def alive(self, incarnation: int = 0) -> set[int]:
-        """Return the members of an incarnation that run on the directories that it names."""
-        group = self.groups.get(incarnation or self.latched())
+        """Return the running members of an incarnation (0 for the current one)."""
+        group = self.groups.get(incarnation or self.current_incarnation())
         found = set()
-        for serial, nonce in {**group.learners, **group.voters}.items() if group else ():
-            disk = self.running(serial)
+        for member_id, nonce in {**group.learners, **group.voters}.items() if group else ():
+            disk = self.running(member_id)
             if disk is not None and disk.nonce == nonce and disk.incarnation:
-                found.add(serial)
+                found.add(member_id)
         return found
 
-    def led_by(self, incarnation: int) -> int | None:
-        """Return the leader of an incarnation: the living voter with most, if a majority lives."""
+    def leader_of(self, incarnation: int) -> int | None:
+        """Return the live voter with the most recent log, or None without a live majority."""
         group = self.groups[incarnation]
-        living = sorted(self.alive(incarnation) & set(group.voters))
-        if 2 * len(living) <= len(group.voters):
+        live_voters = sorted(self.alive(incarnation) & set(group.voters))
+        if 2 * len(live_voters) <= len(group.voters):
             return None
-        return max(living, key=lambda serial: (self._has(serial), -serial))
+        return max(live_voters, key=lambda member_id: (self._log_position(member_id), -member_id))
 
-    def truth(self) -> None:
-        """Let every incarnation that can write do so; only the latest one ever may."""
+    def commit_writes(self) -> None:
+        """Commit one entry in each incarnation that has a leader, and check for split brain."""
         for incarnation in sorted(self.groups):
-            leader = self.led_by(incarnation)
+            leader = self.leader_of(incarnation)
             if leader is None:
                 continue
             group = self.groups[incarnation]
-            group.last, group.led_s = group.last + 1, self.seconds
-            for serial in self.alive(incarnation):
-                disk = self.running(serial)
+            group.last, group.last_led_s = group.last + 1, self.seconds
+            for member_id in self.alive(incarnation):
+                disk = self.running(member_id)
                 assert disk is not None
                 disk.last, disk.term = group.last, group.term
             if group.open:
-                self._hold(
-                    incarnation >= self.accepted,
-                    f"incarnation {incarnation} acknowledges after {self.accepted} did",
+                self._check_invariant(
+                    incarnation >= self.latest_writer,
+                    f"incarnation {incarnation} acknowledges after {self.latest_writer} did",
                 )
-                self.accepted = incarnation
+                self.latest_writer = incarnation
 
-    def kubelets(self) -> None:
-        """Bind claims, run pods and Jobs, let members write."""
+    def run_kubelets(self) -> None:
+        """Bind PVCs, run pods and Jobs, and commit writes."""
         for (kind, name), item in list(self.objects.items()):
-            if kind == CLAIM:
+            if kind == PVC:
                 item.setdefault("status", {})["phase"] = "Bound"
-                self.disks.setdefault(item["metadata"]["uid"], Disk(f"{self._next():032x}"))
+                self.disks.setdefault(item["metadata"]["uid"], Disk(f"{self._next_id():032x}"))
             elif kind == "Job" and not item.get("status"):
-                self._fill(item)
+                self._run_job(item)
             elif kind == "FaunaBackup":
-                item["status"] = {**SAVED, "backupID": name}
+                item["status"] = {**COMPLETED_BACKUP, "backupID": name}
             elif kind == POD:
                 self._run_pod(name, item)
         self._catch_up()
-        self.truth()
+        self.commit_writes()
 
     def _run_pod(self, name: str, item: Object) -> None:
-        serial = int(item["metadata"]["labels"][names.SERIAL])
-        if serial in self.stuck:
+        member_id = int(item["metadata"]["labels"][names.MEMBER_ID])
+        if member_id in self.kubelet_down:
             return
         if "deletionTimestamp" in item["metadata"]:
             del self.objects[POD, name]
             return
-        if serial in self.homeless:
-            why = {"type": "PodScheduled", "status": "False", "message": "untolerated taint"}
-            item["status"] = {"phase": "Pending", "conditions": [why]}
+        if member_id in self.unschedulable:
+            condition = {"type": "PodScheduled", "status": "False", "message": "untolerated taint"}
+            item["status"] = {"phase": "Pending", "conditions": [condition]}
             return
-        item["spec"]["nodeName"] = f"n{serial}"
-        claim = self.objects.get((CLAIM, f"data-{name}"))
-        if claim is None:
+        item["spec"]["nodeName"] = f"n{member_id}"
+        pvc = self.objects.get((PVC, f"data-{name}"))
+        if pvc is None:
             item["status"] = {"phase": "Pending"}
             return
-        disk = self.disks[claim["metadata"]["uid"]]
-        mine = self._flag(item, "--incarnation")
-        if disk.incarnation and disk.incarnation != mine:
+        disk = self.disks[pvc["metadata"]["uid"]]
+        incarnation = self._flag(item, "--incarnation")
+        if disk.incarnation and disk.incarnation != incarnation:
             if self._flag(item, "--from-incarnation") != disk.incarnation:
-                gone = {"exitCode": 78, "message": '{"reason": "identity", "detail": "other"}'}
+                terminated = {
+                    "exitCode": 78,
+                    "message": '{"reason": "identity", "detail": "other"}',
+                }
                 state: Object = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}}
-                state["lastState"] = {"terminated": gone}
+                state["lastState"] = {"terminated": terminated}
                 item["status"] = {"phase": "Running", "containerStatuses": [state]}
-                item["status"]["podIP"] = f"10.0.0.{serial}"
+                item["status"]["podIP"] = f"10.0.0.{member_id}"
                 return
             former = self.groups[disk.incarnation]
-            disk.incarnation, disk.term = mine, disk.term + 1
-            self.groups[mine] = Group(
-                {serial: disk.nonce},
-                highest=max(former.highest, serial),
+            disk.incarnation, disk.term = incarnation, disk.term + 1
+            self.groups[incarnation] = Group(
+                {member_id: disk.nonce},
+                highest_member_id=max(former.highest_member_id, member_id),
                 index=disk.last + 1,
                 term=disk.term,
                 last=disk.last + 1,
             )
-        group = self.groups.get(mine)
-        known = group is not None and serial in {**group.voters, **group.learners}
-        ready = {"type": "Ready", "status": "True" if known else "False"}
+        group = self.groups.get(incarnation)
+        configured = group is not None and member_id in {**group.voters, **group.learners}
+        ready = {"type": "Ready", "status": "True" if configured else "False"}
         item["status"] = {
             "phase": "Running",
-            "podIP": f"10.0.0.{serial}",
+            "podIP": f"10.0.0.{member_id}",
             "conditions": [ready],
         }
 
-    def _fill(self, job: Object) -> None:
+    def _run_job(self, job: Object) -> None:
         container = job["spec"]["template"]["spec"]
         if "--dry-run" in container["containers"][0]["args"]:
             if not self.unreadable:
@@ -273,24 +287,32 @@ class RestoreWorld(World):
             for v in container["volumes"]
             if v["name"] == "data"
         )
-        claim = self.objects.get((CLAIM, name))
-        if claim is None:
+        pvc = self.objects.get((PVC, name))
+        if pvc is None:
             return
-        words = {"spec": container}
-        serial, incarnation = self._flag(words, "--member-id"), self._flag(words, "--incarnation")
-        disk = self.disks.setdefault(claim["metadata"]["uid"], Disk(f"{self._next():032x}"))
-        self._hold(disk.incarnation in (0, incarnation), f"a Job writes over {name}")
-        self._hold((POD, f"{NAME}-{serial}") not in self.objects, "a Job beside a pod")
+        arguments = {"spec": container}
+        member_id, incarnation = (
+            self._flag(arguments, "--member-id"),
+            self._flag(arguments, "--incarnation"),
+        )
+        disk = self.disks.setdefault(pvc["metadata"]["uid"], Disk(f"{self._next_id():032x}"))
+        self._check_invariant(disk.incarnation in (0, incarnation), f"a Job overwrites {name}")
+        self._check_invariant(
+            (POD, f"{NAME}-{member_id}") not in self.objects, "a Job shares a volume with a pod"
+        )
         disk.incarnation, disk.last, disk.term = incarnation, RESTORED_LAST, 1
         self.groups[incarnation] = Group(
-            {serial: disk.nonce}, highest=serial, index=RESTORED_LAST, last=RESTORED_LAST
+            {member_id: disk.nonce},
+            highest_member_id=member_id,
+            index=RESTORED_LAST,
+            last=RESTORED_LAST,
         )
         job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
 
-    # -- what people do -----------------------------------------------------------------------
+    # -- Actions of users ----------------------------------------------------------------------
 
-    def ask_for(self, source: Object, name: str, **in_place: Any) -> None:
-        """Create a FaunaRestore in place, confirmed."""
+    def request_restore(self, source: Object, name: str, **in_place: Any) -> None:
+        """Create a confirmed in-place FaunaRestore."""
         cluster = self.objects[names.KIND, NAME]
         self.put(
             {
@@ -313,98 +335,104 @@ class RestoreWorld(World):
             if kind == RESTORE
         }
 
-    def under_way(self) -> bool:
-        return any(phase in HANDED_OVER for phase in self.restores().values())
+    def restore_in_progress(self) -> bool:
+        return any(phase in CLUSTER_OWNED_PHASES for phase in self.restores().values())
 
-    def destroy(self, serial: int) -> None:
-        """Lose a volume for ever, with its pod."""
-        self.objects.pop((CLAIM, f"data-{NAME}-{serial}"), None)
-        if serial not in self.stuck:
-            self.objects.pop((POD, f"{NAME}-{serial}"), None)
+    def destroy_volume(self, member_id: int) -> None:
+        """Permanently lose a member's volume, and its pod unless the kubelet is down."""
+        self.objects.pop((PVC, f"data-{NAME}-{member_id}"), None)
+        if member_id not in self.kubelet_down:
+            self.objects.pop((POD, f"{NAME}-{member_id}"), None)
 
-    def copy(self) -> "RestoreWorld":
+    def copy(self) -> "RestoreEnvironment":
         return copy.deepcopy(self)
 
-    # -- inside -------------------------------------------------------------------------------
+    # -- Internals -----------------------------------------------------------------------------
 
     def _flag(self, pod: Object, flag: str) -> int:
-        for word in pod["spec"]["containers"][0]["args"]:
-            if word.startswith(f"{flag}="):
-                return int(word.partition("=")[2])
+        for argument in pod["spec"]["containers"][0]["args"]:
+            if argument.startswith(f"{flag}="):
+                return int(argument.partition("=")[2])
         return 0
 
-    def _has(self, serial: int) -> tuple[int, int]:
-        disk = self.running(serial)
+    def _log_position(self, member_id: int) -> tuple[int, int]:
+        disk = self.running(member_id)
         return (disk.term, disk.last) if disk else (0, 0)
 
-    def _disk(self, serial: int) -> Disk:
-        disk = self.running(serial)
+    def _disk(self, member_id: int) -> Disk:
+        disk = self.running(member_id)
         if disk is None:
             raise Unreachable("connection refused")
         return disk
 
     def _catch_up(self) -> None:
         for incarnation, group in self.groups.items():
-            if self.led_by(incarnation) is None:
+            if self.leader_of(incarnation) is None:
                 continue
-            for serial, nonce in group.learners.items():
-                disk = self.running(serial)
+            for member_id, nonce in group.learners.items():
+                disk = self.running(member_id)
                 if disk is not None and nonce in ("", disk.nonce):
-                    group.learners[serial] = disk.nonce
+                    group.learners[member_id] = disk.nonce
                     disk.incarnation, disk.last, disk.term = incarnation, group.last, group.term
 
-    def _alter(self, group: Group, incarnation: int, body: Mapping[str, Any]) -> None:
+    def _change_group(self, group: Group, incarnation: int, body: Mapping[str, Any]) -> None:
         if body["if"]["index"] != group.index or body["if"]["incarnation"] != incarnation:
             raise Stale(f"the committed configuration is {group.index}")
-        serial, op = body["member"]["id"], body["op"]
+        member_id, op = body["member"]["id"], body["op"]
         if op == "add_learner":
-            if serial <= group.highest:
-                raise Refused(f"id {serial} was used", code="change_refused")
-            group.learners[serial], group.highest = "", serial
+            if member_id <= group.highest_member_id:
+                raise Refused(f"id {member_id} was used", code="change_refused")
+            group.learners[member_id], group.highest_member_id = "", member_id
         elif op == "remove":
-            group.voters.pop(serial, None)
-            group.learners.pop(serial, None)
+            group.voters.pop(member_id, None)
+            group.learners.pop(member_id, None)
         else:
-            if group.learners.get(serial) != body["member"]["nonce"]:
+            if group.learners.get(member_id) != body["member"]["nonce"]:
                 raise Refused("not caught up", code="change_refused")
-            group.voters[serial] = group.learners.pop(serial)
+            group.voters[member_id] = group.learners.pop(member_id)
             if op == "swap":
                 group.voters.pop(body["outgoing"])
         group.index += 1
 
-    def _tells(self, serial: int) -> Answer:
-        pod, disk = self.objects.get((POD, f"{NAME}-{serial}")), self._disk(serial)
+    def _status_in_group(self, member_id: int) -> MemberResponse:
+        pod, disk = self.objects.get((POD, f"{NAME}-{member_id}")), self._disk(member_id)
         assert pod is not None
-        words = dict(w.split("=", 1) for w in pod["spec"]["containers"][0]["args"] if "=" in w)
-        answer = Answer(
-            "waiting", words["--cluster-id"], int(words["--incarnation"]), serial, last=disk.last
+        arguments = dict(w.split("=", 1) for w in pod["spec"]["containers"][0]["args"] if "=" in w)
+        response = MemberResponse(
+            "waiting",
+            arguments["--cluster-id"],
+            int(arguments["--incarnation"]),
+            member_id,
+            last=disk.last,
         )
         group = self.groups.get(disk.incarnation)
         if group is None:
-            return answer
+            return response
         members = {**group.voters, **group.learners}
-        leader = self.led_by(disk.incarnation)
-        seen = leader is not None and serial in self.alive(disk.incarnation)
-        answer = msgspec.structs.replace(
-            answer,
-            state="member" if serial in members or serial > group.highest else "removed",
+        leader = self.leader_of(disk.incarnation)
+        knows_leader = leader is not None and member_id in self.alive(disk.incarnation)
+        response = msgspec.structs.replace(
+            response,
+            state="member"
+            if member_id in members or member_id > group.highest_member_id
+            else "removed",
             nonce=disk.nonce,
-            role="leader" if leader == serial else "follower",
-            leader=Peer(leader, "") if seen and leader is not None else None,
-            leader_silent_ms=int(1000 * (self.seconds - group.led_s)),
+            role="leader" if leader == member_id else "follower",
+            leader=Peer(leader, "") if knows_leader and leader is not None else None,
+            leader_silent_ms=int(1000 * (self.seconds - group.last_led_s)),
             last_term=disk.term,
             ts_ceiling=disk.last,
             open=group.open,
         )
-        if leader != serial:
-            return answer
+        if leader != member_id:
+            return response
         return msgspec.structs.replace(
-            answer,
+            response,
             configuration=Configuration(
                 ConfigurationId(disk.incarnation, group.term, group.index),
                 tuple(Peer(s, "", n) for s, n in sorted(group.voters.items())),
                 learners=tuple(Peer(s, "", n or None) for s, n in sorted(group.learners.items())),
-                highest_member_id=group.highest,
+                highest_member_id=group.highest_member_id,
             ),
             members=tuple(
                 Progress(
@@ -419,7 +447,7 @@ class RestoreWorld(World):
         )
 
 
-SAVED = {
+COMPLETED_BACKUP = {
     "clusterID": "ab" * 16,
     "storage": {"pvc": {"claimName": "nas"}},
     "startedAt": "2026-01-01T00:00:00Z",
@@ -435,12 +463,12 @@ EXTERNAL = {
 AUTO = {"survivingMember": {"auto": True}}
 
 
-def begun(**spec: Any) -> RestoreWorld:
-    """Return a world with one new FaunaCluster in it."""
-    world = RestoreWorld()
-    world.put(resource(selfHealing={"maxReplacementsPerHour": 10}, **spec))
+def new_environment(**spec: Any) -> RestoreEnvironment:
+    """Return an environment that contains one newly created FaunaCluster and 15 nodes."""
+    env = RestoreEnvironment()
+    env.put(resource(selfHealing={"maxReplacementsPerHour": 10}, **spec))
     for number in range(1, 16):
-        world.put(
+        env.put(
             {
                 "apiVersion": "v1",
                 "kind": "Node",
@@ -448,46 +476,48 @@ def begun(**spec: Any) -> RestoreWorld:
                 "status": {"conditions": [{"type": "Ready", "status": "True"}]},
             }
         )
-    return world
+    return env
 
 
 class Operator:
-    """One process of the operator: the loop of the cluster, and those of its restores."""
+    """One operator process, which runs the cluster and restore reconcilers."""
 
-    def __init__(self, world: RestoreWorld) -> None:
-        self.world = world
-        self.cluster = Cluster(world, world, (NAMESPACE, NAME), clock=lambda: world.seconds)
+    def __init__(self, env: RestoreEnvironment) -> None:
+        self.env = env
+        self.cluster = ClusterReconciler(env, env, (NAMESPACE, NAME), clock=lambda: env.seconds)
 
-    async def look(self) -> None:
-        """Let some seconds pass, and every loop look once."""
-        self.world.seconds += LOOK_SECONDS
-        for name in self.world.restores():
+    async def tick(self) -> None:
+        """Advance the clock, run every reconciler once, then run the kubelets."""
+        self.env.seconds += TICK_S
+        for name in self.env.restores():
             with contextlib.suppress(OperatorError):
-                await Restore(self.world, (NAMESPACE, name), lambda *_: None).one_pass()
+                await RestoreReconciler(self.env, (NAMESPACE, name), lambda *_: None).reconcile()
         with contextlib.suppress(OperatorError):
-            await self.cluster.one_pass()
-        self.world.kubelets()
+            await self.cluster.reconcile()
+        self.env.run_kubelets()
 
 
-async def settle(world: RestoreWorld, operator: Operator, looks: int = 400) -> int:
-    """Look until nothing was written for longer than anything is waited for."""
-    quiet = 0
-    for count in range(looks):
-        before = len(world.log)
-        await operator.look()
-        quiet = quiet + 1 if len(world.log) == before else 0
-        if quiet == QUIET_LOOKS:
+async def converge(env: RestoreEnvironment, operator: Operator, ticks: int = 400) -> int:
+    """Tick until nothing has been written for `IDLE_TICKS` ticks, and return the last tick."""
+    idle_count = 0
+    for count in range(ticks):
+        before = len(env.log)
+        await operator.tick()
+        idle_count = idle_count + 1 if len(env.log) == before else 0
+        if idle_count == IDLE_TICKS:
             return count
-    raise Broken("it does not settle:\n" + "\n".join(world.log[-30:]))
+    raise InvariantViolation(
+        "the operator did not converge; last writes:\n" + "\n".join(env.log[-30:])
+    )
 
 
-def voters(world: RestoreWorld) -> list[int]:
-    """Return who votes in the incarnation that is latched."""
-    group = world.groups.get(world.latched())
+def voters(env: RestoreEnvironment) -> list[int]:
+    """Return the voters of the current incarnation."""
+    group = env.groups.get(env.current_incarnation())
     return sorted(group.voters) if group else []
 
 
-def recovery(world: RestoreWorld, name: str) -> Object:
+def restore_status(env: RestoreEnvironment, name: str) -> Object:
     """Return the status of a FaunaRestore."""
-    found: Object = world.objects[RESTORE, name]["status"]
+    found: Object = env.objects[RESTORE, name]["status"]
     return found

@@ -1,9 +1,11 @@
-"""A door to a real API server at which things go wrong, for an operator process to go through.
+"""A fault-injecting HTTP proxy between an operator process and a real API server.
 
-Of every thousand requests some are answered 409, 429 or 500, some with what was true before, some
-not at all; a write may be done although its answer says 500. Watches lose events. Which, is drawn
-from a seed. House rule: a Lease passes, because losing it only ends the process. The trap: an old
-answer is what the same question had before, so a first question is never answered falsely.
+Requests randomly fail with 409, 429 or 500, receive a stale response, or receive none. A write may
+take effect although the response is 500. Watches lose events. The faults are chosen by a seeded
+random generator. Lease requests are exempt, because losing the Lease only makes the operator exit.
+
+Note: a stale response replays an earlier response to the same request, so the first request for a
+path is never stale.
 """
 
 import asyncio
@@ -18,140 +20,145 @@ from dataclasses import dataclass, field
 import aiohttp
 from aiohttp import web
 
-from support.k8s.apiserver import Bare
+from support.k8s.apiserver import ApiServer
 
-HELD_S = 11.0  # longer than the operator waits for an answer
-ANSWERS_KEPT = 4
-PER_THOUSAND = {  # a look is a dozen reads, and half of all looks shall come through
+HANG_S = 11.0  # longer than the operator's request timeout
+RESPONSES_KEPT = 4
+# A reconcile makes about a dozen reads, and about half of all reconciles should succeed.
+FAULTS_PER_THOUSAND = {
     "409": 50,
     "429": 10,
     "500": 10,
-    "500 but done": 40,
-    "old": 20,
-    "cut": 10,
-    "held": 2,
+    "500 after write": 40,
+    "stale": 20,
+    "disconnect": 10,
+    "hang": 2,
 }
 LOST_EVENTS_PERCENT = 25
 WRITES = frozenset({"POST", "PUT", "PATCH", "DELETE"})
-# Tests assert that each of these faults occurred. Any that has not been drawn after
+# Tests assert that each of these faults occurred. Any that has not occurred after
 # `FORCED_AFTER_WRITES` writes is injected into the next request to which it can apply.
-GUARANTEED = ("409", "500 but done", "old", "429", "500", "cut")
+GUARANTEED = ("409", "500 after write", "stale", "429", "500", "disconnect")
 FORCED_AFTER_WRITES = 20
-HANDED_ON = ("Accept", "Content-Type")
+FORWARDED_HEADERS = ("Accept", "Content-Type")
 
 
 @dataclass
-class FaultyDoor:
-    """The door; `happened` counts what went wrong."""
+class FaultProxy:
+    """The proxy's request handler. `injected` counts the faults by name."""
 
-    bare: Bare
-    chance: random.Random
+    api_server: ApiServer
+    rng: random.Random
     session: aiohttp.ClientSession
-    happened: Counter[str] = field(default_factory=Counter)
-    wrong: bool = True  # whether anything goes wrong at all
+    injected: Counter[str] = field(default_factory=Counter)
+    enabled: bool = True  # False forwards everything unchanged
     writes: int = 0
-    past: dict[str, list[bytes]] = field(default_factory=dict)
+    past_responses: dict[str, list[bytes]] = field(default_factory=dict)
 
     async def serve(self, request: web.Request) -> web.StreamResponse:
-        """Hand a request on, or do what goes wrong with it."""
+        """Forward a request or inject a fault into it."""
         if "watch" in request.query:
             return await self._watch(request)
-        fault = self._drawn(request)
-        self.happened[fault or "well"] += 1
+        fault = self._choose_fault(request)
+        self.injected[fault or "none"] += 1
         match fault:
             case "409" | "429" | "500":
                 return _failure(int(fault))
-            case "old":
-                old = self.chance.choice(self.past[_question(request)])
-                return web.Response(body=old, content_type="application/json")
-            case "held":
-                await asyncio.sleep(HELD_S)
-        if fault in ("cut", "held"):
+            case "stale":
+                stale_body = self.rng.choice(self.past_responses[_cache_key(request)])
+                return web.Response(body=stale_body, content_type="application/json")
+            case "hang":
+                await asyncio.sleep(HANG_S)
+        if fault in ("disconnect", "hang"):
             assert request.transport is not None
             request.transport.abort()
             return web.Response()
-        async with self._hand_on(request) as answer:
-            body = await answer.read()
-        if fault == "500 but done":
+        async with self._forward(request) as upstream:
+            body = await upstream.read()
+        if fault == "500 after write":
             return _failure(500)
-        if request.method == "GET" and answer.status == 200:
-            kept = self.past.setdefault(_question(request), [])
+        if request.method == "GET" and upstream.status == 200:
+            kept = self.past_responses.setdefault(_cache_key(request), [])
             kept.append(body)
-            del kept[:-ANSWERS_KEPT]
-        kind = answer.headers.get("Content-Type", "application/json")
-        return web.Response(status=answer.status, body=body, headers={"Content-Type": kind})
+            del kept[:-RESPONSES_KEPT]
+        kind = upstream.headers.get("Content-Type", "application/json")
+        return web.Response(status=upstream.status, body=body, headers={"Content-Type": kind})
 
-    def _drawn(self, request: web.Request) -> str:
-        """Return what goes wrong with a request, "" when nothing does."""
+    def _choose_fault(self, request: web.Request) -> str:
+        """Return the name of the fault to inject into a request, or "" for none."""
         ours = "/apis/fauna.dev/" in request.path or "/namespaces/" in request.path
-        if not self.wrong or not ours or "/leases" in request.path:
+        if not self.enabled or not ours or "/leases" in request.path:
             return ""
-        fault, drawn = "", self.chance.randrange(1000)
-        for name, share in PER_THOUSAND.items():
-            if 0 <= drawn < share:
+        fault, roll = "", self.rng.randrange(1000)
+        for name, share in FAULTS_PER_THOUSAND.items():
+            if 0 <= roll < share:
                 fault = name
-            drawn -= share
+            roll -= share
         writes = request.method in WRITES
         self.writes += writes
         possible = {
             "409": writes,
-            "500 but done": writes,
-            "old": not writes and _question(request) in self.past,
+            "500 after write": writes,
+            "stale": not writes and _cache_key(request) in self.past_responses,
         }
-        due = [name for name in GUARANTEED if not self.happened[name] and possible.get(name, True)]
-        if due and self.writes >= FORCED_AFTER_WRITES:
-            return due[0]
+        overdue = [
+            name for name in GUARANTEED if not self.injected[name] and possible.get(name, True)
+        ]
+        if overdue and self.writes >= FORCED_AFTER_WRITES:
+            return overdue[0]
         return fault if possible.get(fault, True) else ""
 
     async def _watch(self, request: web.Request) -> web.StreamResponse:
-        """Hand on a watch, line by line, but not every event."""
-        async with self._hand_on(request) as answer:
-            response = web.StreamResponse(status=answer.status)
+        """Forward a watch stream, dropping some of its events."""
+        async with self._forward(request) as upstream:
+            response = web.StreamResponse(status=upstream.status)
             await response.prepare(request)
-            while line := await answer.content.readline():
-                about = json.loads(line).get("type")
-                event = about in ("ADDED", "MODIFIED", "DELETED")
-                if self.wrong and event and self.chance.randrange(100) < LOST_EVENTS_PERCENT:
-                    self.happened["event lost"] += 1
+            while line := await upstream.content.readline():
+                event_type = json.loads(line).get("type")
+                event = event_type in ("ADDED", "MODIFIED", "DELETED")
+                if self.enabled and event and self.rng.randrange(100) < LOST_EVENTS_PERCENT:
+                    self.injected["event lost"] += 1
                     continue
                 await response.write(line)
         return response
 
     @asynccontextmanager
-    async def _hand_on(self, request: web.Request) -> AsyncIterator[aiohttp.ClientResponse]:
-        kept = {name: request.headers[name] for name in HANDED_ON if name in request.headers}
+    async def _forward(self, request: web.Request) -> AsyncIterator[aiohttp.ClientResponse]:
+        kept = {
+            name: request.headers[name] for name in FORWARDED_HEADERS if name in request.headers
+        }
         async with self.session.request(
             request.method,
-            f"{self.bare.address}{request.path_qs}",
+            f"{self.api_server.address}{request.path_qs}",
             data=await request.read() or None,
             headers={**kept, "Authorization": "Bearer program-token"},
-        ) as answer:
-            yield answer
+        ) as upstream:
+            yield upstream
 
 
 @asynccontextmanager
-async def faulty_door(bare: Bare, seed: int) -> AsyncIterator[tuple[FaultyDoor, str]]:
-    """Open a door while the block runs; also give its address."""
-    certificate = bare.folder / "certificates" / "apiserver.crt"
+async def fault_proxy(api_server: ApiServer, seed: int) -> AsyncIterator[tuple[FaultProxy, str]]:
+    """Run a proxy for the duration of the block. Yields the proxy and its URL."""
+    certificate = api_server.folder / "certificates" / "apiserver.crt"
     connector = aiohttp.TCPConnector(limit=0, ssl=ssl.create_default_context(cafile=certificate))
     async with aiohttp.ClientSession(connector=connector, read_bufsize=2**22) as session:
-        door = FaultyDoor(bare, random.Random(seed), session)
+        proxy = FaultProxy(api_server, random.Random(seed), session)
         application = web.Application()
-        application.add_routes([web.route("*", "/{path:.*}", door.serve)])
+        application.add_routes([web.route("*", "/{path:.*}", proxy.serve)])
         runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         try:
-            yield door, f"http://127.0.0.1:{runner.addresses[0][1]}"
+            yield proxy, f"http://127.0.0.1:{runner.addresses[0][1]}"
         finally:
             await runner.cleanup()
 
 
-def _question(request: web.Request) -> str:
+def _cache_key(request: web.Request) -> str:
     return f"{request.path_qs} {request.headers.get('Accept')}"
 
 
 def _failure(status: int) -> web.Response:
     headers = {"Retry-After": "1"} if status == 429 else {}
-    told = {"kind": "Status", "message": "so it was drawn", "code": status}
-    return web.json_response(told, status=status, headers=headers)
+    body = {"kind": "Status", "message": "injected fault", "code": status}
+    return web.json_response(body, status=status, headers=headers)

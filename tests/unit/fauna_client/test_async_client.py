@@ -1,4 +1,4 @@
-"""`AsyncClient` over real sockets: the twin of `Client`."""
+"""Tests of `AsyncClient`, the asyncio counterpart of `Client`, over real sockets."""
 
 import asyncio
 import socket
@@ -12,8 +12,7 @@ from support.fake_member import error, members, ok
 HANG_S = 20.0
 
 
-def test_queries_run_side_by_side() -> None:
-    """Each gets its own answer."""
+def test_concurrent_queries_share_the_connection_pool() -> None:
 
     async def main(url: str) -> list[int]:
         async with AsyncClient(url, connections=4) as client:
@@ -21,21 +20,20 @@ def test_queries_run_side_by_side() -> None:
                 tasks = [group.create_task(client.query("1")) for _ in range(40)]
             return [task.result() for task in tasks]
 
-    with members(1) as (one,):
-        one.data = {"@int": "1"}
-        assert [1] * 40 == asyncio.run(main(one.url))
-        assert one.peak <= 4
+    with members(1) as (member,):
+        member.data = {"@int": "1"}
+        assert [1] * 40 == asyncio.run(main(member.url))
+        assert member.peak_connections <= 4
 
 
-def test_it_fails_over_under_one_request_id() -> None:
-    """The member that it used dies; another one answers."""
+def test_failover_keeps_the_request_id() -> None:
 
     async def main(urls: list[str]) -> bool:
         async with AsyncClient(endpoints=urls, query_timeout=HANG_S) as client:
             await client.query("1")
-            breaks = iter([None])  # the first sending, whichever member is near by then
+            disconnects = iter([None])  # Drop the first attempt, whichever member receives it.
             for member in three:
-                member.script = [lambda: next(breaks, ok(None))]
+                member.script = [lambda: next(disconnects, ok(None))]
             result = await client.run("2")
             used = next(member for member in three if member.script == [])
             await asyncio.to_thread(used.down)
@@ -49,40 +47,40 @@ def test_it_fails_over_under_one_request_id() -> None:
         second = [
             headers["x-fauna-request-id"]
             for member in three
-            for headers, body in member.asked
+            for headers, body in member.requests
             if body["query"] == "2"
         ]
         assert (2, 1) == (len(second), len(set(second)))
 
 
-def test_a_query_under_way_is_finished_when_it_closes() -> None:
-    """Who is told that the client is closed would send the write again."""
-    waiting, go = threading.Event(), threading.Event()
+def test_close_lets_running_query_finish() -> None:
+    """If the query failed with "client is closed", the caller might send the write again."""
+    waiting, proceed = threading.Event(), threading.Event()
 
     def slow() -> tuple[int, dict[str, object]]:
         waiting.set()
-        go.wait(HANG_S)
+        proceed.wait(HANG_S)
         return ok({"@int": "5"})
 
     async def main(url: str) -> object:
         client = AsyncClient(url, query_timeout=HANG_S)
         await client.open()
         async with asyncio.TaskGroup() as group:
-            answer = group.create_task(client.query("1"))
+            task = group.create_task(client.query("1"))
             await asyncio.to_thread(waiting.wait, HANG_S)
             await client.close()
             with pytest.raises(SystemError):
                 await client.query("2")
-            go.set()
-        return answer.result()
+            proceed.set()
+        return task.result()
 
-    with members(1) as (one,):
-        one.script = [slow]
-        assert 5 == asyncio.run(main(one.url))
+    with members(1) as (member,):
+        member.script = [slow]
+        assert 5 == asyncio.run(main(member.url))
 
 
-def test_it_counts_nodes_and_closes_once() -> None:
-    """After `close` it does nothing, as its twin."""
+def test_open_and_close_are_idempotent() -> None:
+    """Like `Client`, a closed client rejects queries and reports no nodes."""
 
     async def main(url: str) -> tuple[object, ...]:
         client = AsyncClient(url)
@@ -100,59 +98,56 @@ def test_it_counts_nodes_and_closes_once() -> None:
         assert (False, 3, False, 0) == asyncio.run(main(three[0].url))
 
 
-def test_errors_are_those_of_its_twin() -> None:
-    """An error in the body of `async with` comes out as it is."""
+def test_raises_the_same_errors_as_sync_client() -> None:
+    """An error raised inside `async with` propagates unwrapped."""
 
     async def main(url: str) -> None:
         async with AsyncClient(url, query_timeout=0.3) as client:
             await client.query("1")
 
-    with members(1) as (one,):
-        one.script = [error(400, "invalid_query")]
+    with members(1) as (member,):
+        member.script = [error(400, "invalid_query")]
         with pytest.raises(QueryError):
-            asyncio.run(main(one.url))
-        one.script = [None] * 1000
+            asyncio.run(main(member.url))
+        member.script = [None] * 1000
         with pytest.raises(OutcomeUnknown):
-            asyncio.run(main(one.url))
+            asyncio.run(main(member.url))
 
 
-def test_nobody_and_a_wrong_secret_are_connection_errors() -> None:
-    """Within `connect_timeout`."""
+def test_unreachable_endpoint_and_wrong_secret_raise_connection_errors() -> None:
 
     async def main(url: str, secret: str) -> None:
         async with AsyncClient(url, secret=secret, connect_timeout=0.3):
             pass
 
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
     with pytest.raises(Unavailable, match="not connected"):
         asyncio.run(main(f"http://127.0.0.1:{port}", "secret"))
-    with members(1) as (one,), pytest.raises(Unauthorized):
-        asyncio.run(main(one.url, "wrong"))
+    with members(1) as (member,), pytest.raises(Unauthorized):
+        asyncio.run(main(member.url, "wrong"))
 
 
-def test_pages_are_read_to_the_end() -> None:
-    """Page after page, asked for when they are needed."""
+def test_pages_yields_every_page() -> None:
 
     async def main(url: str) -> list[list[int]]:
         async with AsyncClient(url) as client:
             return [list(page) async for page in client.pages("A.all()")]
 
-    with members(1) as (one,):
-        one.script = [
+    with members(1) as (member,):
+        member.script = [
             ok({"@set": {"data": [{"@int": "1"}], "after": "c1"}}),
             ok({"data": [{"@int": "2"}]}),
         ]
-        assert [[1], [2]] == asyncio.run(main(one.url))
+        assert [[1], [2]] == asyncio.run(main(member.url))
 
 
-def test_contention_is_waited_out() -> None:
-    """The pause between attempts leaves the loop to others."""
+def test_contention_is_retried() -> None:
 
     async def main(url: str) -> int:
         async with AsyncClient(url, query_timeout=HANG_S) as client:
             return (await client.run("1")).attempts
 
-    with members(1) as (one,):
-        one.script = [error(409, "contended_transaction")] * 2
-        assert 3 == asyncio.run(main(one.url))
+    with members(1) as (member,):
+        member.script = [error(409, "contended_transaction")] * 2
+        assert 3 == asyncio.run(main(member.url))

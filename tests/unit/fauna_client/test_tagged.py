@@ -1,4 +1,4 @@
-"""The tagged format, both ways, and templates."""
+"""Tests of the client's tagged value encoding and of query templates."""
 
 import datetime as dt
 import math
@@ -22,7 +22,7 @@ from fauna_client import (
 from fauna_client.tagged import decode, encode, encode_query
 
 NOON = dt.datetime(2026, 11, 23, 12, 0, 0, 5, tzinfo=dt.UTC)
-BOTH_WAYS: list[tuple[Any, Any]] = [
+ROUND_TRIP: list[tuple[Any, Any]] = [
     (None, None),
     (True, True),
     ("@text", "@text"),
@@ -47,7 +47,7 @@ BOTH_WAYS: list[tuple[Any, Any]] = [
     (Moment("@time", "+12026-01-01T00:00:00Z"), {"@time": "+12026-01-01T00:00:00Z"}),
     (Moment("@date", "-0001-01-01"), {"@date": "-0001-01-01"}),
 ]
-ONLY_BACK: list[tuple[Any, Any]] = [
+DECODE_ONLY: list[tuple[Any, Any]] = [
     (
         {"@uuid": "12345678-1234-5678-1234-567812345678"},
         uuid.UUID("12345678-1234-5678-1234-567812345678"),
@@ -67,48 +67,44 @@ ONLY_BACK: list[tuple[Any, Any]] = [
 ]
 
 
-@pytest.mark.parametrize(("value", "wire"), BOTH_WAYS)
-def test_a_value_goes_and_comes_back(value: Any, wire: Any) -> None:
-    """What is sent is what the wire says, and comes back equal."""
+@pytest.mark.parametrize(("value", "wire"), ROUND_TRIP)
+def test_value_round_trips(value: Any, wire: Any) -> None:
     assert wire == encode(value)
     assert value == decode(wire)
 
 
-@pytest.mark.parametrize(("wire", "value"), ONLY_BACK)
-def test_what_only_answers_hold_is_read(wire: Any, value: Any) -> None:
-    """Sets, streams, UUIDs and times that datetime cannot hold."""
+@pytest.mark.parametrize(("wire", "value"), DECODE_ONLY)
+def test_response_only_types_are_decoded(wire: Any, value: Any) -> None:
+    """These are sets, streams, UUIDs, missing documents and times that `datetime` cannot hold."""
     assert value == decode(wire)
 
 
-def test_nan_goes_and_comes_back() -> None:
-    """It equals nothing, so it has a test of its own."""
+def test_nan_round_trips() -> None:
+    """NaN needs its own test because it does not equal itself."""
     assert {"@double": "NaN"} == encode(math.nan)
     assert math.isnan(decode({"@double": "NaN"}))
 
 
 @given(st.floats(allow_nan=False))
-def test_every_double_comes_back(value: float) -> None:
-    """To the last bit."""
+def test_double_round_trips_exactly(value: float) -> None:
     assert value == decode(encode(value))
 
 
 @pytest.mark.parametrize(
     "value", [2**63, -(2**63) - 1, NOON.replace(tzinfo=None), object(), {1: 2}, uuid.uuid4()]
 )
-def test_what_cannot_be_sent_is_refused(value: Any) -> None:
-    """Before anything is sent."""
+def test_unsupported_value_raises_value_error(value: Any) -> None:
     with pytest.raises(ValueError, match=r"bits|time zone|cannot be sent|keys"):
         encode(value)
 
 
-def test_an_unknown_tag_is_not_guessed_at() -> None:
-    """A newer server may send one; it is not shown as an object."""
+def test_unknown_tag_raises_value_error() -> None:
+    """A tag from a newer server must not be decoded as a plain object."""
     with pytest.raises(ValueError, match="@new"):
         decode({"@new": "x"})
 
 
-def test_a_document_shows_its_fields() -> None:
-    """And is sent back as a reference to itself."""
+def test_document_exposes_fields_and_encodes_as_reference() -> None:
     wire = {
         "@doc": {
             "id": "7",
@@ -125,20 +121,18 @@ def test_a_document_shows_its_fields() -> None:
     assert {"@ref": {"id": "7", "coll": {"@mod": "User"}}} == encode(document)
 
 
-def test_a_definition_has_a_name_instead() -> None:
-    """Documents of the schema are named."""
-    shown = {
+def test_schema_document_has_name_instead_of_id() -> None:
+    fields = {
         "name": "User",
         "coll": {"@mod": "Collection"},
         "ts": {"@time": "2026-01-01T00:00:00Z"},
     }
-    document = decode({"@doc": shown})
+    document = decode({"@doc": fields})
 
     assert ("User", None, "Collection") == (document.name, document.id, document.coll)
 
 
-def test_templates_are_inlined_and_values_are_not() -> None:
-    """Templates may stand in templates, lists and objects."""
+def test_nested_templates_are_inlined_and_values_are_not() -> None:
     user = fql("User.byId(${id})", id="7")
     query = fql("let x = ${user}\n[${user}, ${list}, ${n}]", user=user, list=[user, 1], n=[1])
 
@@ -158,8 +152,7 @@ def test_templates_are_inlined_and_values_are_not() -> None:
     } == encode_query(query)
 
 
-def test_an_object_of_templates_is_built_by_the_query() -> None:
-    """Values beside them stay values."""
+def test_object_containing_template_is_encoded_field_by_field() -> None:
     query = fql("${o}", o={"a": fql("1 + 1"), "b": None})
 
     assert {"fql": [{"object": {"a": {"fql": ["1 + 1"]}, "b": {"value": None}}}]} == encode_query(
@@ -167,19 +160,17 @@ def test_an_object_of_templates_is_built_by_the_query() -> None:
     )
 
 
-def test_a_hole_can_be_meant_as_text() -> None:
-    """`$${` is `${`; other dollars are themselves."""
+def test_placeholder_can_be_escaped() -> None:
+    """`$${` produces a literal `${`. Other dollar signs are left unchanged."""
     assert {"fql": ['"${x} $1 $y"']} == encode_query(fql('"$${x} $1 $y"'))
 
 
 @pytest.mark.parametrize(("text", "values"), [("${a}", {}), ("1", {"a": 1}), ("${a}", {"b": 1})])
-def test_holes_and_values_belong_together(text: str, values: dict[str, Any]) -> None:
-    """A value without its hole is as wrong as a hole without its value."""
+def test_missing_or_unused_placeholder_value_is_rejected(text: str, values: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match="placeholder"):
         fql(text, **values)
 
 
-def test_only_text_and_templates_are_queries() -> None:
-    """A TypeError for anything else."""
+def test_query_must_be_string_or_template() -> None:
     with pytest.raises(TypeError, match="a query must be a string"):
         encode_query(7)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""What the operator's commands say when they cannot begin: one sentence, and an exit code."""
+"""Tests of the operator's fatal errors: each prints one message and sets an exit code."""
 
 import asyncio
 from pathlib import Path
@@ -12,36 +12,40 @@ from fauna_operator.manager.leader_election import LeaseLost
 
 @pytest.mark.parametrize("text", ["", "a: [", "a: 1", "[]"])
 @pytest.mark.parametrize("command", [("plan", "orders"), ("run", "--health-port=0")])
-def test_a_kubeconfig_that_is_none(tmp_path: Path, text: str, command: tuple[str, ...]) -> None:
-    """Empty, torn, or some other file."""
+def test_invalid_kubeconfig_is_reported(
+    tmp_path: Path, text: str, command: tuple[str, ...]
+) -> None:
+    """The file is empty, truncated or some other kind of YAML."""
     file = tmp_path / "kubeconfig"
     file.write_text(text)
 
-    done = CliRunner().invoke(program.main, [*command, "--kubeconfig", str(file)])
+    result = CliRunner().invoke(program.main, [*command, "--kubeconfig", str(file)])
 
-    assert (program.UNAVAILABLE, True) == (done.exit_code, isinstance(done.exception, SystemExit))
-    assert f"{file} is no kubeconfig" in done.output
-
-
-def test_plan_outside_of_a_pod() -> None:
-    """The sentence says which option helps."""
-    done = CliRunner().invoke(program.main, ["plan", "orders"])
-
-    assert program.UNAVAILABLE == done.exit_code
-    assert "not in a pod; use --kubeconfig" in done.output
+    assert (program.UNAVAILABLE, True) == (
+        result.exit_code,
+        isinstance(result.exception, SystemExit),
+    )
+    assert f"{file} is not a valid kubeconfig" in result.output
 
 
-def test_a_lost_lease_is_a_sentence(capsys: pytest.CaptureFixture[str]) -> None:
-    """It ends a group of tasks, and so comes in a group."""
+def test_plan_outside_a_pod_suggests_kubeconfig_option() -> None:
+    result = CliRunner().invoke(program.main, ["plan", "orders"])
+
+    assert program.UNAVAILABLE == result.exit_code
+    assert "not running in a pod; use --kubeconfig" in result.output
+
+
+def test_lost_lease_is_reported_without_traceback(capsys: pytest.CaptureFixture[str]) -> None:
+    """The error is raised in a task group, so it arrives wrapped in an `ExceptionGroup`."""
 
     async def hold() -> None:
-        raise LeaseLost("somebody else leads")
+        raise LeaseLost("another operator holds the Lease")
 
     async def lead() -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(hold())
 
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as raised:
         program.run_program(lead())
 
-    assert (1, "somebody else leads\n") == (ended.value.code, capsys.readouterr().err)
+    assert (1, "another operator holds the Lease\n") == (raised.value.code, capsys.readouterr().err)

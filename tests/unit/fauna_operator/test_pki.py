@@ -1,4 +1,4 @@
-"""Certificates, and the admin API's door over real mutual TLS."""
+"""Tests of certificate handling, and of the admin API client over real mutual TLS."""
 
 import asyncio
 import ssl
@@ -10,28 +10,27 @@ import pytest
 from aiohttp import web
 
 from fauna_operator import pki
-from fauna_operator.clients.admin_api import CALLS_MAX, Address, Door, Lines
+from fauna_operator.clients.admin_api import CALLS_MAX, Address, AdminClient, AdminSession
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 
 NOW = 1_800_000_000.0  # 2027
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
-Check = Callable[[Door, Address], Awaitable[None]]
+Check = Callable[[AdminClient, Address], Awaitable[None]]
 HOST = "orders-1.orders-members.default.svc"
 
 
-def test_a_leaf_says_who_it_is() -> None:
-    """A leaf names member and cluster, lasts 90 days, and is read back."""
-    authority = pki.make_authority("orders", NOW)
-    leaf = pki.issue(authority, cluster_id=ID, names=(HOST,), now=NOW)
+def test_certificate_names_member_and_cluster_and_lasts_90_days() -> None:
+    ca = pki.create_ca("orders", NOW)
+    pair = pki.issue(ca, cluster_id=ID, names=(HOST,), now=NOW)
 
-    seen = pki.inspect(leaf.certificate, authority.certificate)
+    info = pki.inspect(pair.certificate, ca.certificate)
 
-    assert (ID, (HOST,), NOW + 90 * 86_400) == (seen.cluster_id, seen.hosts, seen.not_after)
-    assert pki.fingerprint(authority.certificate) == seen.authority
+    assert (ID, (HOST,), NOW + 90 * 86_400) == (info.cluster_id, info.hosts, info.not_after)
+    assert pki.fingerprint(ca.certificate) == info.ca_fingerprint
 
 
-def test_what_is_no_certificate_is_refused() -> None:
-    """Bytes that are not PEM raise ValueError; the observer counts them as missing."""
+def test_invalid_pem_raises_value_error() -> None:
+    """The cluster controller treats such a certificate as missing."""
     with pytest.raises(ValueError, match="PEM"):
         pki.inspect(b"nonsense", b"nonsense")
 
@@ -46,73 +45,72 @@ def test_what_is_no_certificate_is_refused() -> None:
         (503, "outcome_unknown", Unreachable),
     ],
 )
-def test_answers_of_a_member(
+def test_admin_api_error_code_maps_to_error_class(
     status: int, code: str, expected: type[OperatorError], tmp_path: Path
 ) -> None:
-    """Each code of the admin API becomes what the loop does next."""
 
     async def refuse(_: web.Request) -> web.Response:
         return web.json_response({"error": {"code": code, "message": "why"}}, status=status)
 
-    async def tell(door: Door, address: Address) -> None:
+    async def run_check(client: AdminClient, address: Address) -> None:
         with pytest.raises(expected, match="why"):
-            await door.tell(address, "/cluster/init", {})
+            await client.post(address, "/cluster/init", {})
 
-    asyncio.run(_with_member(tmp_path, [web.post("/cluster/init", refuse)], tell))
+    asyncio.run(_with_member(tmp_path, [web.post("/cluster/init", refuse)], run_check))
 
 
-def test_a_member_is_verified_by_its_name(tmp_path: Path) -> None:
-    """The right name is believed, another member's is not, nor is another authority."""
+def test_client_verifies_member_host_name_and_ca(tmp_path: Path) -> None:
 
     async def cluster(request: web.Request) -> web.Response:
         assert request.transport is not None
-        assert request.transport.get_extra_info("peercert"), "the operator shows its own leaf"
+        assert request.transport.get_extra_info("peercert"), "no client certificate was presented"
         body = {"state": "waiting", "cluster_id": ID, "incarnation": 1, "member_id": 1}
         return web.json_response({**body, "unknown_to_us": True})
 
-    async def ask(door: Door, address: Address) -> None:
-        assert "waiting" == (await door.ask(address)).state
+    async def run_check(client: AdminClient, address: Address) -> None:
+        assert "waiting" == (await client.get_status(address)).state
         with pytest.raises(Unreachable):
-            await door.ask(Address(2, address.ip, HOST.replace("-1.", "-2."), address.port))
-        door.trust(pki.make_authority("other", time.time()), ID, time.time())
+            await client.get_status(
+                Address(2, address.ip, HOST.replace("-1.", "-2."), address.port)
+            )
+        client.trust(pki.create_ca("other", time.time()), ID, time.time())
         with pytest.raises(Unreachable):
-            await door.ask(address)
+            await client.get_status(address)
 
-    asyncio.run(_with_member(tmp_path, [web.get("/cluster", cluster)], ask))
+    asyncio.run(_with_member(tmp_path, [web.get("/cluster", cluster)], run_check))
 
 
-def test_a_clock_that_was_ahead_locks_nobody_out(tmp_path: Path) -> None:
-    """A leaf of the operator that is not valid yet is made again once its clock is right."""
+def test_not_yet_valid_client_certificate_is_reissued(tmp_path: Path) -> None:
+    """This happens when the operator's clock was ahead and has since been corrected."""
 
     async def cluster(_: web.Request) -> web.Response:
         body = {"state": "waiting", "cluster_id": ID, "incarnation": 1, "member_id": 1}
         return web.json_response(body)
 
-    async def ask(door: Door, address: Address) -> None:
-        assert "waiting" == (await door.ask(address)).state
+    async def run_check(client: AdminClient, address: Address) -> None:
+        assert "waiting" == (await client.get_status(address)).state
 
     routes = [web.get("/cluster", cluster)]
-    asyncio.run(_with_member(tmp_path, routes, ask, ahead_s=(2 * 3_600.0, 0.0)))
+    asyncio.run(_with_member(tmp_path, routes, run_check, ahead_s=(2 * 3_600.0, 0.0)))
 
 
-def test_few_are_asked_at_a_time(tmp_path: Path) -> None:
-    """However many ask at once, no more connections are open than the lines allow."""
-    busy, most = 0, 0
+def test_session_limits_concurrent_requests(tmp_path: Path) -> None:
+    busy, peak = 0, 0
 
     async def cluster(_: web.Request) -> web.Response:
-        nonlocal busy, most
-        busy, most = busy + 1, max(most, busy + 1)
+        nonlocal busy, peak
+        busy, peak = busy + 1, max(peak, busy + 1)
         await asyncio.sleep(0.01)
         busy -= 1
         body = {"state": "waiting", "cluster_id": ID, "incarnation": 1, "member_id": 1}
         return web.json_response(body)
 
-    async def ask(door: Door, address: Address) -> None:
-        answers = await asyncio.gather(*(door.ask(address) for _ in range(8)))
-        assert ["waiting"] * 8 == [answer.state for answer in answers]
+    async def run_check(client: AdminClient, address: Address) -> None:
+        responses = await asyncio.gather(*(client.get_status(address) for _ in range(8)))
+        assert ["waiting"] * 8 == [response.state for response in responses]
 
-    asyncio.run(_with_member(tmp_path, [web.get("/cluster", cluster)], ask, calls_max=2))
-    assert 2 == most
+    asyncio.run(_with_member(tmp_path, [web.get("/cluster", cluster)], run_check, calls_max=2))
+    assert 2 == peak
 
 
 async def _with_member(
@@ -122,12 +120,10 @@ async def _with_member(
     ahead_s: tuple[float, ...] = (0.0,),
     calls_max: int = CALLS_MAX,
 ) -> None:
-    authority = pki.make_authority("orders", time.time())
-    leaf = pki.issue(authority, cluster_id=ID, names=(HOST,), now=time.time())
-    (folder / "leaf.pem").write_bytes(leaf.certificate + leaf.key)
-    context = ssl.create_default_context(
-        ssl.Purpose.CLIENT_AUTH, cadata=authority.certificate.decode()
-    )
+    ca = pki.create_ca("orders", time.time())
+    pair = pki.issue(ca, cluster_id=ID, names=(HOST,), now=time.time())
+    (folder / "leaf.pem").write_bytes(pair.certificate + pair.key)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cadata=ca.certificate.decode())
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(folder / "leaf.pem")
     application = web.Application()
@@ -138,22 +134,26 @@ async def _with_member(
     await site.start()
     port = int(runner.addresses[0][1])
     try:
-        async with Lines(calls_max) as lines:
-            door = Door(lines)
+        async with AdminSession(calls_max) as session:
+            client = AdminClient(session)
             for seconds in ahead_s:
-                door.trust(authority, ID, time.time() + seconds)
-            await check(door, Address(1, "127.0.0.1", HOST, port))
+                client.trust(ca, ID, time.time() + seconds)
+            await check(client, Address(1, "127.0.0.1", HOST, port))
     finally:
         await runner.cleanup()
 
 
-def test_a_pair_that_was_brought() -> None:
-    """What is wrong with it is told before a member is restarted for it."""
-    authority = pki.make_authority("orders", NOW)
-    one, other = (pki.issue(authority, cluster_id=ID, names=(HOST,), now=NOW) for _ in range(2))
+def test_user_provided_key_pair_is_validated() -> None:
+    """Problems must be detected before a member is restarted with the certificate."""
+    ca = pki.create_ca("orders", NOW)
+    one, other = (pki.issue(ca, cluster_id=ID, names=(HOST,), now=NOW) for _ in range(2))
     mixed = pki.KeyPair(one.certificate, other.key)
 
-    assert "" == pki.fault_of(one, NOW)
-    assert "holds the key of another certificate" == pki.fault_of(mixed, NOW)
-    assert pki.fault_of(one, NOW + 91 * 86_400).startswith("has expired, at ")
-    assert "holds no certificate" in pki.fault_of(pki.KeyPair(b"", b"key"), NOW)
+    assert "" == pki.key_pair_error(one, NOW)
+    assert "contains a key that does not match its certificate" == pki.key_pair_error(mixed, NOW)
+    assert pki.key_pair_error(one, NOW + 91 * 86_400).startswith(
+        "contains a certificate that expired at "
+    )
+    assert "does not contain a PEM-encoded certificate" in pki.key_pair_error(
+        pki.KeyPair(b"", b"key"), NOW
+    )

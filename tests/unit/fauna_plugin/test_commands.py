@@ -1,4 +1,4 @@
-"""The commands of `kubectl fauna`, with a kubectl that holds its objects in a file."""
+"""Tests of the `kubectl fauna` commands, using a fake kubectl that keeps its objects in a file."""
 
 import json
 import re
@@ -15,7 +15,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from fauna_plugin.__main__ import commands
-from fauna_plugin.kubectl import Missing, Refused
+from fauna_plugin.kubectl import NotFound, Refused
 
 Object = dict[str, Any]
 ROOT = Path(__file__).parents[3]
@@ -23,39 +23,39 @@ ROOT = Path(__file__).parents[3]
 KUBECTL = """#!{python}
 import json, sys, time
 store = json.load(open({store!r}))
-words = [word for word in sys.argv[1:]]
-with open({said!r}, "a") as said:
-    said.write(json.dumps(words) + "\\n")
-words = words[2:] if words[0] == "--context" else words
-words = words[2:] if words[0] == "--namespace" else words
-if words[0] == "get" and words[1] == store.get("forbidden"):
-    sys.exit(f"Error from server (Forbidden): {{words[1]}} is forbidden")
-if words[0] == "get" and store.get("hiccups", 0) and "/b-1" in "/".join(words):
-    store["hiccups"] -= 1
+args = sys.argv[1:]
+with open({calls!r}, "a") as calls:
+    calls.write(json.dumps(args) + "\\n")
+args = args[2:] if args[0] == "--context" else args
+args = args[2:] if args[0] == "--namespace" else args
+if args[0] == "get" and args[1] == store.get("forbidden"):
+    sys.exit(f"Error from server (Forbidden): {{args[1]}} is forbidden")
+if args[0] == "get" and store.get("transient_failures", 0) and "/b-1" in "/".join(args):
+    store["transient_failures"] -= 1
     json.dump(store, open({store!r}, "w"))
     sys.exit("Unable to connect to the server: net/http: TLS handshake timeout")
-if words[0] == "get" and words[2:3] != ["-o"] and words[2:3] != ["-l"]:
-    found = store.get(f"{{words[1]}}/{{words[2]}}")
+if args[0] == "get" and args[2:3] != ["-o"] and args[2:3] != ["-l"]:
+    found = store.get(f"{{args[1]}}/{{args[2]}}")
     if found is None:
-        sys.exit(f'Error from server (NotFound): {{words[1]}} "{{words[2]}}" not found')
+        sys.exit(f'Error from server (NotFound): {{args[1]}} "{{args[2]}}" not found')
     print(json.dumps(found))
-elif words[0] == "get" and words[-1] == "wide":
+elif args[0] == "get" and args[-1] == "wide":
     print(end="" if store.get("empty") else "NAME PHASE\\n")
-elif words[0] == "get":
-    print(json.dumps({{"items": [v for k, v in store.items() if k.startswith(words[1] + "/")]}}))
-elif words[0] == "create":
-    made = json.load(sys.stdin)
-    plural = made["kind"].lower() + "s.fauna.dev"
-    store[plural + "/" + made["metadata"]["name"]] = {{**made, "status": store["outcome"]}}
+elif args[0] == "get":
+    print(json.dumps({{"items": [v for k, v in store.items() if k.startswith(args[1] + "/")]}}))
+elif args[0] == "create":
+    created = json.load(sys.stdin)
+    plural = created["kind"].lower() + "s.fauna.dev"
+    store[plural + "/" + created["metadata"]["name"]] = {{**created, "status": store["outcome"]}}
     json.dump(store, open({store!r}, "w"))
-    print(json.dumps(made))
-elif words[0] == "port-forward":
+    print(json.dumps(created))
+elif args[0] == "port-forward":
     print(f"Forwarding from 127.0.0.1:{{store['port']}} -> 8443", flush=True)
     time.sleep(600)
-elif words[0] == "logs":
+elif args[0] == "logs":
     print("[pod/orders-1] line")
 else:
-    sys.exit("error: the fake does not know this")
+    sys.exit("error: the fake kubectl does not support this command")
 """
 CLUSTER: Object = {
     "kind": "FaunaCluster",
@@ -71,8 +71,8 @@ CLUSTER: Object = {
 
 
 @dataclass
-class Fake:
-    """The plugin with its kubectl."""
+class Plugin:
+    """Runs the plugin against the fake kubectl in `folder`."""
 
     folder: Path
 
@@ -85,29 +85,29 @@ class Fake:
     def store(self) -> Path:
         return self.folder / "store.json"
 
-    def run(self, *words: str, given: str = "") -> Result:
+    def run(self, *args: str, stdin: str = "") -> Result:
         program = self.folder / "kubectl"
-        where = {"store": str(self.store), "said": str(self.folder / "said")}
-        program.write_text(KUBECTL.format(python=sys.executable, **where))
+        paths = {"store": str(self.store), "calls": str(self.folder / "calls")}
+        program.write_text(KUBECTL.format(python=sys.executable, **paths))
         program.chmod(0o755)
-        return CliRunner().invoke(commands, ["--kubectl", str(program), *words], input=given)
+        return CliRunner().invoke(commands, ["--kubectl", str(program), *args], input=stdin)
 
-    def said(self) -> list[list[str]]:
-        return [json.loads(line) for line in (self.folder / "said").read_text().splitlines()]
+    def kubectl_calls(self) -> list[list[str]]:
+        return [json.loads(line) for line in (self.folder / "calls").read_text().splitlines()]
 
-    def made(self, kind: str) -> Object:
-        [found] = [
+    def created(self, kind: str) -> Object:
+        [match] = [
             value
             for key, value in json.loads(self.store.read_text()).items()
             if key.startswith(kind) and "outcome" not in key and value.get("kind")
         ]
-        result: Object = found
+        result: Object = match
         return result
 
 
 @pytest.fixture
-def fake(tmp_path: Path) -> Fake:
-    made = Fake(tmp_path)
+def plugin(tmp_path: Path) -> Plugin:
+    plugin = Plugin(tmp_path)
     objects = {
         "faunaclusters.fauna.dev/orders": CLUSTER,
         "outcome": {
@@ -117,8 +117,8 @@ def fake(tmp_path: Path) -> Fake:
             "verified": "Checksum",
         },
     }
-    made.put(**objects)
-    return made
+    plugin.put(**objects)
+    return plugin
 
 
 def schema(kind: str) -> Object:
@@ -127,157 +127,168 @@ def schema(kind: str) -> Object:
     return found
 
 
-def known(value: Any, schema: Object) -> bool:
-    """Whether every field of a value is one of the schema."""
+def matches_schema(value: Any, schema: Object) -> bool:
+    """Return whether the schema declares every field of `value`."""
     if schema.get("x-kubernetes-preserve-unknown-fields") or not isinstance(value, dict):
         return True
     properties = schema.get("properties", {})
-    return all(key in properties and known(each, properties[key]) for key, each in value.items())
+    return all(
+        key in properties and matches_schema(each, properties[key]) for key, each in value.items()
+    )
 
 
-def test_status_ends_with_1_when_clients_cannot_write(fake: Fake) -> None:
-    """0 and 1 tell a script what the lines tell a person."""
-    good = fake.run("status", "orders")
+def test_status_exits_with_1_when_cluster_is_unavailable(plugin: Plugin) -> None:
+    good = plugin.run("status", "orders")
     assert (0, True) == (good.exit_code, "shop/orders: Running" in good.output)
-    away = {**CLUSTER, "status": {"conditions": [{"type": "Available", "status": "False"}]}}
-    fake.put(**{"faunaclusters.fauna.dev/orders": away})
+    unavailable = {**CLUSTER, "status": {"conditions": [{"type": "Available", "status": "False"}]}}
+    plugin.put(**{"faunaclusters.fauna.dev/orders": unavailable})
 
-    bad = fake.run("status", "orders")
+    bad = plugin.run("status", "orders")
 
     assert (1, True) == (bad.exit_code, "Available=False" in bad.output)
 
 
-def test_what_may_not_be_read_hides_nothing_else(fake: Fake) -> None:
-    """Who may not read backups learns how the cluster is; no cluster is a sentence, too."""
-    fake.put(forbidden="faunabackups.fauna.dev", empty=True)
+def test_status_reports_forbidden_or_missing_resources(plugin: Plugin) -> None:
+    """The cluster is still shown to a user who may not list backups."""
+    plugin.put(forbidden="faunabackups.fauna.dev", empty=True)
 
-    told = fake.run("status", "orders")
+    result = plugin.run("status", "orders")
 
-    assert (0, True) == (told.exit_code, "shop/orders: Running" in told.output)
-    assert "backups are not shown: Error from server (Forbidden)" in told.output
-    assert "No FaunaCluster here" in fake.run("status").output
-    wrong = fake.run("logs", "ordres")
-    assert isinstance(wrong.exception, Missing)
-
-
-def test_all_clusters_without_a_name(fake: Fake) -> None:
-    """Then it is what kubectl itself shows, in the namespace that was asked for."""
-    assert "NAME PHASE\n" == fake.run("-n", "shop", "status").output
-    assert ["--namespace", "shop", "get", "faunaclusters.fauna.dev", "-o", "wide"] == fake.said()[0]
+    assert (0, True) == (result.exit_code, "shop/orders: Running" in result.output)
+    assert "backups are not shown: Error from server (Forbidden)" in result.output
+    assert "No FaunaCluster found" in plugin.run("status").output
+    wrong = plugin.run("logs", "ordres")
+    assert isinstance(wrong.exception, NotFound)
 
 
-@pytest.mark.parametrize("page", sorted((ROOT / "docs/alerts").glob("*.md")), ids=lambda p: p.stem)
-def test_the_commands_of_the_alerts_are_understood(fake: Fake, page: Path) -> None:
-    """Somebody types them at three in the morning."""
-    for line in re.findall(r"kubectl fauna ([^`\n]+)", page.read_text()):
-        words = line.replace("NAMESPACE", "shop").replace("NAME", "orders").split()
-        told = fake.run(*words)
-        assert 0 == told.exit_code, told.output
-        assert "shop" in fake.said()[0][:4]
-
-
-def test_a_place_may_be_said_behind_the_command(fake: Fake) -> None:
-    """As people type kubectl; what stands there counts."""
-    fake.run("-n", "other", "status", "orders", "--namespace", "shop", "--context", "east")
-    assert ["--context", "east", "--namespace", "shop", "get"] == fake.said()[0][:5]
-
-
-def test_an_api_server_that_is_away_for_a_moment_ends_nothing(fake: Fake) -> None:
-    """The backup goes on, and so does who waits for it."""
-    fake.put(hiccups=2)
-    told = fake.run("backup", "orders", "--name", "b-1")
-
-    assert (0, True) == (told.exit_code, "b-1: Completed" in told.output)
-    assert "TLS handshake timeout" in told.output
-
-
-def test_a_backup_is_followed_to_its_end(fake: Fake) -> None:
-    """It is made as the CRD knows it, and its result is told."""
-    told = fake.run("backup", "orders", "--verify", "Restore", "--name", "b-1")
-
-    assert (0, True) == (told.exit_code, "b-1: Completed, 1Ki, 3 documents" in told.output)
-    made = fake.made("faunabackups")
-    assert {"clusterRef": {"name": "orders"}, "verify": "Restore"} == made["spec"]
-    assert known({"spec": made["spec"]}, schema("backup"))
-
-
-def test_a_failed_backup_ends_with_1(fake: Fake) -> None:
-    """And says why."""
-    fake.put(outcome={"phase": "Failed", "error": "no bucket"})
-    told = fake.run("backup", "orders")
-    assert (1, True) == (told.exit_code, "Failed, no bucket" in told.output)
-
-
-def test_a_mistyped_cluster_is_not_backed_up(fake: Fake) -> None:
-    """kubectl's own words, before anything is made."""
-    told = fake.run("backup", "order")
-    assert isinstance(told.exception, Missing)
-    assert "NotFound" in str(told.exception)
-    assert not [words for words in fake.said() if "create" in words]
-
-
-def test_in_place_needs_to_be_said_twice(fake: Fake) -> None:
-    """First a dry run; with --accept-data-loss the uid of the very cluster that was seen."""
-    told = fake.run("restore", "b-1", "--in-place", "orders")
-    assert "Nothing was changed." in told.output
-    made = fake.made("faunarestores")
-    assert {"dryRun": True} == {k: v for k, v in made["spec"].items() if k in ("dryRun", "confirm")}
-    assert known({"spec": made["spec"]}, schema("restore"))
-
-
-def test_in_place_for_a_survivor(fake: Fake) -> None:
-    """The one who has most, or a name."""
-    fake.run("restore", "--survivor", "auto", "--in-place", "orders", "--accept-data-loss")
-    spec = fake.made("faunarestores")["spec"]
-    assert {"survivingMember": {"auto": True}} == spec["source"]
-    assert {"clusterUID": "u-1", "acceptDataLoss": True} == spec["confirm"]
-    assert known({"spec": spec}, schema("restore"))
-
-
-def test_into_a_new_cluster_with_the_spec_of_the_old_one(fake: Fake) -> None:
-    """Its protection is not copied; a point in time is said on."""
-    backup = {"spec": {"clusterRef": {"name": "orders"}}}
-    fake.put(**{"faunabackups.fauna.dev/b-1": backup})
-    fake.run("restore", "b-1", "--to", "copy", "--at-index", "7")
-    spec = fake.made("faunarestores")["spec"]
-    assert {"backupName": "b-1", "targetIndex": 7} == spec["source"]
-    copied = {"replicas": 3, "storage": {"size": "1Gi"}}
-    assert {"newCluster": {"name": "copy", "spec": copied}} == spec["target"]
-    assert known({"spec": spec}, schema("restore"))
+def test_status_without_name_lists_clusters_in_namespace(plugin: Plugin) -> None:
+    assert "NAME PHASE\n" == plugin.run("-n", "shop", "status").output
+    assert [
+        "--namespace",
+        "shop",
+        "get",
+        "faunaclusters.fauna.dev",
+        "-o",
+        "wide",
+    ] == plugin.kubectl_calls()[0]
 
 
 @pytest.mark.parametrize(
-    ("words", "sentence"),
+    "page", sorted((ROOT / "docs/runbooks").glob("*.md")), ids=lambda p: p.stem
+)
+def test_runbook_commands_run(plugin: Plugin, page: Path) -> None:
+    for line in re.findall(r"kubectl fauna ([^`\n]+)", page.read_text()):
+        args = line.replace("NAMESPACE", "shop").replace("NAME", "orders").split()
+        result = plugin.run(*args)
+        assert 0 == result.exit_code, result.output
+        assert "shop" in plugin.kubectl_calls()[0][:4]
+
+
+def test_namespace_and_context_may_follow_the_command(plugin: Plugin) -> None:
+    """As in kubectl, the later option wins."""
+    plugin.run("-n", "other", "status", "orders", "--namespace", "shop", "--context", "east")
+    assert ["--context", "east", "--namespace", "shop", "get"] == plugin.kubectl_calls()[0][:5]
+
+
+def test_waiting_for_backup_survives_transient_api_errors(plugin: Plugin) -> None:
+    plugin.put(transient_failures=2)
+    result = plugin.run("backup", "orders", "--name", "b-1")
+
+    assert (0, True) == (result.exit_code, "b-1: Completed" in result.output)
+    assert "TLS handshake timeout" in result.output
+
+
+def test_backup_creates_valid_resource_and_prints_result(plugin: Plugin) -> None:
+    result = plugin.run("backup", "orders", "--verify", "Restore", "--name", "b-1")
+
+    assert (0, True) == (result.exit_code, "b-1: Completed, 1Ki, 3 documents" in result.output)
+    created = plugin.created("faunabackups")
+    assert {"clusterRef": {"name": "orders"}, "verify": "Restore"} == created["spec"]
+    assert matches_schema({"spec": created["spec"]}, schema("backup"))
+
+
+def test_failed_backup_prints_error_and_exits_with_1(plugin: Plugin) -> None:
+    plugin.put(outcome={"phase": "Failed", "error": "no bucket"})
+    result = plugin.run("backup", "orders")
+    assert (1, True) == (result.exit_code, "Failed, no bucket" in result.output)
+
+
+def test_backup_of_unknown_cluster_creates_nothing(plugin: Plugin) -> None:
+    result = plugin.run("backup", "order")
+    assert isinstance(result.exception, NotFound)
+    assert "NotFound" in str(result.exception)
+    assert not [args for args in plugin.kubectl_calls() if "create" in args]
+
+
+def test_in_place_restore_is_dry_run_without_accept_data_loss(plugin: Plugin) -> None:
+    result = plugin.run("restore", "b-1", "--in-place", "orders")
+    assert "Nothing was changed." in result.output
+    created = plugin.created("faunarestores")
+    assert {"dryRun": True} == {
+        k: v for k, v in created["spec"].items() if k in ("dryRun", "confirm")
+    }
+    assert matches_schema({"spec": created["spec"]}, schema("restore"))
+
+
+def test_survivor_restore_confirms_with_cluster_uid(plugin: Plugin) -> None:
+    plugin.run("restore", "--survivor", "auto", "--in-place", "orders", "--accept-data-loss")
+    spec = plugin.created("faunarestores")["spec"]
+    assert {"survivingMember": {"auto": True}} == spec["source"]
+    assert {"clusterUID": "u-1", "acceptDataLoss": True} == spec["confirm"]
+    assert matches_schema({"spec": spec}, schema("restore"))
+
+
+def test_restore_to_new_cluster_copies_spec_without_deletion_protection(plugin: Plugin) -> None:
+    backup = {"spec": {"clusterRef": {"name": "orders"}}}
+    plugin.put(**{"faunabackups.fauna.dev/b-1": backup})
+    plugin.run("restore", "b-1", "--to", "copy", "--target-index", "7")
+    spec = plugin.created("faunarestores")["spec"]
+    assert {"backupName": "b-1", "targetIndex": 7} == spec["source"]
+    copied = {"replicas": 3, "storage": {"size": "1Gi"}}
+    assert {"newCluster": {"name": "copy", "spec": copied}} == spec["target"]
+    assert matches_schema({"spec": spec}, schema("restore"))
+
+
+@pytest.mark.parametrize(
+    ("args", "message"),
     [
-        (["b-1"], "say --in-place or --to"),
-        (["--to", "copy"], "name a backup, or say --survivor"),
-        (["--survivor", "auto", "--to", "copy"], "a survivor goes on in place"),
-        (["b", "--to", "c", "--at-index", "7", "--at-time", "x"], "two ways to say one thing"),
-        (["--survivor", "a", "--in-place", "c", "--at-index", "7"], "keeps all that it has"),
+        (["b-1"], "exactly one of --in-place and --to"),
+        (["--to", "copy"], "exactly one of BACKUP and --survivor"),
+        (["--survivor", "auto", "--to", "copy"], "--survivor requires --in-place"),
+        (
+            ["b", "--to", "c", "--target-index", "7", "--target-time", "x"],
+            "are mutually exclusive",
+        ),
+        (
+            ["--survivor", "a", "--in-place", "c", "--target-index", "7"],
+            "--survivor cannot be used with --target-time",
+        ),
     ],
 )
-def test_what_cannot_be_meant(fake: Fake, words: list[str], sentence: str) -> None:
-    """A sentence and 2, and nothing is made."""
-    told = fake.run("restore", *words)
-    assert (2, True) == (told.exit_code, sentence in told.output)
-    assert not (fake.folder / "said").exists()
+def test_invalid_restore_options_exit_with_2_without_calling_kubectl(
+    plugin: Plugin, args: list[str], message: str
+) -> None:
+    result = plugin.run("restore", *args)
+    assert (2, True) == (result.exit_code, message in result.output)
+    assert not (plugin.folder / "calls").exists()
 
 
-def test_only_a_voter_is_promoted(fake: Fake) -> None:
-    """Who leads already is left alone; who does not vote is refused with who does."""
-    assert "orders-1 leads already\n" == fake.run("promote", "orders", "orders-1").output
-    told = fake.run("promote", "orders", "orders-9")
-    assert (1, "orders-9 is no voter of orders: orders-1, orders-2\n") == (
-        told.exit_code,
-        told.output,
+def test_transfer_leader_skips_current_leader_and_rejects_non_voter(plugin: Plugin) -> None:
+    assert (
+        "orders-1 is the leader already\n"
+        == plugin.run("transfer-leader", "orders", "orders-1").output
+    )
+    result = plugin.run("transfer-leader", "orders", "orders-9")
+    assert (1, "orders-9 is not a voter of orders (voters: orders-1, orders-2)\n") == (
+        result.exit_code,
+        result.output,
     )
 
 
-def test_logs_are_kubectls(fake: Fake) -> None:
-    """All members by label, or one by name."""
-    assert 0 == fake.run("logs", "orders").exit_code
-    assert 0 == fake.run("logs", "orders", "orders-1", "--tail", "5").exit_code
-    every, one = (words for words in fake.said() if "logs" in words)
+def test_logs_selects_all_members_by_label_or_one_by_name(plugin: Plugin) -> None:
+    assert 0 == plugin.run("logs", "orders").exit_code
+    assert 0 == plugin.run("logs", "orders", "orders-1", "--tail", "5").exit_code
+    every, one = (args for args in plugin.kubectl_calls() if "logs" in args)
     assert "fauna.dev/cluster=orders,fauna.dev/component=member" in every
     assert ["logs", "orders-1", "--tail=5"] == [
         w for w in one if w in ("logs", "orders-1", "--tail=5")
@@ -285,25 +296,25 @@ def test_logs_are_kubectls(fake: Fake) -> None:
 
 
 @pytest.fixture
-def door(fake: Fake) -> Iterator[list[Object]]:
-    """A member behind the forwarded port, that answers with what it was asked."""
-    asked: list[Object] = []
+def member_requests(plugin: Plugin) -> Iterator[list[Object]]:
+    """Run a fake member behind the forwarded port, and yield the requests that it receives."""
+    requests: list[Object] = []
 
     class Member(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = json.loads(self.rfile.read(int(self.headers["content-length"])))
-            asked.append({"query": body["query"], "secret": self.headers["authorization"]})
+            requests.append({"query": body["query"], "secret": self.headers["authorization"]})
             bad = body["query"] == "wrong"
-            said = (
+            payload = (
                 {"error": {"code": "invalid_query"}, "summary": "error: no"}
                 if bad
                 else {"data": {"n": 1}}
             )
-            answer = json.dumps(said).encode()
+            content = json.dumps(payload).encode()
             self.send_response(400 if bad else 200)
-            self.send_header("content-length", str(len(answer)))
+            self.send_header("content-length", str(len(content)))
             self.end_headers()
-            self.wfile.write(answer)
+            self.wfile.write(content)
 
         def log_message(self, *_: Any) -> None:
             pass
@@ -311,29 +322,30 @@ def door(fake: Fake) -> Iterator[list[Object]]:
     with HTTPServer(("127.0.0.1", 0), Member) as server:
         thread = threading.Thread(target=server.serve_forever)
         thread.start()
-        fake.put(
+        plugin.put(
             port=server.server_port, **{"secret/orders-root": {"data": {"secret": "czNjcmV0"}}}
         )
-        yield asked
+        yield requests
         server.shutdown()
         thread.join()
 
 
-def test_the_shell_asks_with_the_root_secret(fake: Fake, door: list[Object]) -> None:
-    """One query by -c, with 1 for an error; else each line is one."""
-    one = fake.run("shell", "orders", "-c", "1")
+def test_shell_sends_queries_with_root_secret(
+    plugin: Plugin, member_requests: list[Object]
+) -> None:
+    """With -c it runs one query and exits with 1 on error. Otherwise it runs each input line."""
+    one = plugin.run("shell", "orders", "-c", "1")
     assert (0, '{\n  "n": 1\n}\n') == (one.exit_code, one.output)
-    wrong = fake.run("shell", "orders", "-c", "wrong")
+    wrong = plugin.run("shell", "orders", "-c", "wrong")
     assert (1, "error: no\n") == (wrong.exit_code, wrong.output)
 
-    fake.run("shell", "orders", given="2\n\n3\n")
+    plugin.run("shell", "orders", stdin="2\n\n3\n")
 
-    assert ["1", "wrong", "2", "3"] == [each["query"] for each in door]
-    assert {"Bearer s3cret"} == {each["secret"] for each in door}
+    assert ["1", "wrong", "2", "3"] == [each["query"] for each in member_requests]
+    assert {"Bearer s3cret"} == {each["secret"] for each in member_requests}
 
 
-def test_a_missing_kubectl_is_a_sentence() -> None:
-    """Not a traceback of Python's."""
-    told = CliRunner().invoke(commands, ["--kubectl", "/nowhere/kubectl", "status"])
-    assert isinstance(told.exception, Refused)
-    assert "there is no /nowhere/kubectl on the PATH" == str(told.exception)
+def test_missing_kubectl_is_reported_without_traceback() -> None:
+    result = CliRunner().invoke(commands, ["--kubectl", "/nowhere/kubectl", "status"])
+    assert isinstance(result.exception, Refused)
+    assert "cannot run /nowhere/kubectl: executable not found" == str(result.exception)

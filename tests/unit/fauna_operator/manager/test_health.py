@@ -1,4 +1,4 @@
-"""What the operator says of itself on its health port is true."""
+"""Tests of the operator's watchdog and health endpoints."""
 
 import asyncio
 import time
@@ -8,80 +8,86 @@ import kopf
 import pytest
 from aiohttp import web
 
-from fauna_operator.manager.health import served, watch_the_watches
-from fauna_operator.manager.watch import Ears
-from fauna_operator.manager.watchdog import RELIST, RELIST_S, STREAM_S, Pulse, WatchDied
+from fauna_operator.manager.health import run_watchdog, serve_health
+from fauna_operator.manager.watch import WatchMonitor
+from fauna_operator.manager.watchdog import (
+    RELIST,
+    RELIST_TIMEOUT_S,
+    WATCH_TIMEOUT_S,
+    Watchdog,
+    WatchStalled,
+)
 from fauna_operator.runtime.metrics import Metrics
 
 PODS = "/api/v1/namespaces/shop/pods"
 HANG_S = 20.0
 
 
-def test_a_stream_is_held_to_its_limit() -> None:
-    """A stream that is not heard for three minutes is named; one that is heard starts again."""
-    pulse = Pulse()
-    pulse.expect([PODS], 100.0)
-    assert [] == pulse.silent(100.0 + STREAM_S)
+def test_watch_is_stalled_after_timeout_without_activity() -> None:
+    """Activity restarts the timeout."""
+    watchdog = Watchdog()
+    watchdog.expect([PODS], 100.0)
+    assert [] == watchdog.stalled(100.0 + WATCH_TIMEOUT_S)
 
-    assert [f"{PODS} was not heard for 181 s"] == pulse.silent(100.0 + STREAM_S + 1)
+    assert [f"{PODS} has had no response for 181 s"] == watchdog.stalled(
+        100.0 + WATCH_TIMEOUT_S + 1
+    )
 
-    pulse.heard(PODS, 280.0)
-    assert [] == pulse.silent(280.0 + STREAM_S)
-
-
-def test_the_list_is_held_to_its_own_limit() -> None:
-    """Lists may fail for a quarter of an hour, while the streams speak."""
-    pulse = Pulse()
-    pulse.expect([PODS], 0.0)
-    pulse.heard(PODS, RELIST_S)
-    assert [] == pulse.silent(RELIST_S)
-
-    assert [f"{RELIST} was not heard for 901 s"] == pulse.silent(RELIST_S + 1)
+    watchdog.record_activity(PODS, 280.0)
+    assert [] == watchdog.stalled(280.0 + WATCH_TIMEOUT_S)
 
 
-def test_a_standby_expects_nothing() -> None:
-    """Who watches nothing is alive, whatever speaks."""
-    pulse = Pulse()
-    pulse.heard(PODS, 5.0)
+def test_relist_has_its_own_timeout() -> None:
+    """Lists may fail for 15 minutes while the watches are active."""
+    watchdog = Watchdog()
+    watchdog.expect([PODS], 0.0)
+    watchdog.record_activity(PODS, RELIST_TIMEOUT_S)
+    assert [] == watchdog.stalled(RELIST_TIMEOUT_S)
 
-    assert ([], {}) == (pulse.silent(1e9), pulse.ages(1e9))
+    assert [f"{RELIST} has had no response for 901 s"] == watchdog.stalled(RELIST_TIMEOUT_S + 1)
 
 
-def test_the_ports_answers_follow_the_pulse() -> None:
-    """`/livez` fails with the silent stream's name, `/readyz` tells leader from standby."""
-    pulse, metrics = Pulse(), Metrics()
+def test_standby_operator_never_stalls() -> None:
+    watchdog = Watchdog()
+    watchdog.record_activity(PODS, 5.0)
 
-    async def ask() -> list[tuple[int, str]]:
-        async with served(0, pulse, metrics) as port, aiohttp.ClientSession() as session:
+    assert ([], {}) == (watchdog.stalled(1e9), watchdog.ages(1e9))
+
+
+def test_health_endpoints_report_stalled_watch_and_leadership() -> None:
+    watchdog, metrics = Watchdog(), Metrics()
+
+    async def probe() -> list[tuple[int, str]]:
+        async with serve_health(0, watchdog, metrics) as port, aiohttp.ClientSession() as session:
 
             async def get(path: str) -> tuple[int, str]:
-                async with session.get(f"http://127.0.0.1:{port}{path}") as answer:
-                    return answer.status, await answer.text()
+                async with session.get(f"http://127.0.0.1:{port}{path}") as response:
+                    return response.status, await response.text()
 
             standby = [await get("/livez"), await get("/readyz")]
-            metrics.leads = True
-            pulse.expect([PODS], time.monotonic() - STREAM_S - 60)
+            metrics.is_leader = True
+            watchdog.expect([PODS], time.monotonic() - WATCH_TIMEOUT_S - 60)
             return [*standby, await get("/livez"), await get("/readyz")]
 
     assert [
         (200, "ok"),
         (200, "standby"),
-        (503, f"{PODS} was not heard for 240 s"),
+        (503, f"{PODS} has had no response for 240 s"),
         (200, "leader"),
-    ] == asyncio.run(ask())
+    ] == asyncio.run(probe())
 
 
-def test_a_dead_stream_ends_the_process() -> None:
-    """The check raises, and what runs beside it ends."""
-    pulse = Pulse()
-    pulse.expect([PODS], time.monotonic() - STREAM_S - 60)
+def test_stalled_watch_makes_watchdog_raise() -> None:
+    """The exception terminates the operator process."""
+    watchdog = Watchdog()
+    watchdog.expect([PODS], time.monotonic() - WATCH_TIMEOUT_S - 60)
 
-    with pytest.raises(WatchDied, match="pods was not heard for 240 s"):
-        asyncio.run(watch_the_watches(pulse))
+    with pytest.raises(WatchStalled, match="pods has had no response for 240 s"):
+        asyncio.run(run_watchdog(watchdog))
 
 
 @pytest.mark.parametrize(
-    ("asked", "status", "heard", "opened"),
+    ("path", "status", "active", "opened"),
     [
         (f"/k8s{PODS}?watch=true", 200, True, True),
         (f"/k8s{PODS}?watch=true", 403, True, False),
@@ -90,33 +96,34 @@ def test_a_dead_stream_ends_the_process() -> None:
         ("/k8s/api/v1/namespaces/other/pods?watch=true", 200, False, False),
     ],
 )
-def test_only_an_answered_watch_is_heard(
-    asked: str, status: int, *, heard: bool, opened: bool
+def test_only_watch_responses_count_as_activity(
+    path: str, status: int, *, active: bool, opened: bool
 ) -> None:
-    """A stream speaks when the API server begins to answer it: no list, no overload, no other.
+    """Lists, 429 responses and watches of other namespaces do not count.
 
-    A namespace that was deleted takes its Role with it: that ends nobody who watches others, too.
+    A 403 does count. Deleting a namespace also deletes the operator's Role in it, which must not
+    stop an operator that watches other namespaces too.
     """
-    pulse, metrics = Pulse(), Metrics()
+    watchdog, metrics = Watchdog(), Metrics()
 
-    async def ask() -> None:
-        async def answer(_: web.Request) -> web.Response:
+    async def main() -> None:
+        async def handle(_: web.Request) -> web.Response:
             return web.Response(status=status)
 
         application = web.Application()
-        application.add_routes([web.get("/{path:.*}", answer)])
+        application.add_routes([web.get("/{path:.*}", handle)])
         runner = web.AppRunner(application)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         server = f"http://127.0.0.1:{runner.addresses[0][1]}/k8s"
-        ears = Ears(pulse, metrics, ("shop",))
-        pulse.expect([PODS], time.monotonic() - STREAM_S - 60)
-        session = ears.session(kopf.ConnectionInfo(server=server)).aiohttp_session
-        url = server.removesuffix("/k8s") + asked
-        async with asyncio.timeout(HANG_S), session, session.get(url) as answered:
-            await answered.read()
+        monitor = WatchMonitor(watchdog, metrics, ("shop",))
+        watchdog.expect([PODS], time.monotonic() - WATCH_TIMEOUT_S - 60)
+        session = monitor.session(kopf.ConnectionInfo(server=server)).aiohttp_session
+        url = server.removesuffix("/k8s") + path
+        async with asyncio.timeout(HANG_S), session, session.get(url) as response:
+            await response.read()
         await runner.cleanup()
 
-    asyncio.run(ask())
-    assert heard == (not pulse.silent(time.monotonic()))
+    asyncio.run(main())
+    assert active == (not watchdog.stalled(time.monotonic()))
     assert opened == (("shop", "pods") in metrics.stream_times)

@@ -1,30 +1,29 @@
-"""Of two operators one leads, and a Lease that is not renewed goes over."""
+"""Tests of the operator's leader election through a Kubernetes Lease."""
 
 import asyncio
 
 import pytest
 
-from fauna_operator.manager.leader_election import Durations, Lease, LeaseLost
-from support.k8s.fake_cluster import NAMESPACE, World
+from fauna_operator.manager.leader_election import Lease, LeaseLost, LeaseTimings
+from support.k8s.fake_cluster import NAMESPACE, ClusterEnvironment
 
-FAST = Durations(lease_s=1.2, renew_s=1.0, retry_s=0.05)
+FAST = LeaseTimings(lease_s=1.2, renew_s=1.0, retry_s=0.05)
 HANG_S = 10.0
 
 
-def candidate(world: World, name: str) -> Lease:
-    return Lease(world, NAMESPACE, "fauna-operator", name, FAST)
+def candidate(env: ClusterEnvironment, name: str) -> Lease:
+    return Lease(env, NAMESPACE, "fauna-operator", name, FAST)
 
 
-def holder(world: World) -> str:
-    return str(world.objects["Lease", "fauna-operator"]["spec"]["holderIdentity"])
+def holder(env: ClusterEnvironment) -> str:
+    return str(env.objects["Lease", "fauna-operator"]["spec"]["holderIdentity"])
 
 
-def test_one_leads_and_the_other_waits() -> None:
-    """While the first renews, the second does not get the Lease, for longer than its duration."""
-    world = World()
+def test_standby_cannot_acquire_lease_that_is_being_renewed() -> None:
+    env = ClusterEnvironment()
 
     async def hold_and_wait() -> None:
-        first, second = candidate(world, "first"), candidate(world, "second")
+        first, second = candidate(env, "first"), candidate(env, "second")
         await first.acquire()
         async with asyncio.timeout(FAST.lease_s * 2), asyncio.TaskGroup() as group:
             group.create_task(first.hold())
@@ -32,72 +31,70 @@ def test_one_leads_and_the_other_waits() -> None:
 
     with pytest.raises(TimeoutError):
         asyncio.run(hold_and_wait())
-    assert "first" == holder(world)
+    assert "first" == holder(env)
 
 
-def test_a_dead_leader_is_followed() -> None:
-    """Who does not renew is followed, after the whole duration was seen to pass."""
-    world = World()
+def test_unrenewed_lease_is_taken_over_after_full_duration() -> None:
+    env = ClusterEnvironment()
 
-    async def both() -> None:
-        await candidate(world, "first").acquire()
+    async def main() -> None:
+        await candidate(env, "first").acquire()
         started = asyncio.get_running_loop().time()
         async with asyncio.timeout(HANG_S):
-            await candidate(world, "second").acquire()
+            await candidate(env, "second").acquire()
         assert asyncio.get_running_loop().time() - started >= FAST.lease_s
 
-    asyncio.run(both())
-    assert "second" == holder(world)
+    asyncio.run(main())
+    assert "second" == holder(env)
 
 
-def test_a_lease_that_cannot_be_renewed_is_lost() -> None:
-    """An API server that is away is waited for, then the leader stops by itself."""
-    world = World()
+def test_leader_steps_down_when_renewal_keeps_failing() -> None:
+    env = ClusterEnvironment()
 
-    async def alone() -> None:
-        mine = candidate(world, "first")
-        await mine.acquire()
-        world.faults.refuse_reads = world.faults.refuse_writes = 1_000_000
+    async def main() -> None:
+        lease = candidate(env, "first")
+        await lease.acquire()
+        env.faults.refuse_reads = env.faults.refuse_writes = 1_000_000
         async with asyncio.timeout(HANG_S):
-            await mine.hold()
+            await lease.hold()
 
-    with pytest.raises(LeaseLost, match="the API server is away"):
-        asyncio.run(alone())
-
-
-def test_who_cannot_take_the_lease_says_why_once(caplog: pytest.LogCaptureFixture) -> None:
-    """A missing right, or a clock that is off, is in the log, and does not fill it."""
-    world = World()
-    world.faults.refuse_reads = 5
-
-    asyncio.run(candidate(world, "first").acquire())
-
-    assert ["cannot take or renew Lease fauna-operator: the API server is away"] == caplog.messages
+    with pytest.raises(LeaseLost, match="the API server is unavailable"):
+        asyncio.run(main())
 
 
-def test_a_released_lease_is_free_at_once() -> None:
-    """A leader that was asked to stop gives the Lease back."""
-    world = World()
+def test_repeated_acquire_error_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    """A missing permission or a skewed clock must be visible without flooding the log."""
+    env = ClusterEnvironment()
+    env.faults.refuse_reads = 5
 
-    async def both() -> None:
-        first = candidate(world, "first")
+    asyncio.run(candidate(env, "first").acquire())
+
+    assert [
+        "cannot acquire or renew Lease fauna-operator: the API server is unavailable"
+    ] == caplog.messages
+
+
+def test_released_lease_can_be_acquired_immediately() -> None:
+    env = ClusterEnvironment()
+
+    async def main() -> None:
+        first = candidate(env, "first")
         await first.acquire()
         await first.release()
-        assert not holder(world)
+        assert not holder(env)
         async with asyncio.timeout(HANG_S):
-            await candidate(world, "second").acquire()
+            await candidate(env, "second").acquire()
 
-    asyncio.run(both())
-    assert "second" == holder(world)
+    asyncio.run(main())
+    assert "second" == holder(env)
 
 
-def test_only_the_holder_releases() -> None:
-    """A candidate that never led leaves the Lease alone."""
-    world = World()
+def test_release_by_non_holder_has_no_effect() -> None:
+    env = ClusterEnvironment()
 
-    async def both() -> None:
-        await candidate(world, "first").acquire()
-        await candidate(world, "second").release()
+    async def main() -> None:
+        await candidate(env, "first").acquire()
+        await candidate(env, "second").release()
 
-    asyncio.run(both())
-    assert "first" == holder(world)
+    asyncio.run(main())
+    assert "first" == holder(env)

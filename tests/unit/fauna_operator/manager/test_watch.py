@@ -1,4 +1,4 @@
-"""kopf's own streams, against a small API server: each is heard, and one that dies is noticed."""
+"""Tests of the kopf watch streams and their monitoring, against a minimal fake API server."""
 
 import asyncio
 import json
@@ -12,35 +12,36 @@ from aiohttp import web
 
 from fauna_operator.clients.kube import PATHS
 from fauna_operator.manager import watch
-from fauna_operator.manager.watch import Bell, Ears
-from fauna_operator.manager.watchdog import STREAM_S, Pulse
-from fauna_operator.runtime.change_tracker import Changes
+from fauna_operator.manager.event_handler import WATCHED_KINDS, EventHandler
+from fauna_operator.manager.watch import WatchMonitor
+from fauna_operator.manager.watchdog import WATCH_TIMEOUT_S, Watchdog
+from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.metrics import Metrics
-from fauna_operator.runtime.workqueue import Supervisor
+from fauna_operator.runtime.workqueue import WorkQueue
 from fauna_operator.settings import Settings
 
 HANG_S = 60.0
 NAMESPACE = "shop"
 STREAMS = {
     f"{base}/namespaces/{NAMESPACE}/{plural}"
-    for base, plural in (PATHS[kind] for kind in watch.WATCHED)
+    for base, plural in (PATHS[kind] for kind in WATCHED_KINDS)
 }
 
 
 class Server:
-    """Discovery, empty lists, and streams that say nothing until they are cut."""
+    """Serves API discovery, empty lists, and watches that stay idle until `disconnect`."""
 
     def __init__(self) -> None:
         self.opened: list[str] = []
         self.selectors = dict[str, set[str]]()
-        self.answers = True
-        self.unanswered = set[str]()
-        self._cut = asyncio.Event()
+        self.responsive = True
+        self.hanging = set[str]()
+        self._disconnect = asyncio.Event()
 
-    def cut(self) -> None:
-        """End every stream that is open."""
-        self._cut.set()
-        self._cut = asyncio.Event()
+    def disconnect(self) -> None:
+        """Close every open watch."""
+        self._disconnect.set()
+        self._disconnect = asyncio.Event()
 
     async def discover(self, request: web.Request) -> web.Response:
         path = request.path
@@ -50,8 +51,8 @@ class Server:
         if path == "/apis":
             found = [base.split("/")[2:] for base in sorted(groups)]
             versions = [(name, {"version": version}) for name, version in found]
-            told = [{"name": n, "versions": [v], "preferredVersion": v} for n, v in versions]
-            return web.json_response({"groups": told})
+            api_groups = [{"name": n, "versions": [v], "preferredVersion": v} for n, v in versions]
+            return web.json_response({"groups": api_groups})
         if path in groups | {"/api/v1"}:
             return web.json_response({"resources": [*self._resources(path)]})
         return web.json_response({"message": "no such path"}, status=404)
@@ -67,25 +68,25 @@ class Server:
     async def serve(self, request: web.Request) -> web.StreamResponse:
         if request.path not in STREAMS:
             return await self.discover(request)
-        asked = request.query.get("labelSelector", "")
-        self.selectors.setdefault(request.path, set()).add(asked)
+        selector = request.query.get("labelSelector", "")
+        self.selectors.setdefault(request.path, set()).add(selector)
         if "watch" not in request.query:
             return web.json_response({"metadata": {"resourceVersion": "7"}, "items": []})
-        cut = self._cut
-        if not self.answers:
-            self.unanswered.add(request.path)
-            await cut.wait()
+        disconnect = self._disconnect
+        if not self.responsive:
+            self.hanging.add(request.path)
+            await disconnect.wait()
         self.opened.append(request.path)
         response = web.StreamResponse()
         await response.prepare(request)
-        await cut.wait()
+        await disconnect.wait()
         return response
 
 
 @asynccontextmanager
-async def watching(folder: Path) -> AsyncIterator[tuple[Server, Pulse, Metrics]]:
-    """The operator's streams, on a server of this test."""
-    server, pulse, metrics = Server(), Pulse(), Metrics()
+async def watching(folder: Path) -> AsyncIterator[tuple[Server, Watchdog, Metrics]]:
+    """Run the operator's watches against a new fake server."""
+    server, watchdog, metrics = Server(), Watchdog(), Metrics()
     application = web.Application()
     application.add_routes([web.get("/{path:.*}", server.serve)])
     runner = web.AppRunner(application, shutdown_timeout=0.1)
@@ -94,14 +95,16 @@ async def watching(folder: Path) -> AsyncIterator[tuple[Server, Pulse, Metrics]]
     settings = Settings(namespaces=(NAMESPACE,), kubeconfig=str(folder / "kubeconfig"))
     address = f"http://127.0.0.1:{runner.addresses[0][1]}"
     (folder / "kubeconfig").write_text(json.dumps(kubeconfig(address)))
-    ears = Ears(pulse, metrics, settings.namespaces)
+    monitor = WatchMonitor(watchdog, metrics, settings.namespaces)
     try:
         async with asyncio.TaskGroup() as group:
-            task = group.create_task(watch._watch(Bell(Supervisor({}), Changes()), settings, ears))
+            task = group.create_task(
+                watch.run_watches(EventHandler(WorkQueue({}), ChangeTracker()), settings, monitor)
+            )
             try:
-                yield server, pulse, metrics
+                yield server, watchdog, metrics
             finally:
-                server.cut()
+                server.disconnect()
                 task.cancel()
     finally:
         await runner.cleanup()
@@ -117,47 +120,48 @@ def kubeconfig(address: str) -> dict[str, Any]:
     }
 
 
-async def until(holds: Callable[[], bool]) -> None:
+async def wait_until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(HANG_S):
-        while not holds():  # noqa: ASYNC110 kopf tells nobody
+        while not condition():  # noqa: ASYNC110 - kopf offers no event to wait on
             await asyncio.sleep(0.05)
 
 
-def test_every_stream_is_heard_and_a_dead_one_is_not(tmp_path: Path) -> None:
-    """Each stream speaks when it is opened, and again after it was cut; else it grows silent."""
+def test_watches_record_activity_on_reconnect_and_stall_without_response(tmp_path: Path) -> None:
 
-    async def live() -> None:
-        async with watching(tmp_path) as (server, pulse, metrics):
-            heard = metrics.stream_times
-            await until(lambda: len(heard) == len(STREAMS))
+    async def main() -> None:
+        async with watching(tmp_path) as (server, watchdog, metrics):
+            opened_at = metrics.stream_times
+            await wait_until(lambda: len(opened_at) == len(STREAMS))
             assert STREAMS == set(server.opened)
 
-            first = dict(heard)
-            server.cut()
-            await until(lambda: all(heard[key] > first[key] for key in first))
+            first = dict(opened_at)
+            server.disconnect()
+            await wait_until(lambda: all(opened_at[key] > first[key] for key in first))
 
-            server.answers, last = False, dict(heard)
-            server.cut()
-            await until(lambda: server.unanswered == STREAMS)
-            assert last == heard
-            silent = {line.split()[0] for line in pulse.silent(time.monotonic() + STREAM_S)}
-            assert STREAMS == silent
+            server.responsive, last = False, dict(opened_at)
+            server.disconnect()
+            await wait_until(lambda: server.hanging == STREAMS)
+            assert last == opened_at
+            stalled = {
+                line.split()[0] for line in watchdog.stalled(time.monotonic() + WATCH_TIMEOUT_S)
+            }
+            assert STREAMS == stalled
 
-    asyncio.run(live())
+    asyncio.run(main())
 
 
-def test_only_what_is_labelled_comes_here(tmp_path: Path) -> None:
-    """Pods of other programs are neither listed nor streamed; our own kinds have no label."""
+def test_child_resources_are_watched_with_label_selector(tmp_path: Path) -> None:
+    """Unrelated pods are neither listed nor watched. The Fauna kinds need no selector."""
 
-    async def live() -> dict[str, set[str]]:
+    async def main() -> dict[str, set[str]]:
         async with watching(tmp_path) as (server, _, metrics):
-            await until(lambda: len(metrics.stream_times) == len(STREAMS))
+            await wait_until(lambda: len(metrics.stream_times) == len(STREAMS))
             return server.selectors
 
-    asked = asyncio.run(live())
+    selectors = asyncio.run(main())
     children = {"pods", "persistentvolumeclaims", "jobs"}
     expected = {
         path: {"fauna.dev/cluster" if path.rpartition("/")[2] in children else ""}
         for path in STREAMS
     }
-    assert expected == asked
+    assert expected == selectors

@@ -1,29 +1,30 @@
-"""A member's pod: restricted, bound to its volume, and the same for every release."""
+"""Tests of the manifests for member pods, PVCs, Services and the PodDisruptionBudget."""
 
 from typing import Any
 
 import pytest
 
-from fauna_operator.model import Desired, Latch
-from fauna_operator.render import claim, pod, services, template_hash
-from fauna_operator.render.network import budget
+from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.render import member_pod, member_pvc, services, template_hash
+from fauna_operator.render.network import disruption_budget
 
-LATCH = Latch("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
-GOLDEN = "26ecc59d2601"
+IDENTITY = ClusterIdentity("6f1c2b0e9a7d4f53b8e1d2c3a4f5e607", 1, 1, 4, bootstrapped=True)
+GOLDEN = "b7c191ce8654"
 
 
-def wanted(**spec: Any) -> Desired:
+def desired(**spec: Any) -> Desired:
     metadata = {"name": "orders", "namespace": "shop", "uid": "u1"}
-    return Desired.of({"metadata": metadata, "spec": {"storage": {"size": "1Gi"}, **spec}})
+    return Desired.from_resource(
+        {"metadata": metadata, "spec": {"storage": {"size": "1Gi"}, **spec}}
+    )
 
 
-def test_the_template_hash_is_golden() -> None:
-    """A new release of the operator restarts nobody by accident: this line changes on purpose."""
-    assert GOLDEN == template_hash(wanted())
+def test_template_hash_matches_golden_value() -> None:
+    """A different hash restarts every member on operator upgrade, so change it only on purpose."""
+    assert GOLDEN == template_hash(desired())
 
 
-def test_the_hash_is_of_what_members_share() -> None:
-    """Replicas, pausing and healing change no pod; image, resources and scheduling do."""
+def test_template_hash_depends_only_on_fields_that_affect_pods() -> None:
     same: list[dict[str, Any]] = [
         {"replicas": 5},
         {"paused": True},
@@ -41,13 +42,12 @@ def test_the_hash_is_of_what_members_share() -> None:
         {"auth": {"rootSecret": {"name": "mine"}}},
     ]
 
-    assert {GOLDEN} == {template_hash(wanted(**spec)) for spec in same}
-    assert len(other) == len({template_hash(wanted(**spec)) for spec in other} - {GOLDEN})
+    assert {GOLDEN} == {template_hash(desired(**spec)) for spec in same}
+    assert len(other) == len({template_hash(desired(**spec)) for spec in other} - {GOLDEN})
 
 
-def test_the_restricted_standard() -> None:
-    """Every field that the restricted Pod Security Standard asks for is there."""
-    spec = pod(wanted(), LATCH, 1)["spec"]
+def test_pod_meets_restricted_pod_security_standard() -> None:
+    spec = member_pod(desired(), IDENTITY, 1)["spec"]
     (container,) = spec["containers"]
 
     assert not {"hostNetwork", "hostPID", "hostIPC", "initContainers"} & set(spec)
@@ -64,26 +64,24 @@ def test_the_restricted_standard() -> None:
     assert all("hostPort" not in port for port in container["ports"])
 
 
-def test_secrets_are_files() -> None:
-    """No secret stands in an environment variable or an argument."""
-    (container,) = pod(wanted(), LATCH, 1)["spec"]["containers"]
+def test_secrets_are_not_passed_in_environment_variables() -> None:
+    (container,) = member_pod(desired(), IDENTITY, 1)["spec"]["containers"]
     assert [] == [e for e in container["env"] if "secretKeyRef" in e.get("valueFrom", {})]
 
 
-def test_members_differ_only_in_their_name() -> None:
-    """The pods of two members are equal but for serial, name, and volume."""
-    one, two = (str(pod(wanted(), LATCH, serial)) for serial in (1, 2))
+def test_member_pods_differ_only_in_id_and_derived_names() -> None:
+    one, two = (str(member_pod(desired(), IDENTITY, member_id)) for member_id in (1, 2))
 
     swapped = one.replace("orders-1", "orders-2").replace("member-id=1", "member-id=2")
     swapped = swapped.replace("member-tls-1", "member-tls-2").replace(
-        "serial': '1'", "serial': '2'"
+        "member-id': '1'", "member-id': '2'"
     )
     assert two == swapped
 
 
-def test_the_door_of_the_server() -> None:
-    """A member is started with its identity, its names, and nothing that could form a cluster."""
-    (container,) = pod(wanted(), LATCH, 7)["spec"]["containers"]
+def test_member_command_line() -> None:
+    """It carries the member's identity and name, and no option that could bootstrap a cluster."""
+    (container,) = member_pod(desired(), IDENTITY, 7)["spec"]["containers"]
 
     assert "serve" == container["args"][0]
     assert [
@@ -92,24 +90,21 @@ def test_the_door_of_the_server() -> None:
         "--incarnation=1",
         "--member-id=7",
         "--name=orders-7.orders-members.shop.svc",
-        "--seeds=orders-members.shop.svc",
         "--tls-dir=/etc/faunadb/tls",
         "--root-secret-file=/etc/faunadb/root/secret",
-    ] == container["args"][1:9]
+    ] == container["args"][1:8]
 
 
-def test_owners() -> None:
-    """Pods and Services go with the resource, volumes do not."""
+def test_cluster_owns_pods_and_services_but_not_pvcs() -> None:
     assert [True] == [
-        o["controller"] for o in pod(wanted(), LATCH, 1)["metadata"]["ownerReferences"]
+        o["controller"] for o in member_pod(desired(), IDENTITY, 1)["metadata"]["ownerReferences"]
     ]
-    assert all(s["metadata"]["ownerReferences"][0]["uid"] == "u1" for s in services(wanted()))
-    assert "ownerReferences" not in claim(wanted(), LATCH, 1)["metadata"]
+    assert all(s["metadata"]["ownerReferences"][0]["uid"] == "u1" for s in services(desired()))
+    assert "ownerReferences" not in member_pvc(desired(), IDENTITY, 1)["metadata"]
 
 
-def test_names_are_found_before_members_are_ready() -> None:
-    """The headless Service publishes addresses that are not ready; the others do not."""
-    found = {s["metadata"]["name"]: s["spec"] for s in services(wanted())}
+def test_only_headless_service_publishes_unready_addresses() -> None:
+    found = {s["metadata"]["name"]: s["spec"] for s in services(desired())}
 
     assert {"orders", "orders-read", "orders-leader", "orders-members"} == set(found)
     assert found["orders-members"]["publishNotReadyAddresses"]
@@ -118,8 +113,13 @@ def test_names_are_found_before_members_are_ready() -> None:
 
 
 @pytest.mark.parametrize(
-    ("replicas", "voters", "least"), [(1, 1, 1), (3, 3, 2), (3, 5, 3), (5, 3, 3)]
+    ("replicas", "voters", "min_available"), [(1, 1, 1), (3, 3, 2), (3, 5, 3), (5, 3, 3)]
 )
-def test_the_budget_is_a_majority(replicas: int, voters: int, least: int) -> None:
-    """A drain leaves a majority of the voters there are or will be, whichever is more."""
-    assert least == budget(wanted(replicas=replicas), voters)["spec"]["minAvailable"]
+def test_disruption_budget_keeps_majority_of_voters(
+    replicas: int, voters: int, min_available: int
+) -> None:
+    """It uses the current or the desired number of voters, whichever is larger."""
+    assert (
+        min_available
+        == disruption_budget(desired(replicas=replicas), voters)["spec"]["minAvailable"]
+    )

@@ -1,4 +1,8 @@
-"""What costs a look: only what changed, and never a write on anything but a fresh look."""
+"""Tests of change tracking and event dispatch.
+
+A reconciler reads from the API server only after a change, and never writes on the basis of a
+cached observation.
+"""
 
 import asyncio
 from dataclasses import dataclass
@@ -6,31 +10,39 @@ from typing import Any
 
 import pytest
 
-from fauna_operator.controllers.archive.reconciler import Keeper
-from fauna_operator.controllers.cluster.reconciler import IDLE_S, LOOK_S, Cluster
-from fauna_operator.manager.watch import EVERYBODY, Bell
+from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
+from fauna_operator.controllers.cluster.reconciler import IDLE_S, ClusterReconciler
+from fauna_operator.manager.event_handler import ALL_CLUSTERS, EventHandler
 from fauna_operator.render import names
-from fauna_operator.runtime.change_tracker import FRESH_S_MAX, Changes
-from fauna_operator.runtime.workqueue import Supervisor
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, conditions, fresh, resource, settle
+from fauna_operator.runtime.change_tracker import CACHE_TTL_S, LIST_AGE_S_MAX, ChangeTracker
+from fauna_operator.runtime.workqueue import WorkQueue
+from support.k8s.fake_cluster import (
+    NAME,
+    NAMESPACE,
+    ClusterEnvironment,
+    conditions,
+    converge,
+    new_environment,
+    resource,
+)
 
 KEY = (NAMESPACE, NAME)
 POD = ("Pod", NAMESPACE, "orders-1")
 
 
 @dataclass
-class Counting(World):
-    """A world that counts what is read of its API server."""
+class ReadCountingEnvironment(ClusterEnvironment):
+    """An environment that counts reads from its API server."""
 
-    reads: int = 0
+    read_count: int = 0
 
-    def _may_read(self) -> None:
-        self.reads += 1
-        super()._may_read()
+    def _begin_read(self) -> None:
+        self.read_count += 1
+        super()._begin_read()
 
 
 class Clock:
-    """Seconds that pass when a test says so."""
+    """A clock that advances only when the test sets `now_s`."""
 
     now_s = 0.0
 
@@ -44,204 +56,203 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def changes(clock: Clock) -> Changes:
-    made = Changes(clock)
-    made.expect([("Pod", "")])
-    made.listed("Pod", "", ())
-    return made
+def changes(clock: Clock) -> ChangeTracker:
+    created = ChangeTracker(clock)
+    created.expect([("Pod", "")])
+    created.record_list("Pod", "", ())
+    return created
 
 
 @pytest.fixture
-def world() -> Counting:
-    made = Counting()
-    made.put(resource())
-    asyncio.run(settle(made, Cluster(made, made, KEY)))
-    return made
+def env() -> ReadCountingEnvironment:
+    created = ReadCountingEnvironment()
+    created.put(resource())
+    asyncio.run(converge(created, ClusterReconciler(created, created, KEY)))
+    return created
 
 
-def settled(world: World, changes: Changes, clock: Clock) -> Cluster:
-    """Return a loop that has looked, and found nothing to do."""
-    cluster = Cluster(world, world, KEY, changes=changes, clock=clock)
-    assert IDLE_S == asyncio.run(cluster.one_pass())
+def idle_reconciler(
+    env: ClusterEnvironment, changes: ChangeTracker, clock: Clock
+) -> ClusterReconciler:
+    """Return a reconciler that has run once and found nothing to do."""
+    cluster = ClusterReconciler(env, env, KEY, changes=changes, clock=clock)
+    assert IDLE_S == asyncio.run(cluster.reconcile())
     return cluster
 
 
-def reads(world: Counting, cluster: Cluster) -> int:
-    """Return what one pass reads of the API server."""
-    before = world.reads
-    asyncio.run(cluster.one_pass())
-    return world.reads - before
+def read_count(env: ReadCountingEnvironment, cluster: ClusterReconciler) -> int:
+    """Reconcile once, and return the number of API server reads."""
+    before = env.read_count
+    asyncio.run(cluster.reconcile())
+    return env.read_count - before
 
 
-def test_an_idle_cluster_asks_the_api_server_nothing(
-    world: Counting, changes: Changes, clock: Clock
+def test_idle_cluster_reads_api_server_only_after_a_change(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    """One look, then none, until something of it changes; then one again."""
-    cluster = settled(world, changes, clock)
+    cluster = idle_reconciler(env, changes, clock)
 
-    idle = reads(world, cluster)
-    changes.note(POD, "2", KEY)
+    idle = read_count(env, cluster)
+    changes.record(POD, "2", KEY)
 
-    assert (0, True, 0) == (idle, reads(world, cluster) > 5, reads(world, cluster))
+    assert (0, True, 0) == (idle, read_count(env, cluster) > 5, read_count(env, cluster))
 
 
-@pytest.mark.parametrize("whose", [("default", "other"), EVERYBODY])
-def test_whose_change_it_is_counts(
-    world: Counting, changes: Changes, clock: Clock, whose: tuple[str, str]
+@pytest.mark.parametrize("owner", [("default", "other"), ALL_CLUSTERS])
+def test_change_invalidates_only_affected_clusters(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock, owner: tuple[str, str]
 ) -> None:
-    """The change of another cluster costs nothing; that of a node concerns everybody."""
-    cluster = settled(world, changes, clock)
+    """A change to a Node affects every cluster."""
+    cluster = idle_reconciler(env, changes, clock)
 
-    changes.note(("Node", "", "n1"), "1", whose)
+    changes.record(("Node", "", "n1"), "1", owner)
 
-    assert (whose == EVERYBODY) == (reads(world, cluster) > 0)
+    assert (owner == ALL_CLUSTERS) == (read_count(env, cluster) > 0)
 
 
-def test_what_members_say_is_noticed_without_an_event(
-    world: Counting, changes: Changes, clock: Clock
+def test_quorum_loss_is_detected_without_kubernetes_event(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    """A majority is cut while every pod is Ready: the next pass says that it is not available."""
-    cluster = settled(world, changes, clock)
-    for serial in (1, 2):
-        claim = world.objects["PersistentVolumeClaim", f"data-{NAME}-{serial}"]
-        world.directories.pop(claim["metadata"]["uid"])
+    cluster = idle_reconciler(env, changes, clock)
+    for member_id in (1, 2):
+        pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-{member_id}"]
+        env.directories.pop(pvc["metadata"]["uid"])
 
-    assert reads(world, cluster) > 0
+    assert read_count(env, cluster) > 0
     clock.now_s += 16  # longer than an election
-    asyncio.run(cluster.one_pass())
-    assert "True" != conditions(world)["Available"][0]
+    asyncio.run(cluster.reconcile())
+    assert "True" != conditions(env)["Available"][0]
 
 
-def test_what_would_be_done_is_looked_at_first(
-    world: Counting, changes: Changes, clock: Clock
+def test_reconciler_rereads_before_acting(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    """An event was lost, and the operator does not write on what it remembers."""
-    cluster = settled(world, changes, clock)
-    resource = world.objects[names.KIND, NAME]
-    resource["spec"]["paused"] = True  # nobody told us
-    world._bump(resource)
-    written = len(world.log)
-    world.voters.pop(3)
+    """After a lost event, it must not act on its cached observation."""
+    cluster = idle_reconciler(env, changes, clock)
+    resource = env.objects[names.KIND, NAME]
+    resource["spec"]["paused"] = True  # no event is delivered for this change
+    env._bump_version(resource)
+    written = len(env.log)
+    env.voters.pop(3)
 
-    asyncio.run(cluster.one_pass())
+    asyncio.run(cluster.reconcile())
 
-    assert {"status"} >= set(world.log[written:])
+    assert {"status"} >= set(env.log[written:])
 
 
-def test_after_hours_it_is_looked_at_anyway(
-    world: Counting, changes: Changes, clock: Clock
+def test_cached_observation_expires(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    """What no watch shows is seen in the end."""
-    cluster = settled(world, changes, clock)
+    """This eventually picks up changes that no watch reports."""
+    cluster = idle_reconciler(env, changes, clock)
 
-    clock.now_s += LOOK_S
-    changes.listed("Pod", "", ())
+    clock.now_s += CACHE_TTL_S
+    changes.record_list("Pod", "", ())
 
-    assert reads(world, cluster) > 0
-
-
-def test_what_is_in_the_way_is_looked_at_until_it_is_gone(changes: Changes, clock: Clock) -> None:
-    """A person's own Secret carries no label of ours: when it is there at last, that is seen."""
-    world = fresh(auth={"rootSecret": {"name": "mine"}})
-    asyncio.run(settle(world, Cluster(world, world, KEY)))
-    cluster = settled(world, changes, clock)
-    assert ("False", "RootSecretMissing") == conditions(world)["Ready"]
-
-    world.put({"kind": "Secret", "metadata": {"name": "mine"}, "data": {"secret": "c2VjcmV0"}})
-    asyncio.run(cluster.one_pass())
-
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert read_count(env, cluster) > 0
 
 
-def test_a_cluster_at_work_costs_one_look_a_minute(
-    world: Counting, changes: Changes, clock: Clock
+def test_blocked_cluster_rereads_until_unblocked(changes: ChangeTracker, clock: Clock) -> None:
+    """A user's Secret has no operator label, so no watch reports its creation."""
+    env = new_environment(auth={"rootSecret": {"name": "mine"}})
+    asyncio.run(converge(env, ClusterReconciler(env, env, KEY)))
+    cluster = idle_reconciler(env, changes, clock)
+    assert ("False", "RootSecretMissing") == conditions(env)["Ready"]
+
+    env.put({"kind": "Secret", "metadata": {"name": "mine"}, "data": {"secret": "c2VjcmV0"}})
+    asyncio.run(cluster.reconcile())
+
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+
+
+def test_own_watermark_update_does_not_invalidate_cache(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    """How far members are is written after a look, and neither the write nor its event wakes us."""
-    world.marks = world.ceiling = 5
-    settled(world, changes, clock)  # the first word of a member is written at once
-    resource, thing = world.objects[names.KIND, NAME], (names.KIND, NAMESPACE, NAME)
-    changes.note(thing, resource["metadata"]["resourceVersion"], KEY)
-    for entry in resource["status"]["seen"]:
+    env.idle_entries = env.ts_ceiling = 5
+    idle_reconciler(env, changes, clock)  # a member's first watermark is written immediately
+    resource, object_key = env.objects[names.KIND, NAME], (names.KIND, NAMESPACE, NAME)
+    changes.record(object_key, resource["metadata"]["resourceVersion"], KEY)
+    for entry in resource["status"]["memberWatermarks"]:
         entry["observedAt"] = "2026-01-01T00:00:00Z"
-    written, world.marks, world.ceiling = len(world.log), 9, 9
+    written, env.idle_entries, env.ts_ceiling = len(env.log), 9, 9
 
-    cluster = settled(world, changes, clock)
-    news = changes.note(thing, resource["metadata"]["resourceVersion"], KEY)
+    cluster = idle_reconciler(env, changes, clock)
+    changed = changes.record(object_key, resource["metadata"]["resourceVersion"], KEY)
 
-    assert (["status"], False) == (world.log[written:], news)
-    assert 0 == reads(world, cluster)
+    assert (["status"], False) == (env.log[written:], changed)
+    assert 0 == read_count(env, cluster)
 
 
-def test_who_waits_asks_the_api_server_little(
-    world: Counting, changes: Changes, clock: Clock
+def test_unschedulable_replacement_rereads_only_on_event_or_idle_interval(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
 ) -> None:
-    """A lost voter's successor finds no node: an event tells when it does, or a look every 15 s."""
-    world.nodes = 3
-    del world.objects["PersistentVolumeClaim", f"data-{NAME}-2"]
-    cluster = Cluster(world, world, KEY, changes=changes, clock=clock)
-    asyncio.run(settle(world, cluster))
-    assert "Unschedulable" == conditions(world)["Ready"][1]
+    env.nodes = 3
+    del env.objects["PersistentVolumeClaim", f"data-{NAME}-2"]
+    cluster = ClusterReconciler(env, env, KEY, changes=changes, clock=clock)
+    asyncio.run(converge(env, cluster))
+    assert "Unschedulable" == conditions(env)["Ready"][1]
 
-    idle = reads(world, cluster)
-    changes.note(POD, "2", KEY)
-    told = reads(world, cluster)
+    idle = read_count(env, cluster)
+    changes.record(POD, "2", KEY)
+    after_event = read_count(env, cluster)
     clock.now_s += IDLE_S
 
-    assert (0, True, True) == (idle, told > 0, reads(world, cluster) > 0)
+    assert (0, True, True) == (idle, after_event > 0, read_count(env, cluster) > 0)
 
 
-def test_a_new_member_may_wait_for_its_node_for_days(world: Counting) -> None:
-    """Nothing is on its way: the rest is that of an idle cluster."""
-    world.nodes = 3
-    world.objects[names.KIND, NAME]["spec"]["replicas"] = 5
-    cluster = Cluster(world, world, KEY)
-    asyncio.run(settle(world, cluster))
+def test_unschedulable_new_member_requeues_at_idle_interval(env: ReadCountingEnvironment) -> None:
+    env.nodes = 3
+    env.objects[names.KIND, NAME]["spec"]["replicas"] = 5
+    cluster = ClusterReconciler(env, env, KEY)
+    asyncio.run(converge(env, cluster))
 
-    assert IDLE_S == asyncio.run(cluster.one_pass())
-
-
-def test_who_hears_nothing_looks(world: Counting, changes: Changes, clock: Clock) -> None:
-    """With the lists of the second client missing, every pass looks itself."""
-    cluster = settled(world, changes, clock)
-
-    clock.now_s += FRESH_S_MAX + 1
-
-    assert [True, True] == [reads(world, cluster) > 0 for _ in range(2)]
+    assert IDLE_S == asyncio.run(cluster.reconcile())
 
 
-def test_the_keeper_rests_too(world: Counting, changes: Changes, clock: Clock) -> None:
-    """What a cluster keeps for its backups is looked at again when something changed."""
-    keeper, found = Keeper(world, KEY, clock, changes), []
-    for note in (False, False, True, False):
-        if note:
-            changes.note(("Secret", NAMESPACE, "orders-ca"), "2", KEY)
-        before = world.reads
-        asyncio.run(keeper.one_pass())
-        found.append(world.reads > before)
+def test_cache_is_bypassed_when_relist_is_overdue(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
+) -> None:
+    cluster = idle_reconciler(env, changes, clock)
+
+    clock.now_s += LIST_AGE_S_MAX + 1
+
+    assert [True, True] == [read_count(env, cluster) > 0 for _ in range(2)]
+
+
+def test_archive_reconciler_reads_only_after_a_change(
+    env: ReadCountingEnvironment, changes: ChangeTracker, clock: Clock
+) -> None:
+    reconciler, found = ArchiveReconciler(env, KEY, clock, changes), []
+    for record in (False, False, True, False):
+        if record:
+            changes.record(("Secret", NAMESPACE, "orders-ca"), "2", KEY)
+        before = env.read_count
+        asyncio.run(reconciler.reconcile())
+        found.append(env.read_count > before)
 
     assert [True, False, True, False] == found
 
 
-def test_what_is_gone_from_a_list_is_a_change(changes: Changes) -> None:
-    """Who vanished while a watch was down is missed by the list; others are not touched."""
-    changes.note(POD, "1", KEY)
-    changes.note(("Pod", "elsewhere", "orders-1"), "1", ("elsewhere", NAME))
+def test_object_missing_from_list_counts_as_change(changes: ChangeTracker) -> None:
+    """This catches deletions while a watch was down. Other namespaces are not affected."""
+    changes.record(POD, "1", KEY)
+    changes.record(("Pod", "elsewhere", "orders-1"), "1", ("elsewhere", NAME))
     before = changes.count(KEY)
 
-    lost = changes.listed("Pod", NAMESPACE, set())
+    affected = changes.record_list("Pod", NAMESPACE, set())
 
-    assert ({KEY}, 1) == (lost, (changes.count(KEY) or 0) - (before or 0))
+    assert ({KEY}, 1) == (affected, (changes.count(KEY) or 0) - (before or 0))
     assert 1 == changes.count(("elsewhere", NAME))
 
 
-def test_a_version_counts_once_and_an_older_one_too(changes: Changes) -> None:
-    """A watch shows again what it has shown; a restored etcd counts from an earlier version."""
-    noted = [changes.note(POD, version, KEY) for version in ("7", "7", "3", "", "", "3")]
-    assert [True, False, True, True, False, True] == noted
+def test_any_different_resource_version_counts_as_change(changes: ChangeTracker) -> None:
+    """A watch may repeat a version, and a restored etcd may return to an earlier one."""
+    changed = [changes.record(POD, version, KEY) for version in ("7", "7", "3", "", "", "3")]
+    assert [True, False, True, True, False, True] == changed
 
 
-class Woken(Supervisor):
-    """Remembers who was woken."""
+class RecordingQueue(WorkQueue):
+    """A work queue that only records the calls of `wake`."""
 
     def __init__(self) -> None:
         super().__init__({})
@@ -258,12 +269,12 @@ def item(name: str, spec: dict[str, Any] | None = None, **labels: str) -> dict[s
 
 
 @pytest.mark.parametrize(
-    ("kind", "what", "expected"),
+    ("kind", "manifest", "expected"),
     [
-        ("FaunaCluster", item("a"), ["FaunaCluster default/a", "BackupKeeper default/a"]),
+        ("FaunaCluster", item("a"), ["FaunaCluster default/a", "ClusterArchive default/a"]),
         ("Pod", item("a-1", cluster="a"), ["FaunaCluster default/a"]),
         ("Service", item("a", cluster="a"), ["FaunaCluster default/a"]),
-        ("Secret", item("a", cluster="a"), ["FaunaCluster default/a", "BackupKeeper default/a"]),
+        ("Secret", item("a", cluster="a"), ["FaunaCluster default/a", "ClusterArchive default/a"]),
         (
             "Job",
             item("b-backup", cluster="a", backup="b"),
@@ -272,7 +283,7 @@ def item(name: str, spec: dict[str, Any] | None = None, **labels: str) -> dict[s
         (
             "FaunaBackup",
             item("b", {"clusterRef": {"name": "a"}}, schedule="s"),
-            ["FaunaBackup default/b", "FaunaScheduledBackup default/s", "BackupKeeper default/a"],
+            ["FaunaBackup default/b", "FaunaScheduledBackup default/s", "ClusterArchive default/a"],
         ),
         (
             "FaunaRestore",
@@ -287,36 +298,36 @@ def item(name: str, spec: dict[str, Any] | None = None, **labels: str) -> dict[s
     ],
     ids=lambda given: given if isinstance(given, str) else "",
 )
-def test_the_bell_wakes_whom_it_concerns(
-    kind: str, what: dict[str, Any], expected: list[str]
+def test_event_wakes_related_reconcilers_once_per_version(
+    kind: str, manifest: dict[str, Any], expected: list[str]
 ) -> None:
-    """Each object wakes its own loop and those that its labels name, once for each version."""
-    woken = Woken()
-    bell = Bell(woken, Changes())
+    queue = RecordingQueue()
+    handler = EventHandler(queue, ChangeTracker())
 
     for _ in range(2):
-        bell.ring(kind, what)
+        handler.enqueue(kind, manifest)
 
-    assert expected == woken.names
+    assert expected == queue.names
 
 
 def test_accepted_restore_wakes_its_cluster() -> None:
     """Without this, an idle cluster starts the restore only at its next periodic reconcile."""
-    woken = Woken()
+    queue = RecordingQueue()
     restore = item("r", {"target": {"inPlace": {"clusterName": "a"}}})
 
-    Bell(woken, Changes()).ring("FaunaRestore", {**restore, "status": {"phase": "Accepted"}})
+    EventHandler(queue, ChangeTracker()).enqueue(
+        "FaunaRestore", {**restore, "status": {"phase": "Accepted"}}
+    )
 
-    assert ["FaunaRestore default/r", "FaunaCluster default/a"] == woken.names
+    assert ["FaunaRestore default/r", "FaunaCluster default/a"] == queue.names
 
 
-def test_who_lost_something_is_woken() -> None:
-    """A pod that a list does not show any more wakes its cluster."""
-    woken = Woken()
-    bell = Bell(woken, Changes())
-    bell.listed("Pod", "", [item("a-1", cluster="a")])
-    woken.names.clear()
+def test_pod_missing_from_list_wakes_its_cluster() -> None:
+    queue = RecordingQueue()
+    handler = EventHandler(queue, ChangeTracker())
+    handler.record_list("Pod", "", [item("a-1", cluster="a")])
+    queue.names.clear()
 
-    bell.listed("Pod", "", [])
+    handler.record_list("Pod", "", [])
 
-    assert ["FaunaCluster default/a"] == woken.names
+    assert ["FaunaCluster default/a"] == queue.names

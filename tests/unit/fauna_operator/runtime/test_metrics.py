@@ -1,13 +1,13 @@
-"""The operator's series: which there are, and that they end with what they are about."""
+"""Tests of the operator's Prometheus metrics and the lifetime of their series."""
 
 import asyncio
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from fauna_operator.controllers.cluster.reconciler import Cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.runtime.metrics import Metrics
-from fauna_operator.runtime.workqueue import Loop
-from support.k8s.fake_cluster import NAME, NAMESPACE, fresh, settle
+from fauna_operator.runtime.workqueue import ReconcileLoop
+from support.k8s.fake_cluster import NAME, NAMESPACE, converge, new_environment
 
 KEY = (NAMESPACE, NAME)
 
@@ -24,10 +24,9 @@ def labels(**more: str) -> tuple[tuple[str, str], ...]:
     return tuple(sorted({"namespace": NAMESPACE, "name": NAME, **more}.items()))
 
 
-def test_a_settled_cluster_is_told() -> None:
-    """After it settled: passes without errors, no rule to act on, conditions one-hot, counts."""
-    world, metrics = fresh(replicas=3), Metrics()
-    asyncio.run(settle(world, Cluster(world, world, KEY, metrics)))
+def test_converged_cluster_exports_conditions_and_member_counts() -> None:
+    env, metrics = new_environment(replicas=3), Metrics()
+    asyncio.run(converge(env, ClusterReconciler(env, env, KEY, metrics)))
 
     found = series(metrics)
 
@@ -35,47 +34,45 @@ def test_a_settled_cluster_is_told() -> None:
     condition = found["fauna_cluster_condition"]
     ready = [condition[labels(condition="Ready", status=s)] for s in ("True", "False", "Unknown")]
     assert [1.0, 0.0, 0.0] == ready
-    counts = ("replicas_wanted", "replicas_ready", "voters", "voters_healthy")
+    counts = ("replicas_desired", "replicas_ready", "voters", "voters_healthy")
     assert [3.0] * 4 == [found[f"fauna_cluster_{name}"][labels()] for name in counts]
 
 
-def test_a_failed_pass_is_counted_by_its_error() -> None:
-    """Errors are told apart by who must act."""
-    world, metrics = fresh(), Metrics()
-    world.faults.refuse_reads = 1
+def test_failed_reconcile_is_counted_by_error_class() -> None:
+    env, metrics = new_environment(), Metrics()
+    env.faults.refuse_reads = 1
 
-    asyncio.run(Loop(Cluster(world, world, KEY, metrics), NAME)._guarded_pass())
+    asyncio.run(ReconcileLoop(ClusterReconciler(env, env, KEY, metrics), NAME)._try_reconcile())
 
     errors = series(metrics)["fauna_operator_reconcile_errors_total"]
     assert {labels(error="Unreachable"): 1.0} == errors
 
 
-def test_series_end_with_the_resource() -> None:
-    """A resource that is gone has no series; a relist drops what it does not find."""
+def test_series_are_removed_with_their_resource() -> None:
+    """A relist also removes the series of resources that it no longer finds."""
     metrics = Metrics()
-    metrics.passed(KEY, 0.1, "Unreachable")
-    metrics.decided(KEY, "keep_pods", ["ReplaceBlocked"])
-    metrics.saw(resource("FaunaCluster"))
+    metrics.record_duration(KEY, 0.1, "Unreachable")
+    metrics.record_plan(KEY, "ensure_pods", ["ReplaceBlocked"])
+    metrics.record_resource(resource("FaunaCluster"))
     before = series(metrics)
     assert 1.0 == before["fauna_operator_reconcile_errors_total"][labels(error="Unreachable")]
-    assert 1.0 == before["fauna_operator_plan_rule"][labels(rule="keep_pods")]
+    assert 1.0 == before["fauna_operator_plan_rule"][labels(rule="ensure_pods")]
     assert 1.0 == before["fauna_operator_blocked"][labels(reason="ReplaceBlocked")]
 
     metrics.forget(KEY)
 
     assert not [name for name, found in series(metrics).items() if labels() in found]
-    metrics.saw(resource("FaunaCluster"))
-    metrics.listed("FaunaCluster", "another", [])
-    assert 3.0 == series(metrics)["fauna_cluster_replicas_wanted"][labels()]
-    metrics.listed("FaunaCluster", "", [])
-    assert "fauna_cluster_replicas_wanted" not in series(metrics)
+    metrics.record_resource(resource("FaunaCluster"))
+    metrics.record_list("FaunaCluster", "another", [])
+    assert 3.0 == series(metrics)["fauna_cluster_replicas_desired"][labels()]
+    metrics.record_list("FaunaCluster", "", [])
+    assert "fauna_cluster_replicas_desired" not in series(metrics)
 
 
-def test_the_newest_verified_backup_counts() -> None:
-    """An unfinished or unverified backup does not make the last verified one newer."""
+def test_last_verified_timestamp_ignores_unfinished_and_unverified_backups() -> None:
     metrics = Metrics()
     done = {"phase": "Completed", "completedAt": "2026-01-02T00:00:00Z"}
-    metrics.listed(
+    metrics.record_list(
         "FaunaBackup",
         NAMESPACE,
         [

@@ -1,4 +1,4 @@
-"""One loop per object of each kind: woken, guarded, ended, and started again."""
+"""Tests of the work queue, which runs one reconcile loop per object."""
 
 import asyncio
 from collections import Counter
@@ -7,136 +7,134 @@ from dataclasses import dataclass, field
 
 from fauna_operator.errors import Refused
 from fauna_operator.model import Blocked
-from fauna_operator.runtime.workqueue import Key, Loop, Reconciler, Supervisor
+from fauna_operator.runtime.reconciler import Key, Reconciler
+from fauna_operator.runtime.workqueue import ReconcileLoop, WorkQueue
 
 HANG_S = 20.0
 
 
 @dataclass
-class Notebook:
-    """What all reconcilers of a test did; `pauses` are what their next passes return."""
+class Recorder:
+    """Records the calls of all reconcilers. `results` scripts what they return or raise."""
 
-    passes: Counter[tuple[str, Key]] = field(default_factory=Counter)
-    made: Counter[tuple[str, Key]] = field(default_factory=Counter)
+    reconciles: Counter[tuple[str, Key]] = field(default_factory=Counter)
+    created: Counter[tuple[str, Key]] = field(default_factory=Counter)
     closed: Counter[tuple[str, Key]] = field(default_factory=Counter)
-    troubles: list[str] = field(default_factory=list)
-    pauses: list[float | Exception | None] = field(default_factory=list)
-    closing: Callable[[], None] = lambda: None
+    errors: list[str] = field(default_factory=list)
+    results: list[float | Exception | None] = field(default_factory=list)
+    on_close: Callable[[], None] = lambda: None
 
-    def maker(self, kind: str) -> Callable[[Key], Reconciler]:
-        return lambda key: Fake(self, (kind, key))
+    def factory(self, kind: str) -> Callable[[Key], Reconciler]:
+        return lambda key: FakeReconciler(self, (kind, key))
 
 
 @dataclass
-class Fake:
-    book: Notebook
+class FakeReconciler:
+    recorder: Recorder
     name: tuple[str, Key]
 
     def __post_init__(self) -> None:
-        self.book.made[self.name] += 1
+        self.recorder.created[self.name] += 1
 
-    async def one_pass(self) -> float | None:
-        self.book.passes[self.name] += 1
-        answer = self.book.pauses.pop(0) if self.book.pauses else HANG_S
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+    async def reconcile(self) -> float | None:
+        self.recorder.reconciles[self.name] += 1
+        result = self.recorder.results.pop(0) if self.recorder.results else HANG_S
+        if isinstance(result, Exception):
+            raise result
+        return result
 
-    def troubled(self, trouble: Blocked) -> None:
-        self.book.troubles.append(trouble.message)
+    def on_error(self, blocked: Blocked) -> None:
+        self.recorder.errors.append(blocked.message)
 
-    def passed(self, seconds: float, error: str) -> None:
+    def record_duration(self, seconds: float, error: str) -> None:
         if error:
-            self.book.troubles.append(error)
+            self.recorder.errors.append(error)
 
     async def close(self) -> None:
-        self.book.closed[self.name] += 1
-        self.book.closing()
+        self.recorder.closed[self.name] += 1
+        self.recorder.on_close()
         await asyncio.sleep(0)
 
 
-def supervised(book: Notebook, story: Callable[[Supervisor], object], until: object) -> None:
-    """Run a supervisor of two kinds through a story, until a condition on the book holds."""
+def run_queue(recorder: Recorder, setup: Callable[[WorkQueue], object], until: object) -> None:
+    """Run a work queue for two kinds, call `setup` on it, and stop once `until()` is true."""
     assert callable(until)
 
     async def main() -> None:
-        supervisor = Supervisor({kind: book.maker(kind) for kind in ("Apple", "Pear")})
+        queue = WorkQueue({kind: recorder.factory(kind) for kind in ("Apple", "Pear")})
         async with asyncio.timeout(HANG_S), asyncio.TaskGroup() as group:
-            running = group.create_task(supervisor.run())
-            story(supervisor)
-            while not until():  # noqa: ASYNC110 a fake reconciler has nobody to tell
+            running = group.create_task(queue.run())
+            setup(queue)
+            while not until():  # noqa: ASYNC110 no event to wait on
                 await asyncio.sleep(0.001)
             running.cancel()
 
     asyncio.run(main())
 
 
-def test_two_kinds_of_one_name_are_two_objects() -> None:
-    """An Apple and a Pear of the same name have a loop each; two wakes make no second one."""
-    book = Notebook()
+def test_each_kind_and_name_has_exactly_one_loop() -> None:
+    recorder = Recorder()
 
-    def story(supervisor: Supervisor) -> None:
+    def setup(queue: WorkQueue) -> None:
         for kind in ("Apple", "Pear", "Apple"):
-            supervisor.wake(kind, "shop", "one")
+            queue.wake(kind, "shop", "one")
 
-    supervised(book, story, lambda: len(book.made) == 2)
+    run_queue(recorder, setup, lambda: len(recorder.created) == 2)
 
-    assert {("Apple", ("shop", "one")): 1, ("Pear", ("shop", "one")): 1} == dict(book.made)
+    assert {("Apple", ("shop", "one")): 1, ("Pear", ("shop", "one")): 1} == dict(recorder.created)
 
 
-def test_who_is_looked_after_is_not_woken_by_a_roll_call() -> None:
-    """`begin` gives a loop to who has none; the others go on at their own pace."""
-    book, known = Notebook(), list[Supervisor]()
+def test_ensure_running_starts_missing_loops_without_waking_others() -> None:
+    recorder, queues = Recorder(), list[WorkQueue]()
     one, two = ("Pear", ("shop", "one")), ("Pear", ("shop", "two"))
 
-    def story(supervisor: Supervisor) -> None:
-        known.append(supervisor)
-        supervisor.begin("Pear", "shop", "one")
+    def setup(queue: WorkQueue) -> None:
+        queues.append(queue)
+        queue.ensure_running("Pear", "shop", "one")
 
     def both() -> bool:
-        if book.passes[one]:
+        if recorder.reconciles[one]:
             for name in ("one", "two"):
-                known[0].begin("Pear", "shop", name)
-        return book.passes[two] == 1
+                queues[0].ensure_running("Pear", "shop", name)
+        return recorder.reconciles[two] == 1
 
-    supervised(book, story, both)
+    run_queue(recorder, setup, both)
 
-    assert {one: 1, two: 1} == dict(book.passes)
+    assert {one: 1, two: 1} == dict(recorder.reconciles)
 
 
-def test_a_failed_pass_is_told_and_tried_again() -> None:
-    """An error of a pass ends neither its loop nor the others; its reason reaches the next pass."""
-    book = Notebook(pauses=[Refused("quota"), ValueError("odd")])
-    supervised(
-        book,
-        lambda supervisor: supervisor.wake("Pear", "shop", "one"),
-        lambda: book.passes["Pear", ("shop", "one")] == 3,
+def test_failed_reconcile_is_reported_and_retried() -> None:
+    recorder = Recorder(results=[Refused("quota"), ValueError("odd")])
+    run_queue(
+        recorder,
+        lambda queue: queue.wake("Pear", "shop", "one"),
+        lambda: recorder.reconciles["Pear", ("shop", "one")] == 3,
     )
 
-    assert ["quota", "Refused", "ValueError: odd", "ValueError"] == book.troubles
+    assert ["quota", "Refused", "ValueError: odd", "ValueError"] == recorder.errors
 
 
-def test_an_object_made_again_while_its_loop_ends_is_seen() -> None:
-    """A wake between the last look and the end of a loop starts a new loop."""
-    book = Notebook(pauses=[None, HANG_S])
+def test_wake_while_loop_is_closing_starts_new_loop() -> None:
+    """This happens when an object is deleted and immediately recreated."""
+    recorder = Recorder(results=[None, HANG_S])
     wakes: list[Callable[[], None]] = []
-    book.closing = lambda: wakes.pop()() if wakes else None
+    recorder.on_close = lambda: wakes.pop()() if wakes else None
 
-    def story(supervisor: Supervisor) -> None:
-        wakes.append(lambda: supervisor.wake("Pear", "shop", "one"))
-        supervisor.wake("Pear", "shop", "one")
+    def setup(queue: WorkQueue) -> None:
+        wakes.append(lambda: queue.wake("Pear", "shop", "one"))
+        queue.wake("Pear", "shop", "one")
 
-    supervised(book, story, lambda: book.made["Pear", ("shop", "one")] == 2)
+    run_queue(recorder, setup, lambda: recorder.created["Pear", ("shop", "one")] == 2)
 
-    assert 2 == book.passes["Pear", ("shop", "one")]
+    assert 2 == recorder.reconciles["Pear", ("shop", "one")]
 
 
 @dataclass
-class Parallel(Fake):
-    """Reads several things at once, and one of them fails; the others are cut off."""
+class ParallelReconciler(FakeReconciler):
+    """Runs two reads in a task group. One fails, which cancels the other."""
 
-    async def one_pass(self) -> float | None:
-        self.book.passes[self.name] += 1
+    async def reconcile(self) -> float | None:
+        self.recorder.reconciles[self.name] += 1
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(asyncio.sleep(HANG_S))
@@ -150,50 +148,50 @@ class Parallel(Fake):
         raise Refused("not now")
 
 
-def test_a_pass_whose_parallel_reads_fail_is_followed_by_another() -> None:
-    """What a task group leaves behind in its task, in Python 3.11, does not end the loop."""
-    book = Notebook()
+def test_loop_survives_failure_inside_task_group() -> None:
+    """In Python 3.11 a failed task group can leave its parent task marked as cancelling."""
+    recorder = Recorder()
 
-    async def live() -> None:
-        loop = Loop(Parallel(book, ("A", ("space", "name"))), "A space/name")
+    async def main() -> None:
+        loop = ReconcileLoop(ParallelReconciler(recorder, ("A", ("space", "name"))), "A space/name")
         async with asyncio.timeout(HANG_S), asyncio.TaskGroup() as group:
             task = group.create_task(loop.run())
-            while book.passes.total() < 3 and not task.done():  # noqa: ASYNC110 it tells nobody
+            while recorder.reconciles.total() < 3 and not task.done():  # noqa: ASYNC110 polling
                 await asyncio.sleep(0.01)
-            loop.end()  # the third pass may be about to fail, which hides a cancel
+            loop.stop()  # the third reconcile may be about to fail, masking the cancellation
             task.cancel()
 
-    asyncio.run(live())
+    asyncio.run(main())
 
-    assert 3 == book.passes.total()
+    assert 3 == recorder.reconciles.total()
 
 
 @dataclass
-class Deaf(Fake):
-    """Fails at the very moment at which it is cancelled, as reads do when the API server goes."""
+class CancelMaskingReconciler(FakeReconciler):
+    """Raises an error when cancelled, like a read that fails at the moment of cancellation."""
 
-    async def one_pass(self) -> float | None:
-        self.book.passes[self.name] += 1
+    async def reconcile(self) -> float | None:
+        self.recorder.reconciles[self.name] += 1
         try:
             await asyncio.sleep(HANG_S)
         except asyncio.CancelledError:
-            raise Refused("no answer") from None
+            raise Refused("no response") from None
         return None
 
 
-def test_an_operator_that_lost_its_lease_ends_whatever_fails_meanwhile() -> None:
-    """A pass whose error hides the cancel is the last one: nobody goes on without the Lease."""
-    book = Notebook()
+def test_queue_stops_even_if_error_masks_cancellation() -> None:
+    """An operator that has lost its Lease must not reconcile again."""
+    recorder = Recorder()
 
-    async def live() -> None:
-        supervisor = Supervisor({"Apple": lambda key: Deaf(book, ("Apple", key))})
+    async def main() -> None:
+        queue = WorkQueue({"Apple": lambda key: CancelMaskingReconciler(recorder, ("Apple", key))})
         async with asyncio.timeout(HANG_S / 2), asyncio.TaskGroup() as group:
-            running = group.create_task(supervisor.run())
-            supervisor.wake("Apple", "shop", "one")
-            while not book.passes:  # noqa: ASYNC110 a fake reconciler has nobody to tell
+            running = group.create_task(queue.run())
+            queue.wake("Apple", "shop", "one")
+            while not recorder.reconciles:  # noqa: ASYNC110 no event to wait on
                 await asyncio.sleep(0.001)
             running.cancel()
 
-    asyncio.run(live())
+    asyncio.run(main())
 
-    assert {("Apple", ("shop", "one")): 1} == dict(book.passes)
+    assert {("Apple", ("shop", "one")): 1} == dict(recorder.reconciles)

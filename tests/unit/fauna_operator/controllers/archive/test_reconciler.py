@@ -1,4 +1,4 @@
-"""What a cluster keeps for its backups: a leaf that may only read, and what status says of them."""
+"""Tests of the archive controller: the backup certificate, backup status and log archiving."""
 
 import asyncio
 from base64 import b64decode, b64encode
@@ -9,105 +9,115 @@ from cryptography import x509
 
 from fauna_operator import pki
 from fauna_operator.controllers.archive.plan import RENEW_BEFORE_S
-from fauna_operator.controllers.archive.reconciler import Keeper
-from fauna_operator.controllers.backup.finalizers import let_go_where_all_ends
+from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
+from fauna_operator.controllers.backup.finalizers import remove_finalizers_in_terminating_namespaces
 from fauna_operator.controllers.backup.model import FINALIZER
 from fauna_operator.model.dates import iso
-from support.k8s.fake_jobs import CLUSTER, CLUSTER_ID, SPACE, World, backup, fresh, held
+from support.k8s.fake_jobs import (
+    CLUSTER,
+    CLUSTER_ID,
+    NAMESPACE,
+    BackupEnvironment,
+    backup,
+    has_finalizer,
+    new_environment,
+)
 
 DAY = 86_400.0
 
 
-def with_authority(world: World) -> World:
-    """Give the cluster its CA, and take the leaf that the model begins with."""
-    pair = pki.make_authority(CLUSTER, world.now)
+def with_ca(env: BackupEnvironment) -> BackupEnvironment:
+    """Add the cluster's CA, and remove the placeholder backup certificate."""
+    pair = pki.create_ca(CLUSTER, env.now)
     data = {
         key: b64encode(value).decode()
         for key, value in (("tls.crt", pair.certificate), ("tls.key", pair.key))
     }
-    world.put({"kind": "Secret", "metadata": {"name": f"{CLUSTER}-ca"}, "data": data})
-    world.remove("Secret", f"{CLUSTER}-backup-tls")
-    return world
+    env.put({"kind": "Secret", "metadata": {"name": f"{CLUSTER}-ca"}, "data": data})
+    env.remove("Secret", f"{CLUSTER}-backup-tls")
+    return env
 
 
-def one_pass(world: World) -> None:
-    asyncio.run(Keeper(world, (SPACE, CLUSTER), lambda: world.now).one_pass())
+def reconcile(env: BackupEnvironment) -> None:
+    asyncio.run(ArchiveReconciler(env, (NAMESPACE, CLUSTER), lambda: env.now).reconcile())
 
 
-def leaf(world: World) -> x509.Certificate:
-    data = world.objects["Secret", f"{CLUSTER}-backup-tls"]["data"]
+def backup_certificate(env: BackupEnvironment) -> x509.Certificate:
+    data = env.objects["Secret", f"{CLUSTER}-backup-tls"]["data"]
     return x509.load_pem_x509_certificate(b64decode(data["tls.crt"]))
 
 
-def ended(world: World, name: str, **status: Any) -> None:
-    world.put({**backup(name), "status": {"startedAt": iso(world.now), **status}})
+def add_backup(env: BackupEnvironment, name: str, **status: Any) -> None:
+    env.put({**backup(name), "status": {"startedAt": iso(env.now), **status}})
 
 
-def test_the_leaf_names_cluster_and_role() -> None:
-    """Members tell by the role that its bearer may only read."""
-    world = with_authority(fresh())
+def test_backup_certificate_contains_cluster_and_role() -> None:
+    """Members use the role to restrict the holder to read-only access."""
+    env = with_ca(new_environment())
 
-    one_pass(world)
+    reconcile(env)
 
-    names = leaf(world).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    names = (
+        backup_certificate(env)
+        .extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        .value
+    )
     assert [f"fauna://cluster/{CLUSTER_ID}", "fauna://role/backup"] == names.get_values_for_type(
         x509.UniformResourceIdentifier
     )
     assert [] == names.get_values_for_type(x509.DNSName)
 
 
-def test_a_leaf_is_kept_until_it_is_due() -> None:
-    """It is written once, and again when its last third begins or the authority is another."""
-    world = with_authority(fresh())
+def test_backup_certificate_is_reissued_only_near_expiry_or_for_new_ca() -> None:
+    env = with_ca(new_environment())
     for _ in range(2):
-        one_pass(world)
-    first = leaf(world).serial_number
-    assert 1 == sum("backup-tls" in line for line in world.log)
+        reconcile(env)
+    first = backup_certificate(env).serial_number
+    assert 1 == sum("backup-tls" in line for line in env.log)
 
-    world.now = leaf(world).not_valid_after_utc.timestamp() - RENEW_BEFORE_S + 60
-    one_pass(world)
-    second = leaf(world).serial_number
-    world.remove("Secret", f"{CLUSTER}-ca")
-    with_authority(world)
-    one_pass(world)
+    env.now = backup_certificate(env).not_valid_after_utc.timestamp() - RENEW_BEFORE_S + 60
+    reconcile(env)
+    second = backup_certificate(env).serial_number
+    env.remove("Secret", f"{CLUSTER}-ca")
+    with_ca(env)
+    reconcile(env)
 
-    assert 3 == len({first, second, leaf(world).serial_number})
+    assert 3 == len({first, second, backup_certificate(env).serial_number})
 
 
-@pytest.mark.parametrize("why", ["no backups", "no authority", "paused", "deleted"])
-def test_nothing_is_made_for_nobody(why: str) -> None:
-    """A cluster without store and backups gets nothing, nor one that is paused or goes."""
-    world = with_authority(fresh())
-    resource = world.objects["FaunaCluster", CLUSTER]
-    match why:
+@pytest.mark.parametrize("situation", ["no backups", "no CA", "paused", "deleted"])
+def test_backup_certificate_is_not_issued_when_unneeded_or_impossible(situation: str) -> None:
+    env = with_ca(new_environment())
+    resource = env.objects["FaunaCluster", CLUSTER]
+    match situation:
         case "no backups":
             resource["spec"].pop("backup")
-        case "no authority":
-            world.remove("Secret", f"{CLUSTER}-ca")
+        case "no CA":
+            env.remove("Secret", f"{CLUSTER}-ca")
         case "paused":
             resource["spec"]["paused"] = True
         case _:
-            resource["metadata"]["deletionTimestamp"] = iso(world.now)
+            resource["metadata"]["deletionTimestamp"] = iso(env.now)
 
-    one_pass(world)
+    reconcile(env)
 
-    assert ("Secret", f"{CLUSTER}-backup-tls") not in world.objects
+    assert ("Secret", f"{CLUSTER}-backup-tls") not in env.objects
 
 
-def test_status_tells_the_last_of_each_kind() -> None:
-    """The last success, failure and verification; other words of status stay as they were."""
-    world = with_authority(fresh())
-    status = world.objects["FaunaCluster", CLUSTER]["status"]
-    times = [iso(world.now + number * 60) for number in range(4)]
-    ended(world, "one", completedAt=times[0], verifiedAt=times[0])
-    ended(world, "two", completedAt=times[1])
-    ended(world, "three", completedAt=times[2], error="full")
-    ended(world, "four")
+def test_status_reports_last_success_failure_and_verification() -> None:
+    """Other status fields are left unchanged."""
+    env = with_ca(new_environment())
+    status = env.objects["FaunaCluster", CLUSTER]["status"]
+    times = [iso(env.now + number * 60) for number in range(4)]
+    add_backup(env, "one", completedAt=times[0], verifiedAt=times[0])
+    add_backup(env, "two", completedAt=times[1])
+    add_backup(env, "three", completedAt=times[2], error="full")
+    add_backup(env, "four")
 
     for _ in range(2):
-        one_pass(world)
+        reconcile(env)
 
-    after = world.objects["FaunaCluster", CLUSTER]["status"]
+    after = env.objects["FaunaCluster", CLUSTER]["status"]
     assert {
         "lastSuccessfulName": "two",
         "lastSuccessfulTime": times[1],
@@ -116,72 +126,71 @@ def test_status_tells_the_last_of_each_kind() -> None:
         "lastVerifiedTime": times[0],
     } == after["backup"]
     conditions = {entry["type"]: entry for entry in after["conditions"]}
-    assert ("False", "LastFailed") == tuple(
+    assert ("False", "LastBackupFailed") == tuple(
         conditions["BackupHealthy"][key] for key in ("status", "reason")
     )
     assert status["conditions"][0] == conditions["Available"]
     assert status["members"] == after["members"]
-    assert 1 == world.log.count(f"status {CLUSTER}")
+    assert 1 == env.log.count(f"status {CLUSTER}")
 
 
-def test_what_was_said_of_backups_outlives_them() -> None:
-    """The last success is told also after its FaunaBackup was deleted."""
-    world = with_authority(fresh())
-    ended(world, "one", completedAt=iso(world.now), verifiedAt=iso(world.now))
-    one_pass(world)
-    world.remove("FaunaBackup", "one")
+def test_last_success_stays_in_status_after_backup_is_deleted() -> None:
+    env = with_ca(new_environment())
+    add_backup(env, "one", completedAt=iso(env.now), verifiedAt=iso(env.now))
+    reconcile(env)
+    env.remove("FaunaBackup", "one")
 
-    one_pass(world)
+    reconcile(env)
 
-    status = world.objects["FaunaCluster", CLUSTER]["status"]
+    status = env.objects["FaunaCluster", CLUSTER]["status"]
     assert "one" == status["backup"]["lastSuccessfulName"]
 
 
-@pytest.mark.parametrize("ending", [False, True])
-def test_an_operator_that_ends_with_its_namespace_lets_go(ending: bool) -> None:
-    """The last deed: no finalizer of ours is left where everything ends, all of them else."""
-    world = fresh()
-    world.put({**backup(), "metadata": {"name": "one", "finalizers": [FINALIZER, "other"]}})
-    if ending:
-        world.end_namespace()
+@pytest.mark.parametrize("terminating", [False, True])
+def test_shutdown_removes_finalizers_only_in_terminating_namespace(terminating: bool) -> None:
+    """Other controllers' finalizers are kept."""
+    env = new_environment()
+    env.put({**backup(), "metadata": {"name": "one", "finalizers": [FINALIZER, "other"]}})
+    if terminating:
+        env.end_namespace()
 
-    asyncio.run(let_go_where_all_ends(world, ("",)))
+    asyncio.run(remove_finalizers_in_terminating_namespaces(env, ("",)))
 
-    assert ending is not held(world)
-    assert ("FaunaBackup", "one") in world.objects
+    assert terminating is not has_finalizer(env)
+    assert ("FaunaBackup", "one") in env.objects
 
 
-def test_the_archive_comes_and_goes_with_its_field() -> None:
-    """One pod, told anew when the members change; its readiness is a condition."""
-    world = with_authority(fresh())
-    resource = world.objects["FaunaCluster", CLUSTER]
+def test_archiver_deployment_follows_spec() -> None:
+    """It is updated when the members change, and its readiness is reported as a condition."""
+    env = with_ca(new_environment())
+    resource = env.objects["FaunaCluster", CLUSTER]
     resource["spec"]["backup"]["archive"] = {"enabled": True}
 
     for _ in range(3):
-        one_pass(world)
+        reconcile(env)
 
-    made = world.objects["Deployment", f"{CLUSTER}-archive"]
-    assert 1 == sum("Deployment" in line for line in world.log)
-    (container,) = made["spec"]["template"]["spec"]["containers"]
+    deployment = env.objects["Deployment", f"{CLUSTER}-archive"]
+    assert 1 == sum("Deployment" in line for line in env.log)
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
     assert "archive" == container["args"][0]
-    assert "serial" not in str(made["spec"]["template"]["metadata"]["labels"])
-    assert "False" == condition(world, "ArchiveHealthy")
+    assert "member-id" not in str(deployment["spec"]["template"]["metadata"]["labels"])
+    assert "False" == condition(env, "ArchiveHealthy")
 
-    made["status"] = {"readyReplicas": 1}
-    one_pass(world)
-    assert "True" == condition(world, "ArchiveHealthy")
+    deployment["status"] = {"readyReplicas": 1}
+    reconcile(env)
+    assert "True" == condition(env, "ArchiveHealthy")
 
-    world.objects["FaunaCluster", CLUSTER]["status"]["members"].pop()
-    one_pass(world)
-    assert 2 == sum("patch Deployment" in line for line in world.log)
+    env.objects["FaunaCluster", CLUSTER]["status"]["members"].pop()
+    reconcile(env)
+    assert 2 == sum("patch Deployment" in line for line in env.log)
 
-    world.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["archive"] = {"enabled": False}
+    env.objects["FaunaCluster", CLUSTER]["spec"]["backup"]["archive"] = {"enabled": False}
     for _ in range(2):
-        one_pass(world)
-    assert ("Deployment", f"{CLUSTER}-archive") not in world.objects
-    assert "" == condition(world, "ArchiveHealthy")
+        reconcile(env)
+    assert ("Deployment", f"{CLUSTER}-archive") not in env.objects
+    assert "" == condition(env, "ArchiveHealthy")
 
 
-def condition(world: World, kind: str) -> str:
-    entries = world.objects["FaunaCluster", CLUSTER]["status"]["conditions"]
+def condition(env: BackupEnvironment, kind: str) -> str:
+    entries = env.objects["FaunaCluster", CLUSTER]["status"]["conditions"]
     return next((entry["status"] for entry in entries if entry["type"] == kind), "")

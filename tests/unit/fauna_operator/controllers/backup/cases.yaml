@@ -1,152 +1,152 @@
-# Each case: what is there -> what the next pass does. See test_cases.py for the shorthand.
-- name: nothing yet - held before there are data
-  held: false
-  actions: [hold]
-- name: nothing to delete with it - not held
+# Backup planner cases: a state and the expected plan. test_cases.py describes the keys.
+- name: new backup gets the finalizer first
+  finalizer: false
+  actions: [add finalizer]
+- name: Retain policy starts without a finalizer
   spec: {deletionPolicy: Retain}
-  held: false
-  actions: [begin one-12345678 at s3://backups/CLUSTER/one-12345678]
-- name: held - latched before there is a Job
-  actions: [begin one-12345678 at s3://backups/CLUSTER/one-12345678]
-- name: its own store wins over the cluster's
+  finalizer: false
+  actions: [start one-12345678 at s3://backups/CLUSTER/one-12345678]
+- name: backup is recorded in status before its Job is created
+  actions: [start one-12345678 at s3://backups/CLUSTER/one-12345678]
+- name: backup storage overrides cluster storage
   spec: {storage: {pvc: {claimName: nas, subPath: a}}}
-  actions: [begin one-12345678 at pvc://nas/a/CLUSTER/one-12345678]
-- name: no cluster
-  seen: {cluster: null}
-  waits: NoCluster
-- name: a cluster without identity
+  actions: [start one-12345678 at pvc://nas/a/CLUSTER/one-12345678]
+- name: waits for a missing cluster
+  observed: {cluster: null}
+  blocked: NoCluster
+- name: waits for a cluster without an ID
   cluster: {cluster_id: ""}
-  waits: NoMembers
-- name: nowhere to put it
+  blocked: NoMembers
+- name: waits for storage to be configured
   cluster: {storage: null}
-  waits: NoStorage
-- name: no majority
+  blocked: NoStorage
+- name: waits for an unavailable cluster
   cluster: {available: false}
-  waits: ClusterUnavailable
-- name: no majority, asked to try anyway
+  blocked: ClusterUnavailable
+- name: allowUnhealthyCluster starts without a majority
   spec: {allowUnhealthyCluster: true}
   cluster: {available: false}
-  actions: [begin one-12345678 at s3://backups/CLUSTER/one-12345678]
-- name: credentials are missing
-  seen: {missing: there is no Secret s3}
-  waits: NotReachable
-- name: another backup of the cluster runs
-  seen: {running: [two]}
-  waits: Waiting
-- name: it waited for longer than it may
+  actions: [start one-12345678 at s3://backups/CLUSTER/one-12345678]
+- name: waits for missing credentials
+  observed: {missing: Secret s3 not found}
+  blocked: DependencyMissing
+- name: waits for another backup of the same cluster
+  observed: {running_backups: [two]}
+  blocked: Waiting
+- name: fails when it does not start within the timeout
   age_s: 21601
-  seen: {running: [two]}
-  actions: ["fail (not begun within 6h: FaunaBackup two is running)"]
-- name: begun - a Job makes it
-  begun_s: 5
+  observed: {running_backups: [two]}
+  actions: ["fail (could not start within 6h: FaunaBackup two is running)"]
+- name: started backup creates its Job
+  started_s: 5
   actions: [create Job one-backup]
-- name: begun, the Job was deleted and its pod still writes
-  begun_s: 5
-  seen: {pods: 1}
-  waits: Running
-- name: begun, and the cluster is gone before there was a Job
-  begun_s: 5
-  seen: {cluster: null}
-  actions: [fail (FaunaCluster orders is gone)]
-- name: begun too long ago, without a Job
-  begun_s: 21601
-  actions: [fail (not done within 6h)]
-- name: the Job runs, the cluster may go
-  begun_s: 5
+- name: waits for the running pod of a deleted Job
+  started_s: 5
+  observed: {active_pods: 1}
+  blocked: Running
+- name: fails when the cluster is deleted before the Job exists
+  started_s: 5
+  observed: {cluster: null}
+  actions: [fail (FaunaCluster orders was deleted)]
+- name: fails when the timeout expires without a Job
+  started_s: 21601
+  actions: [fail (did not finish within 6h)]
+- name: running Job continues after the cluster is deleted
+  started_s: 5
   run: {state: Running}
-  seen: {cluster: null}
-  waits: Running
-- name: the Job failed - in the command's words
-  begun_s: 5
+  observed: {cluster: null}
+  blocked: Running
+- name: failed Job fails the backup with its message
+  started_s: 5
   run: {state: Failed, message: "store: full", failed: 4}
   actions: ["fail (store: full)"]
-- name: the Job is complete and said so
-  begun_s: 5
+- name: completed Job with a result completes the backup
+  started_s: 5
   run: {state: Complete, result: {}}
   actions: [complete one-12345678 at index 812]
-- name: the Job is complete and its word is lost
-  begun_s: 5
+- name: completed Job without a result is rerun
+  started_s: 5
   run: {state: Complete}
-  actions: ["delete Job one-backup (what it said is lost; it is asked again)"]
-- name: the Job speaks of another backup
-  begun_s: 5
+  actions: ["delete Job one-backup (its result is no longer available; running it again)"]
+- name: fails when the Job reports another backup ID
+  started_s: 5
   run: {state: Complete, result: {backup_id: other}}
-  actions: ["fail (one-backup made another backup: other of CLUSTER)"]
-- name: the Job did less than was asked
+  actions: ["fail (Job one-backup reported a different backup: other of cluster CLUSTER)"]
+- name: fails when verification is weaker than requested
   spec: {verify: Restore}
-  begun_s: 5
+  started_s: 5
   run: {state: Complete, result: {verified: checksum}}
-  actions: ["fail (one-backup verified it as Checksum, not Restore)"]
-- name: the Job did more than was asked
+  actions: ["fail (Job one-backup verified at level Checksum, not Restore)"]
+- name: accepts verification that is stronger than requested
   spec: {verify: None}
-  begun_s: 5
+  started_s: 5
   run: {state: Complete, result: {verified: checksum}}
   actions: [complete one-12345678 at index 812]
-- name: ended - left alone, whatever is there
-  begun_s: 5
-  ended: true
+- name: finished backup ignores its Job
+  started_s: 5
+  finished: true
   run: {state: Running}
-  waits: Completed
-- name: deleted, never begun
+  blocked: Completed
+- name: deletion - unstarted backup is released immediately
   deleted_s: 1
-  actions: [release (there are no data)]
-- name: deleted while it is made - the writer stops first
-  begun_s: 5
+  actions: [remove finalizer (the backup never started)]
+- name: deletion - running Job is deleted first
+  started_s: 5
   deleted_s: 1
   run: {state: Running}
-  actions: [delete Job one-backup (the backup is deleted)]
-- name: deleted, the writer still ends
-  begun_s: 5
+  actions: [delete Job one-backup (the backup is being deleted)]
+- name: deletion - waits for the backup pod to terminate
+  started_s: 5
   deleted_s: 1
-  seen: {pods: 1}
-  waits: Deleting
-- name: deleted - a Job deletes the data, also without the cluster
-  begun_s: 5
-  ended: true
+  observed: {active_pods: 1}
+  blocked: Deleting
+- name: deletion - a Job deletes the data even without the cluster
+  started_s: 5
+  finished: true
   deleted_s: 1
-  seen: {cluster: null}
-  actions: [create Job one-discard]
-- name: deleted while it is restored from
-  begun_s: 5
-  ended: true
+  observed: {cluster: null}
+  actions: [create Job one-delete]
+- name: deletion - waits for a restore that reads the backup
+  started_s: 5
+  finished: true
   deleted_s: 1
-  seen: {readers: [back]}
-  waits: InUse
-- name: the data are deleted
-  begun_s: 5
-  ended: true
+  observed: {restores: [back]}
+  blocked: InUse
+- name: deletion - released after the data is deleted
+  started_s: 5
+  finished: true
   deleted_s: 60
   discard: {state: Complete}
-  actions: [release (its data are deleted)]
-- name: deleting failed - again
-  begun_s: 5
-  ended: true
+  actions: [remove finalizer (the data was deleted)]
+- name: deletion - failed Job is retried
+  started_s: 5
+  finished: true
   deleted_s: 60
   discard: {state: Failed, message: "store: refused"}
-  actions: ["delete Job one-discard (it failed: store: refused)"]
-- name: deleting failed for an hour - the data stay
-  begun_s: 5
-  ended: true
+  actions: ["delete Job one-delete (the Job failed: store: refused)"]
+- name: deletion - data is retained after an hour of failures
+  started_s: 5
+  finished: true
   deleted_s: 3601
   discard: {state: Failed, message: "store: refused"}
-  actions: ["release (its data could not be deleted and stay at s3://backups)"]
-- name: deleted while no operator ran - its data are deleted all the same
-  begun_s: 5
-  ended: true
+  actions: ["remove finalizer (deleting the data failed; the data is retained at s3://backups)"]
+- name: deletion - data is deleted even after a long operator outage
+  started_s: 5
+  finished: true
   deleted_s: 90000
-  actions: [create Job one-discard]
-- name: deleted without credentials - the data stay
-  begun_s: 5
-  ended: true
+  actions: [create Job one-delete]
+- name: deletion - data is retained without credentials
+  started_s: 5
+  finished: true
   deleted_s: 1
-  seen: {missing: there is no Secret s3}
-  actions: [release (there is no Secret s3; the data stay at s3://backups)]
-- name: the namespace ends - let go before it is deleted
-  begun_s: 5
+  observed: {missing: Secret s3 not found}
+  actions: [remove finalizer (Secret s3 not found; the data is retained at s3://backups)]
+- name: terminating namespace - finalizer is removed before deletion
+  started_s: 5
   run: {state: Running}
-  seen: {namespace_ending: true}
-  actions: [release (the namespace ends; the data stay at s3://backups)]
-- name: the namespace ends, and nothing is held
-  held: false
-  seen: {namespace_ending: true}
-  waits: NamespaceEnds
+  observed: {namespace_terminating: true}
+  actions: [remove finalizer (the namespace is terminating; the data is retained at s3://backups)]
+- name: terminating namespace - finalizer is not added
+  finalizer: false
+  observed: {namespace_terminating: true}
+  blocked: NamespaceTerminating

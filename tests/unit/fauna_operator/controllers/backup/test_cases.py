@@ -1,8 +1,13 @@
-"""The plan of one backup as data: `cases.yaml`, each what is there and what the next pass does.
+"""Table-driven tests of the backup planner.
 
-Shorthand of a case: `age_s`, `begun_s` and `deleted_s` are how long ago it was made, begun and
-deleted; `run` and `discard` are its Jobs; `result` is what differs in the command's last line.
-What is not named is as it should be.
+Each case in `cases.yaml` describes a state and the expected plan. Anything that a case omits is
+healthy. The keys are:
+
+- `spec`, `cluster`, `observed`: overrides of the backup's spec, its cluster and the observation.
+- `finalizer`, `finished`: whether the backup has the finalizer, and whether it has finished.
+- `age_s`, `started_s`, `deleted_s`: seconds since the backup was created, started and deleted.
+- `run`, `discard`: the backup Job and the deletion Job. `result` overrides the Job's result.
+- `actions`, `blocked`: the expected actions, and the expected reason for waiting.
 """
 
 from pathlib import Path
@@ -12,7 +17,14 @@ import msgspec
 import pytest
 import yaml
 
-from fauna_operator.controllers.backup.model import FINALIZER, Backup, Record, Run, Seen, Source
+from fauna_operator.controllers.backup.model import (
+    FINALIZER,
+    Backup,
+    JobState,
+    Observation,
+    Record,
+    SourceCluster,
+)
 from fauna_operator.controllers.backup.plan import plan
 from fauna_operator.model.dates import iso
 from fauna_operator.model.stores import BackupStore, S3Store
@@ -28,58 +40,64 @@ BUCKET = BackupStore(s3=S3Store("backups"))
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_case(case: dict[str, Any]) -> None:
-    """The facts of the case lead to exactly its actions, or to what is waited for."""
-    decided = plan(wanted(case), seen(case), NOW)
+def test_plan_matches_case(case: dict[str, Any]) -> None:
+    actual = plan(build_backup(case), build_observation(case), NOW)
 
     expected = [text.replace("CLUSTER", CLUSTER_ID) for text in case.get("actions", [])]
-    assert expected == [str(action) for action in decided.actions]
-    assert case.get("waits") == (decided.blocked.reason if decided.blocked else None)
+    assert expected == [str(action) for action in actual.actions]
+    assert case.get("blocked") == (actual.blocked.reason if actual.blocked else None)
 
 
-def wanted(case: dict[str, Any]) -> Backup:
+def build_backup(case: dict[str, Any]) -> Backup:
     resource = backup(**case.get("spec", {}))
     metadata = {
         "uid": UID,
         "resourceVersion": "7",
         "creationTimestamp": iso(NOW - case.get("age_s", 60)),
-        "finalizers": [FINALIZER] if case.get("held", True) else [],
+        "finalizers": [FINALIZER] if case.get("finalizer", True) else [],
     }
     if "deleted_s" in case:
         metadata["deletionTimestamp"] = iso(NOW - case["deleted_s"])
-    found = Backup.of({**resource, "metadata": {**resource["metadata"], **metadata}})
-    if "begun_s" not in case:
+    found = Backup.from_resource({**resource, "metadata": {**resource["metadata"], **metadata}})
+    if "started_s" not in case:
         return found
     record = Record(
         backup_id=found.backup_id,
         cluster_id=CLUSTER_ID,
         storage=BUCKET,
         uri=BUCKET.location,
-        started_at=iso(NOW - case["begun_s"]),
-        completed_at=iso(NOW) if case.get("ended") else "",
+        started_at=iso(NOW - case["started_s"]),
+        completed_at=iso(NOW) if case.get("finished") else "",
     )
     return msgspec.structs.replace(found, record=record)
 
 
-def seen(case: dict[str, Any]) -> Seen:
-    source = Source("orders", CLUSTER_ID, 1, available=True, hosts=("orders-1",), storage=BUCKET)
-    source = msgspec.structs.replace(source, **case.get("cluster", {}))
-    base = Seen(
-        cluster=source,
-        run=job("one-backup", case.get("run")),
-        discard=job("one-discard", case.get("discard")),
+def build_observation(case: dict[str, Any]) -> Observation:
+    source = SourceCluster(
+        "orders", CLUSTER_ID, 1, available=True, hosts=("orders-1",), storage=BUCKET
     )
-    more = case.get("seen", {})
+    source = msgspec.structs.replace(source, **case.get("cluster", {}))
+    base = Observation(
+        cluster=source,
+        job=build_job("one-backup", case.get("run")),
+        delete_job=build_job("one-delete", case.get("discard")),
+    )
+    overrides = case.get("observed", {})
     return msgspec.structs.replace(
         base,
-        **{key: tuple(value) if isinstance(value, list) else value for key, value in more.items()},
+        **{
+            key: tuple(value) if isinstance(value, list) else value
+            for key, value in overrides.items()
+        },
     )
 
 
-def job(name: str, given: dict[str, Any] | None) -> Run | None:
+def build_job(name: str, given: dict[str, Any] | None) -> JobState | None:
     if given is None:
         return None
-    more = dict(given)
+    overrides = dict(given)
     if "result" in given:
-        more["result"] = {**result(f"one-{UID[:8]}", "checksum"), **given["result"]}
-    return msgspec.convert({"name": name, "uid": "j1", "resource_version": "1", **more}, Run)
+        overrides["result"] = {**result(f"one-{UID[:8]}", "checksum"), **given["result"]}
+    return msgspec.convert(
+        {"name": name, "uid": "j1", "resource_version": "1", **overrides}, JobState
+    )

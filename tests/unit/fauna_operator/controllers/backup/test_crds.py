@@ -1,4 +1,4 @@
-"""The CRDs of backups and the model of them say the same."""
+"""Tests that the backup CRDs and the operator's model of them agree."""
 
 from pathlib import Path
 from typing import Any
@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from fauna_operator.controllers.backup.model import BackupSpec, Record
-from fauna_operator.controllers.schedule.plan import Memory, ScheduleSpec
+from fauna_operator.controllers.schedule.plan import ScheduleRecord, ScheduleSpec
 
 ROOT = Path(__file__).parents[5]
 MINIMAL = {"clusterRef": {"name": "orders"}}
@@ -27,42 +27,39 @@ def schema(plural: str) -> dict[str, Any]:
     return found
 
 
-def defaulted(of: dict[str, Any], value: Any) -> Any:
-    """Fill in defaults as the API server does: outside in."""
-    if of.get("type") != "object" or "properties" not in of:
+def with_defaults(node: dict[str, Any], value: Any) -> Any:
+    """Apply schema defaults as the API server does, from the outermost object inward."""
+    if node.get("type") != "object" or "properties" not in node:
         return value
     filled = dict(value)
-    for key, inner in of["properties"].items():
+    for key, inner in node["properties"].items():
         if key not in filled and "default" in inner:
             filled[key] = inner["default"]
         if key in filled:
-            filled[key] = defaulted(inner, filled[key])
+            filled[key] = with_defaults(inner, filled[key])
     return filled
 
 
 @pytest.mark.parametrize("plural", MODELS)
-def test_defaults_are_the_same_in_both(plural: str) -> None:
-    """A spec with the CRD's defaults is the spec with the model's."""
+def test_crd_and_model_have_same_defaults(plural: str) -> None:
     model, minimal = MODELS[plural]
     spec = schema(plural)["spec"]
 
-    assert msgspec.convert(minimal, model) == msgspec.convert(defaulted(spec, minimal), model)
+    assert msgspec.convert(minimal, model) == msgspec.convert(with_defaults(spec, minimal), model)
 
 
 @pytest.mark.parametrize("storage", [{"s3": {"bucket": "abc"}}, {"pvc": {"claimName": "nas"}}])
-def test_stores_have_the_same_defaults_in_both(storage: dict[str, Any]) -> None:
-    """Also inside of a store."""
+def test_crd_and_model_have_same_storage_defaults(storage: dict[str, Any]) -> None:
     minimal = {**MINIMAL, "storage": storage}
     spec = schema("faunabackups")["spec"]
 
     assert msgspec.convert(minimal, BackupSpec) == msgspec.convert(
-        defaulted(spec, minimal), BackupSpec
+        with_defaults(spec, minimal), BackupSpec
     )
 
 
 @pytest.mark.parametrize("plural", MODELS)
-def test_every_field_is_read(plural: str) -> None:
-    """Nothing stands in the API that the operator does not read, and the other way round."""
+def test_crd_and_model_have_same_spec_fields(plural: str) -> None:
     model, _ = MODELS[plural]
     written = set(schema(plural)["spec"]["properties"])
 
@@ -70,17 +67,16 @@ def test_every_field_is_read(plural: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("plural", "model"), [("faunabackups", Record), ("faunascheduledbackups", Memory)]
+    ("plural", "model"), [("faunabackups", Record), ("faunascheduledbackups", ScheduleRecord)]
 )
-def test_every_field_that_is_remembered_is_in_the_crd(plural: str, model: Any) -> None:
-    """What is latched is not pruned away."""
+def test_crd_declares_every_status_field(plural: str, model: Any) -> None:
+    """The API server prunes undeclared fields."""
     properties = schema(plural)["status"]["properties"]
 
     assert set() == {f.encode_name for f in msgspec.structs.fields(model)} - set(properties)
 
 
-def test_the_example_is_read() -> None:
-    """The example's backup and schedule are what the model accepts."""
+def test_example_manifests_parse() -> None:
     one, nightly = yaml.safe_load_all((ROOT / "examples/backup.yaml").read_text())
 
     assert "Restore" == msgspec.convert(one["spec"], BackupSpec).verify

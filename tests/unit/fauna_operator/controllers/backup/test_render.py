@@ -1,17 +1,17 @@
-"""The Jobs of a backup: restricted, with files instead of secrets in words, and no member."""
+"""Tests of the backup and deletion Job manifests."""
 
 from typing import Any
 
 import msgspec
 import pytest
 
-from fauna_operator.controllers.backup.model import Backup, Record, Source
-from fauna_operator.controllers.backup.render import backup_job, discard_job
+from fauna_operator.controllers.backup.model import Backup, Record, SourceCluster
+from fauna_operator.controllers.backup.render import backup_job, delete_job
 from fauna_operator.model.stores import BackupStore
 from support.k8s.fake_jobs import CLUSTER_ID, STORAGE, backup
 
 PVC = {"pvc": {"claimName": "nas", "subPath": "orders"}}
-SOURCE = Source(
+SOURCE = SourceCluster(
     "orders",
     CLUSTER_ID,
     1,
@@ -20,14 +20,14 @@ SOURCE = Source(
 )
 
 
-def begun(storage: dict[str, Any], **spec: Any) -> Backup:
+def started_backup(storage: dict[str, Any], **spec: Any) -> Backup:
     resource = backup(**spec)
-    more = {
+    metadata = {
         "uid": "12345678-9abc",
         "resourceVersion": "7",
         "creationTimestamp": "2026-11-24T00:00:00Z",
     }
-    found = Backup.of({**resource, "metadata": {**resource["metadata"], **more}})
+    found = Backup.from_resource({**resource, "metadata": {**resource["metadata"], **metadata}})
     record = Record(
         backup_id=found.backup_id,
         cluster_id=CLUSTER_ID,
@@ -45,9 +45,11 @@ def pod(job: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
     return spec, container
 
 
-def test_the_words_of_a_backup() -> None:
-    """Members, ids and store stand in its arguments; credentials are a folder."""
-    _, container = pod(backup_job(begun(STORAGE, bandwidthMiBPerSecond=20), SOURCE, 3599.5))
+def test_backup_job_arguments() -> None:
+    """Credentials are passed as a directory, never as an argument value."""
+    _, container = pod(
+        backup_job(started_backup(STORAGE, bandwidthMiBPerSecond=20), SOURCE, 3599.5)
+    )
 
     assert [
         "backup",
@@ -65,11 +67,13 @@ def test_the_words_of_a_backup() -> None:
 
 
 @pytest.mark.parametrize("storage", [STORAGE, PVC])
-@pytest.mark.parametrize("verb", ["backup", "discard"])
-def test_the_restricted_standard(storage: dict[str, Any], verb: str) -> None:
-    """Every field that the restricted Pod Security Standard asks for is there, and no token."""
-    made = begun(storage)
-    spec, container = pod(backup_job(made, SOURCE, 60) if verb == "backup" else discard_job(made))
+@pytest.mark.parametrize("verb", ["backup", "delete"])
+def test_jobs_meet_restricted_pod_security_standard(storage: dict[str, Any], verb: str) -> None:
+    """They also have no service account token."""
+    started = started_backup(storage)
+    spec, container = pod(
+        backup_job(started, SOURCE, 60) if verb == "backup" else delete_job(started)
+    )
 
     assert not {"hostNetwork", "hostPID", "hostIPC", "initContainers"} & set(spec)
     assert not spec["automountServiceAccountToken"]
@@ -83,9 +87,8 @@ def test_the_restricted_standard(storage: dict[str, Any], verb: str) -> None:
     assert mounted == {volume["name"] for volume in spec["volumes"]}
 
 
-def test_a_volume_is_a_folder() -> None:
-    """With `pvc` the claim is mounted whole, and the store is a folder in it."""
-    spec, container = pod(discard_job(begun(PVC)))
+def test_pvc_store_is_a_directory_in_the_mounted_volume() -> None:
+    spec, container = pod(delete_job(started_backup(PVC)))
 
     assert "--store=file:///backups/orders" in container["args"]
     claims = [
@@ -96,12 +99,12 @@ def test_a_volume_is_a_folder() -> None:
     assert [{"claimName": "nas"}] == claims
 
 
-def test_a_job_is_not_a_member_and_goes_with_its_backup() -> None:
-    """Nothing selects it; its deadline is what is left; a wrong call is not tried twice."""
-    job = backup_job(begun(STORAGE, backoffLimit=2), SOURCE, 3599.5)
+def test_job_has_no_member_labels_and_is_owned_by_its_backup() -> None:
+    """Its deadline is the backup's remaining time, and a usage error is not retried."""
+    job = backup_job(started_backup(STORAGE, backoffLimit=2), SOURCE, 3599.5)
 
     assert "backup" == job["metadata"]["labels"]["fauna.dev/component"]
-    assert not {"fauna.dev/role", "fauna.dev/serial"} & set(job["metadata"]["labels"])
+    assert not {"fauna.dev/role", "fauna.dev/member-id"} & set(job["metadata"]["labels"])
     assert ["12345678-9abc"] == [owner["uid"] for owner in job["metadata"]["ownerReferences"]]
     assert (2, 3599) == (job["spec"]["backoffLimit"], job["spec"]["activeDeadlineSeconds"])
     rule = job["spec"]["podFailurePolicy"]["rules"][0]
@@ -109,9 +112,9 @@ def test_a_job_is_not_a_member_and_goes_with_its_backup() -> None:
     assert {"disk": "slow"} == job["spec"]["template"]["spec"]["nodeSelector"]
 
 
-def test_a_backup_keeps_away_from_the_leader() -> None:
-    """Its compressing takes a processor: it runs beside no member, and last beside the leader."""
-    spec, _ = pod(backup_job(begun(STORAGE), SOURCE, 60))
+def test_backup_pod_avoids_members_and_especially_the_leader() -> None:
+    """Compression uses a full CPU."""
+    spec, _ = pod(backup_job(started_backup(STORAGE), SOURCE, 60))
     terms = spec["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
 
     assert [

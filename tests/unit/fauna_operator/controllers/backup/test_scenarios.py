@@ -1,423 +1,421 @@
-"""Whole stories of a FaunaBackup: its loop against a small model of Jobs and of a store."""
+"""Scenario tests of the backup controller against fake Jobs and a fake object store."""
 
 import asyncio
 from typing import Any
 
 import pytest
 
-from fauna_operator.controllers.backup.reconciler import BackupReconciler, Turns
+from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.errors import OperatorError
-from support.k8s.api_faults import Broken, Crash
-from support.k8s.fake_jobs import CLUSTER, CLUSTER_ID, PARTS, SPACE, World, backup, fresh, held
+from support.k8s.api_faults import Crash, InvariantViolation
+from support.k8s.fake_jobs import (
+    CLUSTER,
+    CLUSTER_ID,
+    NAMESPACE,
+    PARTS,
+    BackupEnvironment,
+    backup,
+    has_finalizer,
+    new_environment,
+)
 
 FAULTY = (OperatorError, Crash)
 
 
-def loops(world: World, *wanted: str) -> dict[str, BackupReconciler]:
-    turns = Turns()
+def new_reconcilers(env: BackupEnvironment, *backup_names: str) -> dict[str, BackupReconciler]:
+    locks = ClusterLocks()
     return {
-        name: BackupReconciler(world, turns, (SPACE, name), lambda: world.now) for name in wanted
+        name: BackupReconciler(env, locks, (NAMESPACE, name), lambda: env.now)
+        for name in backup_names
     }
 
 
-async def settle(world: World, *wanted: str, steps: int = 120) -> None:
-    """Run passes, Jobs and time until two rounds in a row change nothing."""
-    reconcilers, quiet = loops(world, *(wanted or ("one",))), 0
+async def converge(env: BackupEnvironment, *backup_names: str, steps: int = 120) -> None:
+    """Run the reconcilers and Jobs until two consecutive rounds change nothing."""
+    reconcilers, idle_count = new_reconcilers(env, *(backup_names or ("one",))), 0
     for _ in range(steps):
-        before = (len(world.log), repr(world.objects))
+        before = (len(env.log), repr(env.objects))
         for reconciler in reconcilers.values():
-            await one_pass(world, reconciler)
-        world.step()
-        quiet = quiet + 1 if before == (len(world.log), repr(world.objects)) else 0
-        if quiet == 2:
+            await reconcile(env, reconciler)
+        env.step()
+        idle_count = idle_count + 1 if before == (len(env.log), repr(env.objects)) else 0
+        if idle_count == 2:
             return
-    raise Broken("it does not settle:\n" + "\n".join(world.log[-30:]))
+    raise InvariantViolation(
+        "the operator did not converge; last writes:\n" + "\n".join(env.log[-30:])
+    )
 
 
-async def one_pass(world: World, reconciler: BackupReconciler) -> None:
+async def reconcile(env: BackupEnvironment, reconciler: BackupReconciler) -> None:
     try:
-        await reconciler.one_pass()
+        await reconciler.reconcile()
     except OperatorError:
         return
 
 
-def made(world: World, name: str = "one", **spec: Any) -> World:
-    world.put(backup(name, **spec))
-    return world
+def with_backup(env: BackupEnvironment, name: str = "one", **spec: Any) -> BackupEnvironment:
+    env.put(backup(name, **spec))
+    return env
 
 
-def run(world: World, *wanted: str) -> None:
-    asyncio.run(settle(world, *wanted))
+def run(env: BackupEnvironment, *backup_names: str) -> None:
+    asyncio.run(converge(env, *backup_names))
 
 
-def conditions(world: World, name: str = "one") -> dict[str, tuple[str, str]]:
-    found = world.status(name)["conditions"]
+def conditions(env: BackupEnvironment, name: str = "one") -> dict[str, tuple[str, str]]:
+    found = env.status(name)["conditions"]
     return {entry["type"]: (entry["status"], entry["reason"]) for entry in found}
 
 
-def data(world: World, name: str = "one") -> int:
-    """The parts that lie in the store for a backup; PARTS + 1 with the manifest."""
-    return world.store.get(world.status(name).get("backupID", ""), -1)
+def stored_parts(env: BackupEnvironment, name: str = "one") -> int:
+    """Return the number of stored parts: PARTS + 1 with the manifest, -1 if there is no data."""
+    return env.store.get(env.status(name).get("backupID", ""), -1)
 
 
-def test_a_backup_from_nothing() -> None:
-    """A Job makes it, its last line becomes status, and it counts as verified."""
-    world = made(fresh())
+def test_backup_completes_and_status_reports_job_result() -> None:
+    env = with_backup(new_environment())
 
-    run(world)
+    run(env)
 
-    status = world.status("one")
+    status = env.status("one")
     assert "Completed" == status["phase"]
-    assert {"Succeeded": ("True", "Completed"), "Verified": ("True", "Checksum")} == conditions(
-        world
-    )
+    assert {"Succeeded": ("True", "Completed"), "Verified": ("True", "Checksum")} == conditions(env)
     assert (812, 3, "381.5Mi", 3376, 1) == tuple(
         status[key]
         for key in ("snapshotIndex", "snapshotTerm", "size", "documentCount", "attempts")
     )
     assert f"s3://backups/{CLUSTER_ID}/{status['backupID']}" == status["uri"]
-    assert PARTS + 1 == data(world)
+    assert PARTS + 1 == stored_parts(env)
 
 
-def test_the_record_and_the_finalizer_come_before_the_job() -> None:
-    """Held, then latched, then made: a Job never exists that nobody would clean up."""
-    world = made(fresh())
+def test_finalizer_is_added_before_job_is_created() -> None:
+    """Otherwise a Job could write data that is never cleaned up."""
+    env = with_backup(new_environment())
 
-    run(world)
+    run(env)
 
-    firsts = [
-        next(i for i, line in enumerate(world.log) if word in line)
-        for word in ("patch FaunaBackup", "create Job one-backup")
+    first_indexes = [
+        next(i for i, line in enumerate(env.log) if fragment in line)
+        for fragment in ("patch FaunaBackup", "create Job one-backup")
     ]
-    assert sorted(firsts) == firsts
-    assert held(world)
+    assert sorted(first_indexes) == first_indexes
+    assert has_finalizer(env)
 
 
-def test_an_ended_backup_is_left_alone() -> None:
-    """A completed backup is read and never written again."""
-    world = made(fresh())
-    run(world)
-    written = len(world.log)
+def test_completed_backup_is_not_written_again() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    written = len(env.log)
 
-    run(world)
+    run(env)
 
-    assert written == len(world.log)
-
-
-def test_an_ended_backup_needs_no_loop() -> None:
-    """Its pass is one read, after which the loop ends until an event."""
-    world = made(fresh())
-    run(world)
-    reconciler = loops(world, "one")["one"]
-
-    assert None is asyncio.run(reconciler.one_pass())
+    assert written == len(env.log)
 
 
-def test_a_killed_operator_changes_nothing_for_every_write() -> None:
-    """Killed before its n-th write, for every n, a new operator ends with the same backup."""
-    world = made(fresh())
-    run(world)
-    writes = len(world.log)
+def test_completed_backup_is_not_requeued() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    reconciler = new_reconcilers(env, "one")["one"]
+
+    assert None is asyncio.run(reconciler.reconcile())
+
+
+def test_backup_completes_after_operator_crash_at_any_write() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    writes = len(env.log)
 
     for n in range(writes):
-        world = made(fresh())
-        world.faults.crash_after = n
+        env = with_backup(new_environment())
+        env.faults.crash_after = n
         with pytest.raises(Crash):
-            run(world)
-        run(world)
-        assert (n, "Completed", PARTS + 1) == (n, world.status("one")["phase"], data(world))
+            run(env)
+        run(env)
+        assert (n, "Completed", PARTS + 1) == (n, env.status("one")["phase"], stored_parts(env))
 
 
-def test_a_lost_answer_at_every_write_does_no_harm() -> None:
-    """Each write in turn happens but looks failed; the end is the same."""
-    world = made(fresh())
-    run(world)
-    writes = len(world.log)
+def test_backup_completes_after_lost_response_at_any_write() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    writes = len(env.log)
 
-    async def lose(n: int) -> World:
-        world = made(fresh())
-        reconciler = loops(world, "one")["one"]
+    async def run_with_lost_response(n: int) -> BackupEnvironment:
+        env = with_backup(new_environment())
+        reconciler = new_reconcilers(env, "one")["one"]
         for _ in range(60):
-            world.faults.lose_answer = len(world.log) == n
-            await one_pass(world, reconciler)
-            world.step()
-        world.faults.lose_answer = False
-        await settle(world)
-        return world
+            env.faults.lose_response = len(env.log) == n
+            await reconcile(env, reconciler)
+            env.step()
+        env.faults.lose_response = False
+        await converge(env)
+        return env
 
     for n in range(writes):
-        world = asyncio.run(lose(n))
-        assert (n, "Completed", PARTS + 1) == (n, world.status("one")["phase"], data(world))
+        env = asyncio.run(run_with_lost_response(n))
+        assert (n, "Completed", PARTS + 1) == (n, env.status("one")["phase"], stored_parts(env))
 
 
 @pytest.mark.parametrize("after", range(PARTS + 2))
-def test_a_pod_killed_after_each_part_is_tried_again(after: int) -> None:
-    """Whenever its pod dies the backup is never Completed by half; the next try completes it."""
-    world = made(fresh())
+def test_pod_killed_after_any_part_is_retried(after: int) -> None:
+    """A partial backup is never reported as Completed."""
+    env = with_backup(new_environment())
 
-    async def story() -> None:
-        reconciler = loops(world, "one")["one"]
-        while data(world) < after:
-            await one_pass(world, reconciler)
-            world.step()
-            assert "Completed" != world.status("one").get("phase")
-        assert world.kill_pod()
-        await settle(world)
+    async def scenario() -> None:
+        reconciler = new_reconcilers(env, "one")["one"]
+        while stored_parts(env) < after:
+            await reconcile(env, reconciler)
+            env.step()
+            assert "Completed" != env.status("one").get("phase")
+        assert env.kill_pod()
+        await converge(env)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
-    assert ("Completed", 2) == tuple(world.status("one")[key] for key in ("phase", "attempts"))
-    assert PARTS + 1 == data(world)
+    assert ("Completed", 2) == tuple(env.status("one")[key] for key in ("phase", "attempts"))
+    assert PARTS + 1 == stored_parts(env)
 
 
-def test_it_fails_after_its_last_try_with_the_commands_own_words() -> None:
-    """Corrupt parts at every try: Failed, with reason and detail; nothing else is touched."""
-    world = made(fresh(), backoffLimit=1)
-    before = repr(world.objects["FaunaCluster", CLUSTER])
-    world.exits = [(78, '{"reason": "checksum", "detail": "data-00002.zst"}')] * 2
+def test_backup_fails_with_job_error_after_last_attempt() -> None:
+    """The FaunaCluster is not modified."""
+    env = with_backup(new_environment(), backoffLimit=1)
+    before = repr(env.objects["FaunaCluster", CLUSTER])
+    env.forced_exits = [(78, '{"reason": "checksum", "detail": "data-00002.zst"}')] * 2
 
-    run(world)
+    run(env)
 
     assert ("Failed", "checksum: data-00002.zst", 2) == tuple(
-        world.status("one")[key] for key in ("phase", "error", "attempts")
+        env.status("one")[key] for key in ("phase", "error", "attempts")
     )
-    assert ("False", "Failed") == conditions(world)["Succeeded"]
-    assert before == repr(world.objects["FaunaCluster", CLUSTER])
+    assert ("False", "Failed") == conditions(env)["Succeeded"]
+    assert before == repr(env.objects["FaunaCluster", CLUSTER])
 
 
-def test_a_backup_that_takes_too_long_fails() -> None:
-    """At its deadline the Job is ended by Kubernetes, and the backup is Failed."""
-    world = made(fresh(), timeout="1h")
+def test_backup_fails_when_job_deadline_is_exceeded() -> None:
+    env = with_backup(new_environment(), timeout="1h")
 
-    async def story() -> None:
-        reconciler = loops(world, "one")["one"]
-        while data(world) < 1:
-            await one_pass(world, reconciler)
-            world.step()
-        world.now += 3700
-        await settle(world)
+    async def scenario() -> None:
+        reconciler = new_reconcilers(env, "one")["one"]
+        while stored_parts(env) < 1:
+            await reconcile(env, reconciler)
+            env.step()
+        env.now += 3700
+        await converge(env)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
-    assert "Failed" == world.status("one")["phase"]
-    assert "DeadlineExceeded" in world.status("one")["error"]
+    assert "Failed" == env.status("one")["phase"]
+    assert "DeadlineExceeded" in env.status("one")["error"]
 
 
 @pytest.mark.parametrize(
-    ("gone", "reason"),
+    ("missing", "reason"),
     [
         (("FaunaCluster", CLUSTER), "NoCluster"),
-        (("Secret", "s3"), "NotReachable"),
-        (("Secret", f"{CLUSTER}-backup-tls"), "NotReachable"),
+        (("Secret", "s3"), "DependencyMissing"),
+        (("Secret", f"{CLUSTER}-backup-tls"), "DependencyMissing"),
     ],
 )
-def test_it_waits_for_what_it_needs_and_says_so(gone: tuple[str, str], reason: str) -> None:
-    """Without cluster, credentials or leaf it is Pending with the reason; then it goes on."""
-    world = made(fresh())
-    kept = world.objects.pop(gone)
-    run(world)
-    assert ("Pending", reason) == (world.status("one")["phase"], conditions(world)["Succeeded"][1])
+def test_backup_is_pending_until_missing_dependency_exists(
+    missing: tuple[str, str], reason: str
+) -> None:
+    env = with_backup(new_environment())
+    removed = env.objects.pop(missing)
+    run(env)
+    assert ("Pending", reason) == (env.status("one")["phase"], conditions(env)["Succeeded"][1])
 
-    world.objects[gone] = kept
-    run(world)
+    env.objects[missing] = removed
+    run(env)
 
-    assert "Completed" == world.status("one")["phase"]
-
-
-def test_an_unavailable_cluster_is_not_disturbed() -> None:
-    """Without a majority it waits, unless the backup says that it may try anyway."""
-    world = made(made(fresh()), "bold", allowUnhealthyCluster=True)
-    world.objects["FaunaCluster", CLUSTER]["status"]["conditions"] = []
-
-    run(world, "one", "bold")
-
-    assert ("Pending", "Completed") == tuple(world.status(n)["phase"] for n in ("one", "bold"))
+    assert "Completed" == env.status("one")["phase"]
 
 
-def test_one_backup_of_a_cluster_at_a_time() -> None:
-    """Three that are made at once run one after the other (the model holds that)."""
-    world = made(made(made(fresh()), "two"), "three")
+def test_backup_waits_for_unavailable_cluster_unless_allowed() -> None:
+    env = with_backup(with_backup(new_environment()), "forced", allowUnhealthyCluster=True)
+    env.objects["FaunaCluster", CLUSTER]["status"]["conditions"] = []
 
-    run(world, "one", "two", "three")
+    run(env, "one", "forced")
 
-    assert {"Completed"} == {world.status(name)["phase"] for name in ("one", "two", "three")}
-
-
-def test_a_word_that_was_lost_is_asked_for_again() -> None:
-    """The Job is complete but its pod is gone: it runs again and verifies what is there."""
-    world = made(fresh())
-
-    async def story() -> None:
-        reconciler = loops(world, "one")["one"]
-        while ("Job", "one-backup") not in world.objects:
-            await one_pass(world, reconciler)
-        while not world.objects["Job", "one-backup"].get("status", {}).get("conditions"):
-            world.step()
-        for key in [key for key in world.objects if key[0] == "Pod"]:
-            del world.objects[key]
-        await settle(world)
-
-    asyncio.run(story())
-
-    assert "Completed" == world.status("one")["phase"]
-    assert 2 == sum(line == "create Job one-backup" for line in world.log)
+    assert ("Pending", "Completed") == tuple(env.status(n)["phase"] for n in ("one", "forced"))
 
 
-def test_a_command_that_did_not_verify_is_not_believed() -> None:
-    """Success without the verification that was asked for is a failure."""
-    world = made(fresh(), verify="Restore")
+def test_backups_of_one_cluster_run_one_at_a_time() -> None:
+    """The fake environment raises if two of them overlap."""
+    env = with_backup(with_backup(with_backup(new_environment()), "two"), "three")
 
-    async def story() -> None:
-        reconciler = loops(world, "one")["one"]
-        while ("Job", "one-backup") not in world.objects:
-            await one_pass(world, reconciler)
-        backup_id = world.status("one")["backupID"]
-        said = f'{{"backup_id":"{backup_id}","cluster_id":"{CLUSTER_ID}","verified":"checksum"}}'
-        world.exits = [(0, said)]
-        await settle(world)
+    run(env, "one", "two", "three")
 
-    asyncio.run(story())
-
-    assert "Failed" == world.status("one")["phase"]
-    assert "Checksum, not Restore" in world.status("one")["error"]
+    assert {"Completed"} == {env.status(name)["phase"] for name in ("one", "two", "three")}
 
 
-def test_deletion_takes_the_data_along() -> None:
-    """The resource stays until a Job has deleted the data, also when the cluster is gone."""
-    world = made(fresh())
-    run(world)
-    world.remove("FaunaCluster", CLUSTER)
+def test_job_is_rerun_when_its_result_is_lost() -> None:
+    """The result is in the pod's termination message, and the pod has been deleted."""
+    env = with_backup(new_environment())
 
-    world.remove("FaunaBackup", "one")
-    run(world)
+    async def scenario() -> None:
+        reconciler = new_reconcilers(env, "one")["one"]
+        while ("Job", "one-backup") not in env.objects:
+            await reconcile(env, reconciler)
+        while not env.objects["Job", "one-backup"].get("status", {}).get("conditions"):
+            env.step()
+        for key in [key for key in env.objects if key[0] == "Pod"]:
+            del env.objects[key]
+        await converge(env)
 
-    assert ("FaunaBackup", "one") not in world.objects
-    assert {} == world.store
+    asyncio.run(scenario())
 
-
-def test_retained_data_stay() -> None:
-    """With Retain there is no finalizer, and deletion touches no data."""
-    world = made(fresh(), deletionPolicy="Retain")
-    run(world)
-    assert not held(world)
-
-    world.remove("FaunaBackup", "one")
-    run(world)
-
-    assert ("FaunaBackup", "one") not in world.objects
-    assert [PARTS + 1] == list(world.store.values())
+    assert "Completed" == env.status("one")["phase"]
+    assert 2 == sum(line == "create Job one-backup" for line in env.log)
 
 
-def test_deletion_in_the_middle_stops_the_writer_first() -> None:
-    """Data are deleted only when no pod writes them any more (the model holds that)."""
-    world = made(fresh())
+def test_backup_fails_if_verification_is_weaker_than_requested() -> None:
+    env = with_backup(new_environment(), verify="Restore")
 
-    async def story() -> None:
-        reconciler = loops(world, "one")["one"]
-        while data(world) < 2:
-            await one_pass(world, reconciler)
-            world.step()
-        world.remove("FaunaBackup", "one")
-        await settle(world)
+    async def scenario() -> None:
+        reconciler = new_reconcilers(env, "one")["one"]
+        while ("Job", "one-backup") not in env.objects:
+            await reconcile(env, reconciler)
+        backup_id = env.status("one")["backupID"]
+        output = f'{{"backup_id":"{backup_id}","cluster_id":"{CLUSTER_ID}","verified":"checksum"}}'
+        env.forced_exits = [(0, output)]
+        await converge(env)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
-    assert ("FaunaBackup", "one") not in world.objects
-    assert {} == world.store
-
-
-def test_without_credentials_the_resource_still_goes() -> None:
-    """The Secret of the store is gone: the resource goes at once, the data stay."""
-    world = made(fresh())
-    run(world)
-    world.remove("Secret", "s3")
-
-    world.remove("FaunaBackup", "one")
-    run(world)
-
-    assert ("FaunaBackup", "one") not in world.objects
-    assert [PARTS + 1] == list(world.store.values())
+    assert "Failed" == env.status("one")["phase"]
+    assert "Checksum, not Restore" in env.status("one")["error"]
 
 
-def test_a_store_that_refuses_for_an_hour_holds_no_resource() -> None:
-    """Deleting the data is tried again and again, and given up after an hour."""
-    world = made(fresh())
-    run(world)
-    world.exits = [(74, '{"reason": "store", "detail": "refused"}')] * 1000
+def test_deleting_backup_deletes_its_data_even_without_cluster() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    env.remove("FaunaCluster", CLUSTER)
 
-    async def story() -> None:
-        world.remove("FaunaBackup", "one")
-        reconciler = loops(world, "one")["one"]
+    env.remove("FaunaBackup", "one")
+    run(env)
+
+    assert ("FaunaBackup", "one") not in env.objects
+    assert {} == env.store
+
+
+def test_retain_policy_adds_no_finalizer_and_keeps_data() -> None:
+    env = with_backup(new_environment(), deletionPolicy="Retain")
+    run(env)
+    assert not has_finalizer(env)
+
+    env.remove("FaunaBackup", "one")
+    run(env)
+
+    assert ("FaunaBackup", "one") not in env.objects
+    assert [PARTS + 1] == list(env.store.values())
+
+
+def test_deleting_running_backup_stops_its_job_first() -> None:
+    """The fake environment raises if data is deleted while a pod is writing it."""
+    env = with_backup(new_environment())
+
+    async def scenario() -> None:
+        reconciler = new_reconcilers(env, "one")["one"]
+        while stored_parts(env) < 2:
+            await reconcile(env, reconciler)
+            env.step()
+        env.remove("FaunaBackup", "one")
+        await converge(env)
+
+    asyncio.run(scenario())
+
+    assert ("FaunaBackup", "one") not in env.objects
+    assert {} == env.store
+
+
+def test_deletion_without_credentials_removes_resource_and_keeps_data() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    env.remove("Secret", "s3")
+
+    env.remove("FaunaBackup", "one")
+    run(env)
+
+    assert ("FaunaBackup", "one") not in env.objects
+    assert [PARTS + 1] == list(env.store.values())
+
+
+def test_failing_data_deletion_is_abandoned_after_an_hour() -> None:
+    env = with_backup(new_environment())
+    run(env)
+    env.forced_exits = [(74, '{"reason": "store", "detail": "refused"}')] * 1000
+
+    async def scenario() -> None:
+        env.remove("FaunaBackup", "one")
+        reconciler = new_reconcilers(env, "one")["one"]
         for _ in range(50):
-            await one_pass(world, reconciler)
-            world.step()
-        assert held(world)
-        world.now += 3700
-        await settle(world)
+            await reconcile(env, reconciler)
+            env.step()
+        assert has_finalizer(env)
+        env.now += 3700
+        await converge(env)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
-    assert ("FaunaBackup", "one") not in world.objects
+    assert ("FaunaBackup", "one") not in env.objects
 
 
 @pytest.mark.parametrize("parts", [0, 2, PARTS + 2])
-def test_a_namespace_that_ends_is_not_held(parts: int) -> None:
-    """No Job can be made there any more: the resource goes, the data stay."""
-    world = made(fresh())
+def test_backup_does_not_block_namespace_deletion(parts: int) -> None:
+    """A terminating namespace accepts no deletion Job, so the data is retained."""
+    env = with_backup(new_environment())
 
-    async def story() -> None:
-        reconciler = loops(world, "one")["one"]
+    async def scenario() -> None:
+        reconciler = new_reconcilers(env, "one")["one"]
         for _ in range(40):
-            if data(world) >= parts:
+            if stored_parts(env) >= parts:
                 break
-            await one_pass(world, reconciler)
-            world.step()
-        world.end_namespace()
-        await settle(world)
+            await reconcile(env, reconciler)
+            env.step()
+        env.end_namespace()
+        await converge(env)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
-    assert ("FaunaBackup", "one") not in world.objects
+    assert ("FaunaBackup", "one") not in env.objects
 
 
-def test_data_that_are_being_restored_stay_for_now() -> None:
-    """A FaunaRestore under way keeps the data of a deleted backup until it has ended."""
-    world = made(fresh())
-    run(world)
+def test_data_deletion_waits_for_running_restore() -> None:
+    env = with_backup(new_environment())
+    run(env)
     restore = {
         "kind": "FaunaRestore",
         "metadata": {"name": "back"},
         "spec": {"source": {"backupName": "one"}},
         "status": {"phase": "Restoring"},
     }
-    world.put(restore)
-    world.remove("FaunaBackup", "one")
-    run(world)
-    assert held(world)
-    assert [PARTS + 1] == list(world.store.values())
+    env.put(restore)
+    env.remove("FaunaBackup", "one")
+    run(env)
+    assert has_finalizer(env)
+    assert [PARTS + 1] == list(env.store.values())
 
-    world.objects["FaunaRestore", "back"]["status"]["phase"] = "Completed"
-    run(world)
+    env.objects["FaunaRestore", "back"]["status"]["phase"] = "Completed"
+    run(env)
 
-    assert {} == world.store
+    assert {} == env.store
 
 
-def events(world: World) -> list[tuple[str, str]]:
-    found = [item for (kind, _), item in world.objects.items() if kind == "Event"]
+def events(env: BackupEnvironment) -> list[tuple[str, str]]:
+    found = [item for (kind, _), item in env.objects.items() if kind == "Event"]
     return [(item["reason"], item["regarding"]["name"]) for item in found]
 
 
-def test_people_are_told_once() -> None:
-    """One Event for the end of each backup, and one for data that stay."""
-    world = made(made(fresh()), "two", backoffLimit=0)
-    world.exits = [(74, '{"reason": "store", "detail": "full"}')]
-    run(world, "one")
-    run(world, "one", "two")
-    assert {("BackupSucceeded", "one"), ("BackupSucceeded", "two")} == set(events(world))
+def test_each_event_is_recorded_once() -> None:
+    """There is one Event per finished backup, and one when data is retained."""
+    env = with_backup(with_backup(new_environment()), "two", backoffLimit=0)
+    env.forced_exits = [(74, '{"reason": "store", "detail": "full"}')]
+    run(env, "one")
+    run(env, "one", "two")
+    assert {("BackupSucceeded", "one"), ("BackupSucceeded", "two")} == set(events(env))
 
-    world.remove("Secret", "s3")
-    world.remove("FaunaBackup", "two")
-    run(world, "one", "two")
+    env.remove("Secret", "s3")
+    env.remove("FaunaBackup", "two")
+    run(env, "one", "two")
 
-    assert ("BackupDataStay", "two") == events(world)[-1]
-    assert 3 == len(events(world))
+    assert ("BackupDataRetained", "two") == events(env)[-1]
+    assert 3 == len(events(env))

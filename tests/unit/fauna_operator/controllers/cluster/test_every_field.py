@@ -1,4 +1,7 @@
-"""Every field of the CRD that may change, changed by its schema and back: no needless restart."""
+"""Tests that change every mutable spec field and revert it, checking for needless restarts.
+
+The fields and their test values are derived from the CRD schema.
+"""
 
 import asyncio
 import copy
@@ -11,10 +14,17 @@ from typing import Any
 import pytest
 import yaml
 
-from fauna_operator.controllers.cluster.reconciler import Cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.model import Desired
 from fauna_operator.render import names, template_hash
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, conditions, fresh, settle
+from support.k8s.fake_cluster import (
+    NAME,
+    NAMESPACE,
+    ClusterEnvironment,
+    conditions,
+    converge,
+    new_environment,
+)
 
 Json = dict[str, Any]
 Field = tuple[str, ...]
@@ -22,10 +32,11 @@ Field = tuple[str, ...]
 ROOT = Path(__file__).parents[5]
 CRD = yaml.safe_load((ROOT / "crds/faunaclusters.yaml").read_text())
 SPEC = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
-ONCE = "self == oldSelf"
-READ_ONCE = ("bootstrap",)
-STORED: Json = {"s3": {"bucket": "backups"}}
-OTHER: dict[Field, Any] = {  # where a pattern, or a rule of CEL, allows less than the type
+IMMUTABLE_RULE = "self == oldSelf"
+CREATION_ONLY = ("bootstrap",)
+STORAGE: Json = {"s3": {"bucket": "backups"}}
+# For fields that a pattern or a CEL rule restricts beyond their type.
+TEST_VALUES: dict[Field, Any] = {
     ("replicas",): 5,
     ("maxVoters",): 1,
     ("image", "digest"): "sha256:" + "ab" * 32,
@@ -40,22 +51,22 @@ OTHER: dict[Field, Any] = {  # where a pattern, or a rule of CEL, allows less th
 }
 
 
-def leaves(schema: Json, path: Field = ()) -> Iterator[tuple[Field, Json]]:
-    """Yield every field that may change, which is no object of fields itself."""
+def mutable_fields(schema: Json, path: Field = ()) -> Iterator[tuple[Field, Json]]:
+    """Yield the path and schema of every mutable leaf field."""
     for key, inner in schema["properties"].items():
         rules = [rule["rule"] for rule in inner.get("x-kubernetes-validations", ())]
-        if ONCE in rules or (*path, key) == READ_ONCE:
+        if IMMUTABLE_RULE in rules or (*path, key) == CREATION_ONLY:
             continue
         if "properties" in inner:
-            yield from leaves(inner, (*path, key))
+            yield from mutable_fields(inner, (*path, key))
         else:
             yield (*path, key), inner
 
 
-def other(path: Field, schema: Json) -> Any:
+def non_default_value(path: Field, schema: Json) -> Any:
     """Return a value that the schema allows and that is not the default."""
-    if path in OTHER:
-        return OTHER[path]
+    if path in TEST_VALUES:
+        return TEST_VALUES[path]
     default = schema.get("default")
     if "enum" in schema:
         return next(value for value in schema["enum"] if value != default)
@@ -67,15 +78,15 @@ def other(path: Field, schema: Json) -> Any:
         case "object":
             return {"memory": "2Gi"}
         case kind:
-            assert kind == "string", f"{path} needs a value in OTHER"
+            assert kind == "string", f"{path} needs a value in TEST_VALUES"
             return "another"
 
 
 def edited(spec: Json, path: Field, value: Any) -> Json:
-    """Return a spec with one field changed, valid beside the others."""
+    """Return a valid copy of `spec` with one field changed."""
     new = copy.deepcopy(spec)
     if path[0] == "backup":
-        store = {"pvc": {"claimName": "claim"}} if "pvc" in path else copy.deepcopy(STORED)
+        store = {"pvc": {"claimName": "claim"}} if "pvc" in path else copy.deepcopy(STORAGE)
         new["backup"] = {"storage": store}
     inner = new
     for key in path[:-1]:
@@ -84,100 +95,97 @@ def edited(spec: Json, path: Field, value: Any) -> Json:
     return new
 
 
-def edit(world: World, spec: Json) -> None:
-    """Write a spec as a person does."""
-    resource = world.objects[names.KIND, NAME]
+def edit(env: ClusterEnvironment, spec: Json) -> None:
+    """Replace the spec as a user would."""
+    resource = env.objects[names.KIND, NAME]
     resource["spec"] = copy.deepcopy(spec)
     resource["metadata"]["generation"] += 1
-    world._bump(resource)
+    env._bump_version(resource)
 
 
-def pods(world: World) -> dict[str, str]:
+def pods(env: ClusterEnvironment) -> dict[str, str]:
     """Return the uid of each pod."""
     return {
-        name: item["metadata"]["uid"]
-        for (kind, name), item in world.objects.items()
-        if kind == "Pod"
+        name: item["metadata"]["uid"] for (kind, name), item in env.objects.items() if kind == "Pod"
     }
 
 
-FIELDS = [(path, other(path, schema)) for path, schema in leaves(SPEC)]
+FIELDS = [(path, non_default_value(path, schema)) for path, schema in mutable_fields(SPEC)]
 
 
 @pytest.fixture(scope="module")
-def begun() -> World:
-    """A settled cluster of three, to be copied."""
-    world = fresh(replicas=3)
-    asyncio.run(settle(world, Cluster(world, world, (NAMESPACE, NAME))))
-    return world
+def converged() -> ClusterEnvironment:
+    """A converged three-member cluster. Tests must copy it."""
+    env = new_environment(replicas=3)
+    asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
+    return env
 
 
 @pytest.mark.parametrize(
     ("path", "value"), FIELDS, ids=lambda given: ".".join(given) if isinstance(given, tuple) else ""
 )
-def test_a_field_changed_and_back(begun: World, path: Field, value: Any) -> None:
-    """It converges both times; a pod is made anew only where its template is another."""
-    world = begun.copy()
-    before = copy.deepcopy(world.objects[names.KIND, NAME]["spec"])
+def test_changing_and_reverting_field_restarts_pods_only_for_new_template(
+    converged: ClusterEnvironment, path: Field, value: Any
+) -> None:
+    env = converged.copy()
+    before = copy.deepcopy(env.objects[names.KIND, NAME]["spec"])
     after = edited(before, path, value)
-    loop = Cluster(world, world, (NAMESPACE, NAME))
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
     for spec in (after, before):
-        old = Desired.of(world.objects[names.KIND, NAME])
-        had = pods(world)
-        edit(world, spec)
-        new = Desired.of(world.objects[names.KIND, NAME])
+        old = Desired.from_resource(env.objects[names.KIND, NAME])
+        old_pods = pods(env)
+        edit(env, spec)
+        new = Desired.from_resource(env.objects[names.KIND, NAME])
 
-        asyncio.run(settle(world, loop))
+        asyncio.run(converge(env, reconciler))
 
-        now = pods(world)
-        kept = {name for name in had if now.get(name) == had[name]}
-        stayed = set(had) & set(now)
+        new_pods = pods(env)
+        kept = {name for name in old_pods if new_pods.get(name) == old_pods[name]}
+        stayed = set(old_pods) & set(new_pods)
         assert (stayed if template_hash(old) == template_hash(new) else set()) == kept
-        assert len(now) == new.spec.replicas
+        assert len(new_pods) == new.spec.replicas
         expected = ("False", "Paused") if new.spec.paused else ("True", "AllMembersReady")
-        assert expected == conditions(world)["Ready"]
+        assert expected == conditions(env)["Ready"]
 
 
-def test_the_spec_is_edited_every_second_for_a_minute(begun: World) -> None:
-    """Sixty changes of mind, and the last one is what comes."""
-    world = begun.copy()
+def test_cluster_converges_to_last_of_many_rapid_edits(converged: ClusterEnvironment) -> None:
+    env = converged.copy()
     seconds = itertools.count()
-    loop = Cluster(world, world, (NAMESPACE, NAME), clock=lambda: float(next(seconds)))
-    base = world.objects[names.KIND, NAME]["spec"]
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME), clock=lambda: float(next(seconds)))
+    base = env.objects[names.KIND, NAME]["spec"]
 
-    async def live() -> None:
+    async def main() -> None:
         for second in range(60):
             tag, replicas = ("one", "two", "three")[second % 3], (3, 5, 1, 4)[second % 4]
-            edit(world, {**base, "replicas": replicas, "image": {"tag": tag}})
-            await loop.one_pass()
-            world.kubelets()
-        edit(world, {**base, "replicas": 5, "image": {"tag": "last"}})
-        await settle(world, loop, passes=400)
+            edit(env, {**base, "replicas": replicas, "image": {"tag": tag}})
+            await reconciler.reconcile()
+            env.run_kubelets()
+        edit(env, {**base, "replicas": 5, "image": {"tag": "last"}})
+        await converge(env, reconciler, reconciles_max=400)
 
-    asyncio.run(live())
+    asyncio.run(main())
 
     images = {
         item["spec"]["containers"][0]["image"]
-        for (kind, _), item in world.objects.items()
+        for (kind, _), item in env.objects.items()
         if kind == "Pod"
     }
-    assert ({"faunadb:last"}, 5, 1) == (images, len(world.voters), world.formed)
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert ({"faunadb:last"}, 5, 1) == (images, len(env.voters), env.bootstrap_count)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_a_volume_is_kept_as_long_as_the_spec_says(begun: World) -> None:
-    """Scaled down with a day of quarantine, the volumes of who left go after a day."""
-    world = begun.copy()
-    base = world.objects[names.KIND, NAME]["spec"]
+def test_quarantine_period_follows_spec(converged: ClusterEnvironment) -> None:
+    env = converged.copy()
+    base = env.objects[names.KIND, NAME]["spec"]
     policy = {"volumePolicy": {"quarantineFor": "24h"}}
-    edit(world, {**base, "replicas": 1, "storage": {**base["storage"], **policy}})
-    began = time.time()
+    edit(env, {**base, "replicas": 1, "storage": {**base["storage"], **policy}})
+    started = time.time()
 
-    asyncio.run(settle(world, Cluster(world, world, (NAMESPACE, NAME))))
+    asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
 
-    until = [
+    deadlines = [
         float(item["metadata"]["annotations"][names.DELETE_AFTER])
-        for (kind, _), item in world.objects.items()
+        for (kind, _), item in env.objects.items()
         if kind == "PersistentVolumeClaim" and names.QUARANTINED in item["metadata"]["labels"]
     ]
-    assert [24, 24] == [round((each - began) / 3600) for each in until]
+    assert [24, 24] == [round((each - started) / 3600) for each in deadlines]

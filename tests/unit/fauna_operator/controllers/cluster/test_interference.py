@@ -1,4 +1,4 @@
-"""What people, nodes and other programs do at a bad moment, and what it must not cost."""
+"""Tests of the cluster controller under interference from users, quotas and other programs."""
 
 import asyncio
 from typing import Any
@@ -6,87 +6,97 @@ from typing import Any
 import pytest
 
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.cluster.reconciler import Cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused
 from fauna_operator.model import Blocked
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, conditions, fresh, resource, settle
+from support.k8s.fake_cluster import (
+    NAME,
+    NAMESPACE,
+    ClusterEnvironment,
+    conditions,
+    converge,
+    new_environment,
+    resource,
+)
 
-CLAIM = "PersistentVolumeClaim"
+PVC = "PersistentVolumeClaim"
 
 
-def loop_of(world: World, **more: Any) -> Cluster:
-    return Cluster(world, world, (NAMESPACE, NAME), **more)
+def new_reconciler(env: ClusterEnvironment, **options: Any) -> ClusterReconciler:
+    return ClusterReconciler(env, env, (NAMESPACE, NAME), **options)
 
 
-async def go_on(world: World, loop: Cluster, passes: int) -> None:
-    """Run passes as the supervisor does: what went wrong is told in status, and tried again."""
-    for _ in range(passes):
+async def run_reconciles(
+    env: ClusterEnvironment, reconciler: ClusterReconciler, count: int
+) -> None:
+    """Reconcile as the work queue does, reporting each error and continuing."""
+    for _ in range(count):
         try:
-            await loop.one_pass()
+            await reconciler.reconcile()
         except OperatorError as error:
-            loop.troubled(Blocked("ReconcileFailed", str(error)))
-        world.kubelets()
+            reconciler.on_error(Blocked("ReconcileFailed", str(error)))
+        env.run_kubelets()
 
 
-def edit(world: World, **spec: Any) -> None:
-    cluster = world.objects["FaunaCluster", NAME]
+def edit(env: ClusterEnvironment, **spec: Any) -> None:
+    cluster = env.objects["FaunaCluster", NAME]
     cluster["spec"].update(spec)
-    world._bump(cluster)
+    env._bump_version(cluster)
 
 
-def claims(world: World) -> dict[str, Object]:
-    return {name: item for (kind, name), item in world.objects.items() if kind == CLAIM}
+def pvcs(env: ClusterEnvironment) -> dict[str, Object]:
+    return {name: item for (kind, name), item in env.objects.items() if kind == PVC}
 
 
-def reason(world: World, kind: str = "Degraded") -> str:
-    return str(conditions(world)[kind][1])
+def reason(env: ClusterEnvironment, kind: str = "Degraded") -> str:
+    return str(conditions(env)[kind][1])
 
 
-class Full(World):
-    """A namespace whose ResourceQuota has room for so many of a kind."""
+class QuotaEnvironment(ClusterEnvironment):
+    """A namespace whose ResourceQuota allows `limit` objects of one kind."""
 
-    def __init__(self, kind: str, most: int) -> None:
+    def __init__(self, kind: str, limit: int) -> None:
         super().__init__()
-        self.kind, self.most = kind, most
+        self.kind, self.limit = kind, limit
         self.put(resource())
 
     async def create(self, manifest: Object) -> Object:
-        there = sum(kind == self.kind for kind, _ in self.objects)
-        if manifest["kind"] == self.kind and there >= self.most:
+        existing = sum(kind == self.kind for kind, _ in self.objects)
+        if manifest["kind"] == self.kind and existing >= self.limit:
             raise Refused(f"{manifest['metadata']['name']} exceeds the quota", code="403")
         return await super().create(manifest)
 
 
-@pytest.mark.parametrize("kind", [CLAIM, "Pod"])
-def test_what_a_quota_refuses_holds_up_nothing_else(kind: str) -> None:
-    """The fourth member cannot be: the way back is open, and a pod that was evicted comes back."""
-    world = Full(kind, 3)
-    loop = loop_of(world)
-    asyncio.run(go_on(world, loop, 40))
-    edit(world, replicas=5)
-    asyncio.run(go_on(world, loop, 20))
-    assert "CreateRefused" in {told[1] for told in conditions(world).values()}
-    edit(world, replicas=3)
-    asyncio.run(go_on(world, loop, 40))
-    assert ([1, 2, 3], []) == (sorted(world.voters), sorted(world.learners))
-    del world.objects["Pod", "orders-2"]
-    asyncio.run(go_on(world, loop, 40))
+@pytest.mark.parametrize("kind", [PVC, "Pod"])
+def test_quota_rejection_does_not_block_other_work(kind: str) -> None:
+    """After a rejected scale-up, scaling back down and recreating an evicted pod still work."""
+    env = QuotaEnvironment(kind, 3)
+    reconciler = new_reconciler(env)
+    asyncio.run(run_reconciles(env, reconciler, 40))
+    edit(env, replicas=5)
+    asyncio.run(run_reconciles(env, reconciler, 20))
+    assert "CreateRefused" in {condition[1] for condition in conditions(env).values()}
+    edit(env, replicas=3)
+    asyncio.run(run_reconciles(env, reconciler, 40))
+    assert ([1, 2, 3], []) == (sorted(env.voters), sorted(env.learners))
+    del env.objects["Pod", "orders-2"]
+    asyncio.run(run_reconciles(env, reconciler, 40))
 
-    assert ["orders-1", "orders-2", "orders-3"] == sorted(world.pods())
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert ["orders-1", "orders-2", "orders-3"] == sorted(env.pods())
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_volumes_grow_while_nobody_leads() -> None:
-    """That they are full may be the reason."""
-    world = fresh()
-    loop = loop_of(world)
-    asyncio.run(settle(world, loop))
-    world.leader = lambda: None  # type: ignore[assignment,method-assign]
-    edit(world, storage={"size": "2Gi"})
-    asyncio.run(go_on(world, loop, 10))
+def test_volumes_are_resized_without_a_leader() -> None:
+    """Full volumes may be the reason why there is no leader."""
+    env = new_environment()
+    reconciler = new_reconciler(env)
+    asyncio.run(converge(env, reconciler))
+    env.leader = lambda: None  # type: ignore[assignment,method-assign]
+    edit(env, storage={"size": "2Gi"})
+    asyncio.run(run_reconciles(env, reconciler, 10))
 
-    asked = [item["spec"]["resources"]["requests"]["storage"] for item in claims(world).values()]
-    assert ["2Gi"] * 3 == asked
+    sizes = [item["spec"]["resources"]["requests"]["storage"] for item in pvcs(env).values()]
+    assert ["2Gi"] * 3 == sizes
 
 
 @pytest.mark.parametrize(
@@ -94,28 +104,28 @@ def test_volumes_grow_while_nobody_leads() -> None:
     [
         {"replicas": 1, "selfHealing": {"enabled": False}},
         {"replicas": 1, "selfHealing": {"maxReplacementsPerHour": 0}},
-        {"replicas": 3},  # two are replaced within the hour, and the third is not
+        {"replicas": 3},  # the hourly limit allows only two of the three replacements
     ],
 )
-def test_a_rollout_spares_a_pod_that_alone_keeps_a_deleted_volume(spec: dict[str, Any]) -> None:
-    """Somebody deleted the claims: Kubernetes lets each go with the last pod that uses it."""
-    world = fresh(**spec)
-    loop = loop_of(world)
-    asyncio.run(settle(world, loop))
-    for claim in claims(world).values():
-        claim["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-        world._bump(claim)
-    asyncio.run(settle(world, loop))
+def test_rollout_skips_pod_whose_pvc_is_being_deleted(spec: dict[str, Any]) -> None:
+    """Kubernetes removes a deleted PVC, with its data, as soon as its last pod is gone."""
+    env = new_environment(**spec)
+    reconciler = new_reconciler(env)
+    asyncio.run(converge(env, reconciler))
+    for pvc in pvcs(env).values():
+        pvc["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+        env._bump_version(pvc)
+    asyncio.run(converge(env, reconciler))
 
-    edit(world, resources={"limits": {"memory": "2Gi"}})
-    asyncio.run(go_on(world, loop, 40))
+    edit(env, resources={"limits": {"memory": "2Gi"}})
+    asyncio.run(run_reconciles(env, reconciler, 40))
 
-    assert {f"data-{NAME}-{serial}" for serial in world.voters} <= claims(world).keys()
-    assert "ReplaceBlocked" == reason(world)
+    assert {f"data-{NAME}-{member_id}" for member_id in env.voters} <= pvcs(env).keys()
+    assert "ReplaceBlocked" == reason(env)
 
 
-class Strict(World):
-    """An API server that knows one priority class."""
+class PriorityClassEnvironment(ClusterEnvironment):
+    """An API server whose only PriorityClass is "high"."""
 
     async def create(self, manifest: Object) -> Object:
         if (
@@ -126,87 +136,87 @@ class Strict(World):
         return await super().create(manifest)
 
 
-def test_a_template_that_the_api_server_refuses_costs_no_member() -> None:
-    """The pod that was taken for it comes back with the last good one, and status says why."""
-    world = Strict()
-    world.put(resource())
-    loop = loop_of(world)
-    asyncio.run(settle(world, loop))
+def test_template_rejected_by_api_server_is_rolled_back() -> None:
+    """The deleted pod is recreated from the last good template, and the status gives the reason."""
+    env = PriorityClassEnvironment()
+    env.put(resource())
+    reconciler = new_reconciler(env)
+    asyncio.run(converge(env, reconciler))
 
-    edit(world, scheduling={"priorityClassName": "hihg"})
-    asyncio.run(go_on(world, loop, 40))
+    edit(env, scheduling={"priorityClassName": "hihg"})
+    asyncio.run(run_reconciles(env, reconciler, 40))
 
-    assert 3 == len(world.pods())
-    assert "RolloutStuck" == reason(world)
-    edit(world, scheduling={"priorityClassName": "high"})
-    asyncio.run(settle(world, loop))
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-
-
-@pytest.mark.parametrize("kept", ["99999999h", "edited"])
-def test_a_volume_may_be_kept_for_ever(kept: str) -> None:
-    """A date beyond all calendars, or in the format that status shows, ends no care."""
-    policy = {"quarantineFor": "168h" if kept == "edited" else kept}
-    world = fresh(replicas=5, storage={"size": "1Gi", "volumePolicy": policy})
-    loop = loop_of(world)
-    asyncio.run(settle(world, loop))
-    edit(world, replicas=3)
-    asyncio.run(settle(world, loop))
-    shown = world.objects["FaunaCluster", NAME]["status"]["quarantinedVolumes"]
-    if kept == "edited":
-        claim = claims(world)[shown[0]["name"]]
-        claim["metadata"]["annotations"]["fauna.dev/delete-after"] = "2099-01-01T00:00:00Z"
-        world._bump(claim)
-
-    del world.objects["Pod", world.pods()[0]]
-    asyncio.run(settle(world, loop))
-
-    assert 3 == len(world.pods())
-    assert 5 == len(claims(world))
+    assert 3 == len(env.pods())
+    assert "RolloutStuck" == reason(env)
+    edit(env, scheduling={"priorityClassName": "high"})
+    asyncio.run(converge(env, reconciler))
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_the_service_of_an_application_keeps_its_name() -> None:
-    """A FaunaCluster of the same name says so, and goes on when one of them is renamed."""
-    world = World()
+@pytest.mark.parametrize("retention", ["99999999h", "edited"])
+def test_unusual_quarantine_deadline_does_not_break_reconcile(retention: str) -> None:
+    """The deadline is either beyond the range of dates or edited by hand into RFC 3339 format."""
+    policy = {"quarantineFor": "168h" if retention == "edited" else retention}
+    env = new_environment(replicas=5, storage={"size": "1Gi", "volumePolicy": policy})
+    reconciler = new_reconciler(env)
+    asyncio.run(converge(env, reconciler))
+    edit(env, replicas=3)
+    asyncio.run(converge(env, reconciler))
+    quarantined = env.objects["FaunaCluster", NAME]["status"]["quarantinedVolumes"]
+    if retention == "edited":
+        pvc = pvcs(env)[quarantined[0]["name"]]
+        pvc["metadata"]["annotations"]["fauna.dev/delete-after"] = "2099-01-01T00:00:00Z"
+        env._bump_version(pvc)
+
+    del env.objects["Pod", env.pods()[0]]
+    asyncio.run(converge(env, reconciler))
+
+    assert 3 == len(env.pods())
+    assert 5 == len(pvcs(env))
+
+
+def test_unrelated_service_with_same_name_is_not_overwritten() -> None:
+    """The cluster reports the conflict and continues once the Service is gone."""
+    env = ClusterEnvironment()
     selector = {"app": "orders"}
     spec = {"selector": selector, "ports": [{"port": 80}]}
     metadata = {"name": NAME, "namespace": NAMESPACE, "labels": selector}
-    world.put({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
-    world.put(resource())
-    loop = loop_of(world)
-    asyncio.run(go_on(world, loop, 20))
+    env.put({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
+    env.put(resource())
+    reconciler = new_reconciler(env)
+    asyncio.run(run_reconciles(env, reconciler, 20))
 
-    assert selector == world.objects["Service", NAME]["spec"]["selector"]
-    assert "ReconcileFailed" == reason(world, "Ready")
-    del world.objects["Service", NAME]
-    asyncio.run(settle(world, loop))
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert selector == env.objects["Service", NAME]["spec"]["selector"]
+    assert "ReconcileFailed" == reason(env, "Ready")
+    del env.objects["Service", NAME]
+    asyncio.run(converge(env, reconciler))
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-class Slow(World):
-    """Learners never catch up."""
+class StalledLearnerEnvironment(ClusterEnvironment):
+    """An environment in which learners never catch up while `stalled` is set."""
 
-    slow = False
+    stalled = False
 
     def _catch_up(self) -> None:
-        if not self.slow:
+        if not self.stalled:
             super()._catch_up()
 
 
-def test_learners_that_get_nowhere_do_not_pile_up() -> None:
-    """Each leaves a volume in quarantine: after a few of them somebody should look."""
-    world, now = Slow(), [0.0]
-    world.put(resource())
-    loop = loop_of(world, clock=lambda: now[0])
-    asyncio.run(settle(world, loop))
-    world.slow = True
-    edit(world, replicas=5)
+def test_retries_of_stalled_learners_are_limited() -> None:
+    """Each attempt leaves a quarantined volume behind."""
+    env, now = StalledLearnerEnvironment(), [0.0]
+    env.put(resource())
+    reconciler = new_reconciler(env, clock=lambda: now[0])
+    asyncio.run(converge(env, reconciler))
+    env.stalled = True
+    edit(env, replicas=5)
 
-    async def hours() -> None:
+    async def run_for_hours() -> None:
         while now[0] < 4 * 3600:
-            await go_on(world, loop, 1)
+            await run_reconciles(env, reconciler, 1)
             now[0] += 25.0
 
-    asyncio.run(hours())
-    assert 3 + 3 + 2 >= len(claims(world))
-    assert 3 == len(world.voters)
+    asyncio.run(run_for_hours())
+    assert 3 + 3 + 2 >= len(pvcs(env))
+    assert 3 == len(env.voters)

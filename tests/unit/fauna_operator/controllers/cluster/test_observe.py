@@ -1,4 +1,4 @@
-"""What is read from the Kubernetes API, and how fresh the leader's word is."""
+"""Tests of how the cluster controller observes Kubernetes and the members."""
 
 import asyncio
 import time
@@ -10,32 +10,34 @@ from fauna_operator.clients.admin_api import Address
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.act import Actor
 from fauna_operator.controllers.cluster.observe import observe
-from fauna_operator.controllers.cluster.reconciler import Cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import (
-    Answer,
     ChangeMembership,
     ConfigurationId,
     Delete,
     Desired,
-    Lists,
+    Inventory,
+    MemberResponse,
     Node,
     Observed,
-    Transfer,
+    TransferLeadership,
 )
 from fauna_operator.render import names
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, fresh, settle
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, converge, new_environment
 
 
-def settled() -> World:
-    world = fresh()
-    asyncio.run(settle(world, Cluster(world, world, (NAMESPACE, NAME))))
-    return world
+def converged() -> ClusterEnvironment:
+    env = new_environment()
+    asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
+    return env
 
 
-def look(world: World) -> Observed:
-    resource = world.objects[names.KIND, NAME]
-    return asyncio.run(observe(world, world, resource, Desired.of(resource), now=time.time()))
+def observe_once(env: ClusterEnvironment) -> Observed:
+    resource = env.objects[names.KIND, NAME]
+    return asyncio.run(
+        observe(env, env, resource, Desired.from_resource(resource), now=time.time())
+    )
 
 
 def volume(key: str, *hosts: str) -> Object:
@@ -56,24 +58,25 @@ def volume(key: str, *hosts: str) -> Object:
         ({"kind": "PersistentVolume", "metadata": {"name": "pv-2"}, "spec": {}}, None),
     ],
 )
-def test_where_a_volume_is_bound(given: Object, expected: tuple[str, ...] | None) -> None:
-    """A local volume names its node, a network volume none; asked only of who is not Ready."""
-    world = settled()
-    for serial in (1, 2):
-        claim = world.objects["PersistentVolumeClaim", f"data-{NAME}-{serial}"]
-        claim["spec"]["volumeName"] = "pv-2"
-    world.put(given)
-    del world.objects["Pod", f"{NAME}-2"]
+def test_node_of_local_volume_is_read_only_for_unready_members(
+    given: Object, expected: tuple[str, ...] | None
+) -> None:
+    """A network volume has no node."""
+    env = converged()
+    for member_id in (1, 2):
+        pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-{member_id}"]
+        pvc["spec"]["volumeName"] = "pv-2"
+    env.put(given)
+    del env.objects["Pod", f"{NAME}-2"]
 
-    found = {claim.serial: claim.nodes for claim in look(world).lists.claims}
+    found = {pvc.member_id: pvc.nodes for pvc in observe_once(env).inventory.pvcs}
 
     assert {1: None, 2: expected, 3: None} == found
 
 
-def test_what_is_read_of_a_node() -> None:
-    """Readiness, hostname, zone by the key of the spec, and a person's word that it is off."""
-    world = settled()
-    world.put(
+def test_node_readiness_hostname_zone_and_taint_are_parsed() -> None:
+    env = converged()
+    env.put(
         {
             "kind": "Node",
             "metadata": {
@@ -86,34 +89,40 @@ def test_what_is_read_of_a_node() -> None:
     )
 
     expected = Node("n1", ready=False, hostname="h1", zone="a", out_of_service=True)
-    assert (expected,) == look(world).lists.nodes
+    assert (expected,) == observe_once(env).inventory.nodes
 
 
 @pytest.mark.parametrize(
-    ("turned", "exit_code"),
+    ("transition_time", "exit_code"),
     [("2026-01-01T00:00:02Z", 78), ("2025-12-31T23:00:00Z", 78), ("2026-01-09T00:00:00Z", None)],
-    ids=["it is not Ready since it ended", "it ends again and again", "it was Ready for a week"],
+    ids=["unready since the exit", "crash loop", "ready for a week after the exit"],
 )
-def test_an_ending_counts_until_the_pod_was_ready_again(turned: str, exit_code: int | None) -> None:
-    """A member that mended a damage and is cut off later is silent, not lost."""
-    world = settled()
-    gone = {"exitCode": 78, "finishedAt": "2026-01-01T00:00:00Z", "message": '{"reason": "state"}'}
-    world.objects["Pod", f"{NAME}-2"]["status"] = {
+def test_exit_code_is_ignored_once_pod_has_been_ready_again(
+    transition_time: str, exit_code: int | None
+) -> None:
+    """A member that repaired its corruption and is later partitioned must not count as lost."""
+    env = converged()
+    terminated = {
+        "exitCode": 78,
+        "finishedAt": "2026-01-01T00:00:00Z",
+        "message": '{"reason": "state"}',
+    }
+    env.objects["Pod", f"{NAME}-2"]["status"] = {
         "phase": "Running",
-        "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": turned}],
-        "containerStatuses": [{"state": {"running": {}}, "lastState": {"terminated": gone}}],
+        "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": transition_time}],
+        "containerStatuses": [{"state": {"running": {}}, "lastState": {"terminated": terminated}}],
     }
 
-    pod = look(world).pod(2)
+    pod = observe_once(env).pod(2)
 
     assert pod is not None
     assert exit_code == pod.exit_code
 
 
-def test_without_rights_nodes_and_volumes_are_unknown() -> None:
-    """A namespaced install sees neither, and nothing counts as gone."""
+def test_nodes_and_volumes_are_unknown_without_permission() -> None:
+    """A namespaced installation cannot read them, and must not conclude that they are gone."""
 
-    class Narrow(World):
+    class NamespacedEnvironment(ClusterEnvironment):
         async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
             if kind == "Node":
                 raise Refused("forbidden")
@@ -124,54 +133,56 @@ def test_without_rights_nodes_and_volumes_are_unknown() -> None:
                 raise Refused("forbidden")
             return await super().get(kind, namespace, name)
 
-    world = Narrow(objects=settled().objects)
-    world.objects["PersistentVolumeClaim", f"data-{NAME}-2"]["spec"]["volumeName"] = "pv-2"
-    del world.objects["Pod", f"{NAME}-2"]
+    env = NamespacedEnvironment(objects=converged().objects)
+    env.objects["PersistentVolumeClaim", f"data-{NAME}-2"]["spec"]["volumeName"] = "pv-2"
+    del env.objects["Pod", f"{NAME}-2"]
 
-    found = look(world)
+    found = observe_once(env)
 
-    assert None is found.lists.nodes
-    assert [None] * 3 == [claim.nodes for claim in found.lists.claims]
+    assert None is found.inventory.nodes
+    assert [None] * 3 == [pvc.nodes for pvc in found.inventory.pvcs]
 
 
-def test_the_leader_is_asked_again_after_a_silent_member() -> None:
-    """A member that lets us wait makes the leader's answer old: it is asked once more."""
-    asked: list[int] = []
+def test_leader_is_queried_again_after_slow_member() -> None:
+    """Waiting for the slow member makes the leader's first response stale."""
+    queried: list[int] = []
 
-    class Slow(World):
-        async def ask(self, address: Address) -> Answer:
-            asked.append(address.serial)
-            if address.serial == 3:
+    class SlowMemberEnvironment(ClusterEnvironment):
+        async def get_status(self, address: Address) -> MemberResponse:
+            queried.append(address.member_id)
+            if address.member_id == 3:
                 await asyncio.sleep(1.1)
-            return await super().ask(address)
+            return await super().get_status(address)
 
-    before = settled()
-    world = Slow(**{name: getattr(before, name) for name in before.__dataclass_fields__})
+    before = converged()
+    env = SlowMemberEnvironment(
+        **{name: getattr(before, name) for name in before.__dataclass_fields__}
+    )
 
-    found = look(world)
+    found = observe_once(env)
 
-    assert [1, 1, 2, 3] == sorted(asked)
+    assert [1, 1, 2, 3] == sorted(queried)
     assert found.leader is not None
 
 
-SEEN = ConfigurationId(1, 1, 1)
-TAKES_AWAY: list[Any] = [
+CONFIGURATION_ID = ConfigurationId(1, 1, 1)
+DISRUPTIVE_ACTIONS: list[Any] = [
     Delete("Pod", f"{NAME}-2", "u", "1", "why"),
-    ChangeMembership("remove", 1, 2, SEEN),
-    Transfer(1, 2, "why"),
+    ChangeMembership("remove", 1, 2, CONFIGURATION_ID),
+    TransferLeadership(1, 2, "why"),
 ]
 
 
-@pytest.mark.parametrize("action", TAKES_AWAY, ids=lambda action: type(action).__name__)
-def test_nothing_is_taken_away_on_an_old_word(action: Any) -> None:
-    """Two seconds after the leader spoke it is asked again before anything goes."""
-    world = settled()
-    resource = world.objects[names.KIND, NAME]
-    old = Observed("1", Lists(), answered_s=time.monotonic() - 3.0)
-    actor = Actor(world, world, Desired.of(resource), old, resource, time.time())
-    written = len(world.log)
+@pytest.mark.parametrize("action", DISRUPTIVE_ACTIONS, ids=lambda action: type(action).__name__)
+def test_disruptive_action_requires_recent_leader_status(action: Any) -> None:
+    """The leader's status must be at most two seconds old."""
+    env = converged()
+    resource = env.objects[names.KIND, NAME]
+    old = Observed("1", Inventory(), leader_queried_at_s=time.monotonic() - 3.0)
+    actor = Actor(env, env, Desired.from_resource(resource), old, resource, time.time())
+    written = len(env.log)
 
-    with pytest.raises(Stale, match="too old"):
+    with pytest.raises(Stale, match="status is older than 2 s"):
         asyncio.run(actor.perform(action))
 
-    assert written == len(world.log)
+    assert written == len(env.log)

@@ -1,107 +1,113 @@
-"""Three nodes and five members asked for: what becomes of the three that run."""
+"""Tests of a cluster that needs more nodes than are available."""
 
 import asyncio
 
 import pytest
 
-from fauna_operator.controllers.cluster.reconciler import Cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.render import names
 from support.k8s.api_faults import Crash
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, conditions, fresh, settle
+from support.k8s.fake_cluster import (
+    NAME,
+    NAMESPACE,
+    ClusterEnvironment,
+    conditions,
+    converge,
+    new_environment,
+)
 
 
-def run(world: World) -> None:
-    asyncio.run(settle(world, Cluster(world, world, (NAMESPACE, NAME))))
+def run(env: ClusterEnvironment) -> None:
+    asyncio.run(converge(env, ClusterReconciler(env, env, (NAMESPACE, NAME))))
 
 
-def ask(world: World, **spec: object) -> None:
-    resource = world.objects[names.KIND, NAME]
+def edit_spec(env: ClusterEnvironment, **spec: object) -> None:
+    resource = env.objects[names.KIND, NAME]
     resource["spec"] |= spec
-    world._bump(resource)
+    env._bump_version(resource)
 
 
-def operation(world: World) -> tuple[str, str]:
-    found = world.objects[names.KIND, NAME]["status"]["operation"]
+def operation(env: ClusterEnvironment) -> tuple[str, str]:
+    found = env.objects[names.KIND, NAME]["status"]["operation"]
     return found["type"], found["blockedBy"]
 
 
 @pytest.fixture
-def full() -> World:
-    """Three members on three nodes, and a fourth that finds none."""
-    world = fresh()
-    world.nodes = 3
-    run(world)
-    ask(world, replicas=5)
-    run(world)
-    return world
+def crowded() -> ClusterEnvironment:
+    """Three members on three nodes, and a fourth member that is unschedulable."""
+    env = new_environment()
+    env.nodes = 3
+    run(env)
+    edit_spec(env, replicas=5)
+    run(env)
+    return env
 
 
-def running(world: World) -> dict[str, str]:
+def running(env: ClusterEnvironment) -> dict[str, str]:
     """Return the image of each member that has a node."""
     return {
         name: item["spec"]["containers"][0]["image"].rpartition(":")[2]
-        for (kind, name), item in sorted(world.objects.items())
+        for (kind, name), item in sorted(env.objects.items())
         if kind == "Pod" and item["status"]["phase"] == "Running"
     }
 
 
-def test_a_new_member_without_a_node_is_told(full: World) -> None:
-    """The three go on, and status says who waits for what."""
-    waits = "Unschedulable: member 4: no node fits"
+def test_unschedulable_new_member_is_reported(crowded: ClusterEnvironment) -> None:
+    blocked_by = "Unschedulable: member 4: no node fits"
 
-    assert ("False", "Unschedulable") == conditions(full)["Progressing"]
-    assert ("True", "QuorumHealthy") == conditions(full)["Available"]
-    assert ("AddMember", waits) == operation(full)
-
-
-def test_a_rollout_reaches_those_that_run(full: World) -> None:
-    """Each gets the new image and its node back, though the fourth has waited for longer."""
-    ask(full, image={"tag": "next"})
-    run(full)
-
-    assert {f"{NAME}-{serial}": "next" for serial in (1, 2, 3)} == running(full)
-    assert {1, 2, 3} == full.voters.keys()
-    assert ("AddMember", "Unschedulable: member 4: no node fits") == operation(full)
-    assert ["RolloutStarted", "RolloutFinished"] == [r for r, _ in full.events if "Rollout" in r]
+    assert ("False", "Unschedulable") == conditions(crowded)["Progressing"]
+    assert ("True", "QuorumHealthy") == conditions(crowded)["Available"]
+    assert ("AddMember", blocked_by) == operation(crowded)
 
 
-def test_an_operator_that_dies_gives_no_node_away(full: World) -> None:
-    """Killed before its n-th write of such a rollout, for every n: the three keep their nodes."""
-    ask(full, image={"tag": "next"})
-    whole = full.copy()
-    run(whole)
+def test_rollout_proceeds_despite_unschedulable_new_member(crowded: ClusterEnvironment) -> None:
+    """Each restarted member gets its node back, although the fourth pod has waited longer."""
+    edit_spec(crowded, image={"tag": "next"})
+    run(crowded)
 
-    for n in range(len(whole.log) - len(full.log)):
-        world = full.copy()
-        world.faults.crash_after = n
+    assert {f"{NAME}-{member_id}": "next" for member_id in (1, 2, 3)} == running(crowded)
+    assert {1, 2, 3} == crowded.voters.keys()
+    assert ("AddMember", "Unschedulable: member 4: no node fits") == operation(crowded)
+    assert ["RolloutStarted", "RolloutFinished"] == [r for r, _ in crowded.events if "Rollout" in r]
+
+
+def test_members_keep_their_nodes_after_operator_crash_during_rollout(
+    crowded: ClusterEnvironment,
+) -> None:
+    edit_spec(crowded, image={"tag": "next"})
+    reference = crowded.copy()
+    run(reference)
+
+    for n in range(len(reference.log) - len(crowded.log)):
+        env = crowded.copy()
+        env.faults.crash_after = n
         with pytest.raises(Crash):
-            run(world)
-        run(world)
-        assert (n, running(whole)) == (n, running(world))
+            run(env)
+        run(env)
+        assert (n, running(reference)) == (n, running(env))
 
 
-def test_with_room_it_goes_on(full: World) -> None:
-    """Two more nodes, and five vote."""
-    full.nodes = 5
-    run(full)
+def test_scale_up_resumes_when_nodes_are_added(crowded: ClusterEnvironment) -> None:
+    crowded.nodes = 5
+    run(crowded)
 
-    assert {1, 2, 3, 4, 5} == full.voters.keys()
-    assert ("True", "AllMembersReady") == conditions(full)["Ready"]
+    assert {1, 2, 3, 4, 5} == crowded.voters.keys()
+    assert ("True", "AllMembersReady") == conditions(crowded)["Ready"]
 
 
-def test_a_lost_member_keeps_its_node_until_a_person_frees_it() -> None:
-    """Its successor finds none on three nodes; without the lost claim and pod it takes theirs."""
-    world = fresh()
-    world.nodes = 3
-    run(world)
-    claim = f"data-{NAME}-2"
-    world.directories.pop(world.objects["PersistentVolumeClaim", claim]["metadata"]["uid"])
-    run(world)
-    assert ("False", "Unschedulable") == conditions(world)["Ready"]
+def test_replacement_is_scheduled_after_user_deletes_lost_member() -> None:
+    """The lost member occupies its node until its PVC and pod are deleted."""
+    env = new_environment()
+    env.nodes = 3
+    run(env)
+    pvc = f"data-{NAME}-2"
+    env.directories.pop(env.objects["PersistentVolumeClaim", pvc]["metadata"]["uid"])
+    run(env)
+    assert ("False", "Unschedulable") == conditions(env)["Ready"]
 
-    del world.objects["PersistentVolumeClaim", claim]
-    del world.objects["Pod", f"{NAME}-2"]
-    run(world)
+    del env.objects["PersistentVolumeClaim", pvc]
+    del env.objects["Pod", f"{NAME}-2"]
+    run(env)
 
-    assert {1, 3, 4} == world.voters.keys()
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert {1, 3, 4} == env.voters.keys()
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]

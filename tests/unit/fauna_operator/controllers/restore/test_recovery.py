@@ -1,103 +1,105 @@
-"""The rules of an accepted restore as tables: what is seen, and what the next pass does."""
+"""Tests of the cluster planner's rules that carry out an accepted FaunaRestore."""
 
 from typing import Any
 
 import msgspec
 import pytest
 
-from fauna_operator.controllers.cluster.plan.recovery import recover, settle_beginning
+from fauna_operator.controllers.cluster.plan.recovery import complete_restore, recover
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
-    Answer,
-    Claim,
+    ClusterIdentity,
     Configuration,
     ConfigurationId,
     Desired,
+    Inventory,
     Job,
-    Latch,
-    Lists,
+    MemberResponse,
     Node,
     Observed,
-    Origin,
     Peer,
+    PersistIdentity,
     Pod,
-    Report,
-    Request,
-    Seen,
-    WriteLatch,
+    Pvc,
+    RestoreOrigin,
+    RestoreRequest,
+    UpdateRestoreStatus,
+    Watermark,
 )
 from fauna_operator.model.restores import Confirm
-from fauna_operator.render import pod as rendered_pod
-from fauna_operator.runtime.events import of_restore
+from fauna_operator.render import member_pod
+from fauna_operator.runtime.events import event_for_restore
 
 ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 NOW = 1_000.0
-DESIRED = Desired.of(
+DESIRED = Desired.from_resource(
     {
         "metadata": {"name": "orders", "namespace": "shop", "uid": "u1"},
         "spec": {"storage": {"size": "1Gi"}},
     }
 )
-LATCH = Latch(ID, 1, 1, 4, bootstrapped=True)
+IDENTITY = ClusterIdentity(ID, 1, 1, 4, bootstrapped=True)
 AUTO = {"survivingMember": {"auto": True}}
 BACKUP = {"backupName": "nightly"}
 STORED = {"storage": {"pvc": {"claimName": "nas"}}, "clusterID": ID, "backupID": "b1"}
 
 
-def request(of: dict[str, Any], uid: str = "u1", **status: Any) -> Request:
+def request(spec_source: dict[str, Any], uid: str = "u1", **status: Any) -> RestoreRequest:
     spec = {
-        "source": of,
+        "source": spec_source,
         "target": {"inPlace": {"clusterName": "orders"}},
         "confirm": {"clusterUID": uid, "acceptDataLoss": True},
     }
     metadata = {"name": "back", "namespace": "shop", "uid": "r1", "resourceVersion": "1"}
-    told = {"phase": "Accepted", "startedAt": "2026-01-01T00:00:00Z", **status}
-    return Request.of({"metadata": metadata, "spec": spec, "status": told})
+    full_status = {"phase": "Accepted", "startedAt": "2026-01-01T00:00:00Z", **status}
+    return RestoreRequest.from_resource({"metadata": metadata, "spec": spec, "status": full_status})
 
 
-def pod(serial: int, **more: Any) -> Pod:
-    base = Pod(serial, f"orders-{serial}", f"p{serial}", "1", ip="10.0.0.1", node=f"n{serial}")
-    return msgspec.structs.replace(base, **more)
+def pod(member_id: int, **overrides: Any) -> Pod:
+    base = Pod(
+        member_id, f"orders-{member_id}", f"p{member_id}", "1", ip="10.0.0.1", node=f"n{member_id}"
+    )
+    return msgspec.structs.replace(base, **overrides)
 
 
-def claim(serial: int, **more: Any) -> Claim:
-    base = Claim(serial, f"data-orders-{serial}", f"c{serial}", "1", "u1", LATCH)
-    return msgspec.structs.replace(base, **more)
+def pvc(member_id: int, **overrides: Any) -> Pvc:
+    base = Pvc(member_id, f"data-orders-{member_id}", f"c{member_id}", "1", "u1", IDENTITY)
+    return msgspec.structs.replace(base, **overrides)
 
 
-def answer(serial: int, last: int, term: int = 3, **more: Any) -> Answer:
-    base = Answer("member", ID, 1, serial, role="follower", last=last, last_term=term)
-    return msgspec.structs.replace(base, **more)
+def response(member_id: int, last: int, term: int = 3, **overrides: Any) -> MemberResponse:
+    base = MemberResponse("member", ID, 1, member_id, role="follower", last=last, last_term=term)
+    return msgspec.structs.replace(base, **overrides)
 
 
 def view(
-    *answers: Answer,
-    asked: Request | None = None,
+    *responses: MemberResponse,
+    restore: RestoreRequest | None = None,
     pods: tuple[Pod, ...] = (),
-    claims: tuple[Claim, ...] = (),
-    latch: Latch = LATCH,
-    **more: Any,
+    pvcs: tuple[Pvc, ...] = (),
+    identity: ClusterIdentity = IDENTITY,
+    **overrides: Any,
 ) -> View:
-    nodes = more.pop("nodes", tuple(Node(f"n{n}", ready=True) for n in range(1, 10)))
+    nodes = overrides.pop("nodes", tuple(Node(f"n{n}", ready=True) for n in range(1, 10)))
     found = Observed(
         "1",
-        Lists(pods=pods, claims=claims, nodes=nodes),
-        status={"voters": more.pop("voters", 3)},
-        status_latch=latch,
-        map_latch=latch,
-        answers={a.member_id: a for a in answers},
-        requests=(asked,) if asked else (),
-        leaderless_s=more.pop("leaderless_s", 60.0),
-        **more,
+        Inventory(pods=pods, pvcs=pvcs, nodes=nodes),
+        status={"voters": overrides.pop("voters", 3)},
+        status_identity=identity,
+        config_map_identity=identity,
+        responses={a.member_id: a for a in responses},
+        restore_requests=(restore,) if restore else (),
+        leaderless_s=overrides.pop("leaderless_s", 60.0),
+        **overrides,
     )
     return View(DESIRED, found, NOW)
 
 
-def said(outcome: Outcome) -> list[str]:
+def action_texts(outcome: Outcome) -> list[str]:
     return [str(action) for action in outcome.actions]
 
 
-def chosen(survivor: int, last: int, source: dict[str, Any] = AUTO) -> Request:
+def fencing_request(survivor: int, last: int, source: dict[str, Any] = AUTO) -> RestoreRequest:
     return request(
         source,
         phase="Fencing",
@@ -112,7 +114,7 @@ def chosen(survivor: int, last: int, source: dict[str, Any] = AUTO) -> Request:
     )
 
 
-LEADING = answer(
+LEADING = response(
     2,
     9,
     role="leader",
@@ -121,99 +123,110 @@ LEADING = answer(
 
 
 @pytest.mark.parametrize("phase", ["Accepted", "Fencing"])
-def test_a_leader_ends_it(phase: str) -> None:
-    """While a leader shows a configuration nothing is lost for ever: the request fails."""
-    asked = request(AUTO) if phase == "Accepted" else chosen(1, 9)
+def test_recovery_fails_if_a_leader_exists(phase: str) -> None:
+    restore = request(AUTO) if phase == "Accepted" else fencing_request(1, 9)
 
-    outcome = recover(view(answer(1, 9), LEADING, asked=asked, pods=(pod(1),), claims=(claim(1),)))
-
-    assert ["report back Failed: member 2 leads a majority: nothing is lost for ever"] == said(
-        outcome
+    outcome = recover(
+        view(response(1, 9), LEADING, restore=restore, pods=(pod(1),), pvcs=(pvc(1),))
     )
+
+    assert [
+        (
+            "report back Failed: member 2 is the leader and has a quorum, "
+            "so there is nothing to recover"
+        )
+    ] == action_texts(outcome)
 
 
 @pytest.mark.parametrize(
-    ("more", "why"),
+    ("overrides", "message"),
     [
-        ({"leaderless_s": 3.0}, "nobody leads, for less than 15 s: an election may run"),
+        (
+            {"leaderless_s": 3.0},
+            "the cluster has had no leader for less than 15 s; an election may be in progress",
+        ),
         ({"voters": 5, "pods": (pod(1), pod(2), pod(3), pod(4))}, "members [2, 3, 4] do not"),
-        ({"claims": (claim(1), claim(2))}, "members [2] have volumes and do not answer"),
+        ({"pvcs": (pvc(1), pvc(2))}, "members [2] do not respond, but their volumes"),
     ],
 )
-def test_it_waits(more: dict[str, Any], why: str) -> None:
-    """An election, a possible majority out of sight, and a volume that may hold more: wait."""
-    given = {"pods": (pod(1),), "claims": (claim(1),), **more}
+def test_recovery_waits_until_quorum_loss_is_certain(
+    overrides: dict[str, Any], message: str
+) -> None:
+    """An election may be running, or unreachable members may form a majority or have more data."""
+    given = {"pods": (pod(1),), "pvcs": (pvc(1),), **overrides}
 
-    outcome = recover(view(answer(1, 9), asked=request(AUTO), **given))
+    outcome = recover(view(response(1, 9), restore=request(AUTO), **given))
 
-    (line,) = said(outcome)
-    assert line.startswith(f"report back Accepted: {why}")
+    (line,) = action_texts(outcome)
+    assert line.startswith(f"report back Accepted: {message}")
 
 
-@pytest.mark.parametrize(("silent_ms", "goes_on"), [((20_000, 16_000), True), ((20_000, 0), False)])
-def test_members_say_for_how_long_nobody_led(silent_ms: tuple[int, int], *, goes_on: bool) -> None:
-    """An operator that has just begun believes the one that heard a leader last."""
-    answers = [answer(n, 9, leader_silent_ms=ms) for n, ms in enumerate(silent_ms, 1)]
+@pytest.mark.parametrize(
+    ("silent_ms", "proceeds"), [((20_000, 16_000), True), ((20_000, 0), False)]
+)
+def test_restarted_operator_uses_leaderless_time_reported_by_members(
+    silent_ms: tuple[int, int], *, proceeds: bool
+) -> None:
+    """The member with the most recent leader contact decides."""
+    responses = [response(n, 9, leader_silent_ms=ms) for n, ms in enumerate(silent_ms, 1)]
     found = view(
-        *answers,
-        asked=request(AUTO),
+        *responses,
+        restore=request(AUTO),
         pods=(pod(1), pod(2)),
-        claims=(claim(1), claim(2)),
+        pvcs=(pvc(1), pvc(2)),
         voters=5,
         leaderless_s=0.0,
     )
 
-    (line,) = said(recover(found))
-    assert goes_on == line.startswith("report back Fencing")
+    (line,) = action_texts(recover(found))
+    assert proceeds == line.startswith("report back Fencing")
 
 
-def test_a_follower_of_somebody_unseen_waits() -> None:
-    """Who still follows a leader that we cannot see makes us wait."""
-    follower = answer(1, 9, leader=Peer(2, ""))
+def test_recovery_waits_while_member_follows_unreachable_leader() -> None:
+    follower = response(1, 9, leader=Peer(2, ""))
 
-    outcome = recover(
-        view(follower, asked=request(AUTO), pods=(pod(1), pod(2)), claims=(claim(1),))
-    )
+    outcome = recover(view(follower, restore=request(AUTO), pods=(pod(1), pod(2)), pvcs=(pvc(1),)))
 
-    assert ["report back Accepted: member 1 still follows member 2"] == said(outcome)
+    assert ["report back Accepted: member 1 still follows member 2"] == action_texts(outcome)
 
 
-def test_pods_come_back_while_it_waits() -> None:
-    """Before the choice other rules go on: who has no pod cannot be asked."""
-    why = "members [2] have volumes and do not answer; they may have more"
+def test_waiting_recovery_does_not_block_other_rules() -> None:
+    """Missing pods must be recreated so that their members can be queried."""
+    message = "members [2] do not respond, but their volumes may hold newer data"
 
     outcome = recover(
         view(
-            answer(1, 9),
-            asked=request(AUTO, message=why),
+            response(1, 9),
+            restore=request(AUTO, message=message),
             pods=(pod(1),),
-            claims=(claim(1), claim(2)),
+            pvcs=(pvc(1), pvc(2)),
         )
     )
 
-    assert ["Waits"] == [blocked.reason for blocked in outcome.blocked]
+    assert ["Waiting"] == [blocked.reason for blocked in outcome.blocked]
     assert not outcome.blocked[0].final
 
 
 @pytest.mark.parametrize(
-    ("answers", "survivor"),
+    ("responses", "survivor"),
     [
         ([(1, 9, 3), (2, 8, 3)], 1),
         ([(1, 9, 3), (2, 5, 4)], 2),
         ([(1, 9, 3), (2, 9, 3)], 1),
     ],
 )
-def test_the_survivor_has_most(answers: list[tuple[int, int, int]], survivor: int) -> None:
-    """The highest (last term, last index) of all who answer; the term counts more."""
-    found = [answer(serial, last, term) for serial, last, term in answers]
+def test_survivor_has_highest_last_term_and_index(
+    responses: list[tuple[int, int, int]], survivor: int
+) -> None:
+    found = [response(member_id, last, term) for member_id, last, term in responses]
 
     outcome = recover(
         view(
             *found,
-            asked=request(AUTO),
+            restore=request(AUTO),
             pods=(pod(1), pod(2)),
-            claims=(claim(1), claim(2)),
-            seen={1: Seen(9, 0, 900.0), 3: Seen(30, 5_000_000, 950.0)},
+            pvcs=(pvc(1), pvc(2)),
+            watermarks={1: Watermark(9, 0, 900.0), 3: Watermark(30, 5_000_000, 950.0)},
         )
     )
 
@@ -227,80 +240,83 @@ def test_the_survivor_has_most(answers: list[tuple[int, int, int]], survivor: in
     )
     last = next(a.last for a in found if a.member_id == survivor)
     assert (30 - last, "1970-01-01T00:15:50Z") == (
-        status.lost_at_least.entries,
-        status.lost_at_least.observed_at,
+        status.minimum_data_loss.entries,
+        status.minimum_data_loss.observed_at,
     )
     assert last + 1 == status.lost_from_index
-    assert 5_000_000 + 110 * 1_000_000 == status.floor_ts
+    assert 5_000_000 + 110 * 1_000_000 == status.min_timestamp_micros
 
 
-def test_a_named_one_with_less_is_refused() -> None:
-    """Who names a survivor that has less than another that answers is refused."""
+def test_named_survivor_is_rejected_if_another_member_has_more_entries() -> None:
     outcome = recover(
         view(
-            answer(1, 9),
-            answer(2, 8),
-            asked=request({"survivingMember": {"name": "orders-2"}}),
+            response(1, 9),
+            response(2, 8),
+            restore=request({"survivingMember": {"name": "orders-2"}}),
             pods=(pod(1), pod(2)),
-            claims=(claim(1), claim(2)),
-        )
-    )
-
-    assert ["report back Failed: member 1 has more than orders-2: up to entry 3/9, not 3/8"] == (
-        said(outcome)
-    )
-
-
-@pytest.mark.parametrize(
-    ("uid", "why"), [("u2", "confirm.clusterUID is not that of this FaunaCluster, u1")]
-)
-def test_another_cluster_is_refused(uid: str, why: str) -> None:
-    """A uid that is not this FaunaCluster's is refused by the cluster itself, too."""
-    outcome = recover(view(answer(1, 9), asked=request(AUTO, uid=uid), claims=(claim(1),)))
-
-    assert [f"report back Failed: {why}"] == said(outcome)
-
-
-def test_a_dry_run_needs_no_word_and_stops_nobody() -> None:
-    """It says who would go on and what would be lost, and has ended with that."""
-    asked = request(AUTO)
-    spec = msgspec.structs.replace(asked.spec, confirm=Confirm(), dry_run=True)
-    tried = msgspec.structs.replace(asked, spec=spec)
-
-    outcome = recover(
-        view(
-            answer(1, 9),
-            asked=tried,
-            pods=(pod(1),),
-            claims=(claim(1),),
-            seen={2: Seen(12, 0, 9.0)},
+            pvcs=(pvc(1), pvc(2)),
         )
     )
 
     assert [
-        "report back Completed: member 1 would go on from entry 9; lost: at least 3 entries"
-    ] == said(outcome)
+        (
+            "report back Failed: member 1 has a newer log than orders-2 "
+            "(last term/index 3/9 versus 3/8); recover from that member instead"
+        )
+    ] == (action_texts(outcome))
 
 
-def test_others_are_stopped_first() -> None:
-    """Every other pod is deleted; the survivor's stays until all others are gone."""
+@pytest.mark.parametrize(
+    ("uid", "message"), [("u2", "confirm.clusterUID must be the UID of this FaunaCluster, u1")]
+)
+def test_wrong_cluster_uid_is_rejected(uid: str, message: str) -> None:
+    """The cluster controller repeats the restore controller's check."""
+    outcome = recover(view(response(1, 9), restore=request(AUTO, uid=uid), pvcs=(pvc(1),)))
+
+    assert [f"report back Failed: {message}"] == action_texts(outcome)
+
+
+def test_dry_run_reports_survivor_and_data_loss_without_confirmation() -> None:
+    restore = request(AUTO)
+    spec = msgspec.structs.replace(restore.spec, confirm=Confirm(), dry_run=True)
+    dry_run = msgspec.structs.replace(restore, spec=spec)
+
     outcome = recover(
         view(
-            answer(1, 9),
-            answer(2, 8),
-            asked=chosen(1, 9),
+            response(1, 9),
+            restore=dry_run,
+            pods=(pod(1),),
+            pvcs=(pvc(1),),
+            watermarks={2: Watermark(12, 0, 9.0)},
+        )
+    )
+
+    assert [
+        (
+            "report back Completed: would recover from member 1 at log index 9; "
+            "data loss: at least 3 entries"
+        )
+    ] == action_texts(outcome)
+
+
+def test_fencing_deletes_all_pods_except_the_survivor() -> None:
+    outcome = recover(
+        view(
+            response(1, 9),
+            response(2, 8),
+            restore=fencing_request(1, 9),
             pods=(pod(1), pod(2), pod(3)),
-            claims=(claim(1), claim(2)),
+            pvcs=(pvc(1), pvc(2)),
         )
     )
 
     assert [
         "delete Pod orders-2 (FaunaRestore back)",
         "delete Pod orders-3 (FaunaRestore back)",
-    ] == said(outcome)
+    ] == action_texts(outcome)
 
 
-ENDING = pod(2, deleting=True)
+TERMINATING = pod(2, deleting=True)
 
 
 @pytest.mark.parametrize(
@@ -313,86 +329,101 @@ ENDING = pod(2, deleting=True)
     ],
     ids=["not ready", "not known", "out of service", "gone"],
 )
-def test_unreachable_is_not_fenced(nodes: tuple[Node, ...] | None, *, fenced: bool) -> None:
-    """A pod that does not end is waited for, unless its node is gone or taken out of service."""
+def test_terminating_pod_is_fenced_only_if_node_is_gone_or_out_of_service(
+    nodes: tuple[Node, ...] | None, *, fenced: bool
+) -> None:
     outcome = recover(
         view(
-            answer(1, 9), asked=chosen(1, 9), pods=(pod(1), ENDING), claims=(claim(1),), nodes=nodes
+            response(1, 9),
+            restore=fencing_request(1, 9),
+            pods=(pod(1), TERMINATING),
+            pvcs=(pvc(1),),
+            nodes=nodes,
         )
     )
 
     if fenced:
-        (latch,) = outcome.actions
-        assert isinstance(latch, WriteLatch)
-        assert 2 == latch.latch.incarnation
-        assert Origin("back", "r1", 1, 1, recovers=True) == latch.latch.origin
+        (identity,) = outcome.actions
+        assert isinstance(identity, PersistIdentity)
+        assert 2 == identity.identity.incarnation
+        assert (
+            RestoreOrigin("back", "r1", 1, 1, from_survivor=True)
+            == identity.identity.restore_origin
+        )
     else:
-        (line,) = said(outcome)
-        assert line.startswith("report back Fencing: orders-2 may still run")
+        (line,) = action_texts(outcome)
+        assert line.startswith("report back Fencing: orders-2 may still be running")
 
 
-def test_one_with_more_turns_up() -> None:
-    """A member that answers late and has more is taken instead, or ends a named request."""
-    more: dict[str, Any] = {"pods": (pod(1), pod(3)), "claims": (claim(1), claim(3))}
+def test_late_member_with_more_entries_replaces_survivor() -> None:
+    """If the request names the survivor, it fails instead."""
+    overrides: dict[str, Any] = {"pods": (pod(1), pod(3)), "pvcs": (pvc(1), pvc(3))}
     named = {"survivingMember": {"name": "orders-1"}}
 
-    auto = recover(view(answer(1, 9), answer(3, 12), asked=chosen(1, 9), **more))
-    refused = recover(view(answer(1, 9), answer(3, 12), asked=chosen(1, 9, named), **more))
+    auto = recover(
+        view(response(1, 9), response(3, 12), restore=fencing_request(1, 9), **overrides)
+    )
+    refused = recover(
+        view(response(1, 9), response(3, 12), restore=fencing_request(1, 9, named), **overrides)
+    )
 
     assert "orders-3" == auto.actions[0].status.survivor  # type: ignore[union-attr]
-    assert said(refused)[0].startswith("report back Failed: member 3 has more than orders-1")
-
-
-def test_a_survivor_that_is_lost_meanwhile_ends_it() -> None:
-    """When the survivor's volume goes before the latch, the request fails and nothing changed."""
-    outcome = recover(view(asked=chosen(1, 9), pods=(), claims=(claim(2),)))
-
-    assert ["report back Failed: the volume of member 1, which was to go on, is gone"] == (
-        said(outcome)
+    assert action_texts(refused)[0].startswith(
+        "report back Failed: member 3 has a newer log than orders-1"
     )
 
 
-BEGUN = msgspec.structs.replace(
-    LATCH, incarnation=2, origin=Origin("back", "r1", 1, 1, recovers=True)
+def test_recovery_fails_if_survivor_volume_is_lost_during_fencing() -> None:
+    outcome = recover(view(restore=fencing_request(1, 9), pods=(), pvcs=(pvc(2),)))
+
+    assert [
+        "report back Failed: the volume of the selected survivor, member 1, is no longer available"
+    ] == (action_texts(outcome))
+
+
+RECOVERING = msgspec.structs.replace(
+    IDENTITY, incarnation=2, restore_origin=RestoreOrigin("back", "r1", 1, 1, from_survivor=True)
 )
 
 
-def test_after_the_latch_only_the_one_is_left() -> None:
-    """Old pods end, then the other volumes are put aside without an end, then it begins."""
-    old = view(pods=(pod(1), pod(3)), claims=(claim(1), claim(3)), latch=BEGUN)
-    gone = view(pods=(), claims=(claim(1), claim(3)), latch=BEGUN)
-    alone = view(pods=(), claims=(claim(1), claim(3, quarantined=True)), latch=BEGUN)
+def test_new_incarnation_deletes_old_pods_and_quarantines_other_volumes() -> None:
+    """The quarantine has no expiry."""
+    old = view(pods=(pod(1), pod(3)), pvcs=(pvc(1), pvc(3)), identity=RECOVERING)
+    gone = view(pods=(), pvcs=(pvc(1), pvc(3)), identity=RECOVERING)
+    alone = view(pods=(), pvcs=(pvc(1), pvc(3, quarantined=True)), identity=RECOVERING)
 
     assert [
-        "delete Pod orders-1 (of incarnation 1)",
-        "delete Pod orders-3 (of incarnation 1)",
-    ] == said(recover(old))
-    assert ["annotate PersistentVolumeClaim data-orders-3 (of incarnation 1)"] == (
-        said(recover(gone))
+        "delete Pod orders-1 (superseded incarnation 1)",
+        "delete Pod orders-3 (superseded incarnation 1)",
+    ] == action_texts(recover(old))
+    assert ["annotate PersistentVolumeClaim data-orders-3 (superseded incarnation 1)"] == (
+        action_texts(recover(gone))
     )
     assert {} == recover(gone).actions[0].annotations  # type: ignore[union-attr]
     assert NOTHING == recover(alone)
 
 
-def test_only_the_survivor_gets_the_flags() -> None:
-    """`--recover-single` is on the survivor's command line while the incarnation begins."""
-    done = msgspec.structs.replace(BEGUN.origin, done=True)  # type: ignore[type-var]
-    later = msgspec.structs.replace(BEGUN, origin=done)
+def test_only_survivor_gets_recover_single_until_restore_completes() -> None:
+    done = msgspec.structs.replace(RECOVERING.restore_origin, completed=True)  # type: ignore[type-var]
+    later = msgspec.structs.replace(RECOVERING, restore_origin=done)
 
     flags = [
-        list(rendered_pod(DESIRED, latch, serial)["spec"]["containers"][0]["args"])
-        for latch, serial in ((BEGUN, 1), (BEGUN, 2), (later, 1))
+        list(member_pod(DESIRED, identity, member_id)["spec"]["containers"][0]["args"])
+        for identity, member_id in ((RECOVERING, 1), (RECOVERING, 2), (later, 1))
     ]
 
-    assert ["--recover-single", "--from-incarnation=1", "--to-incarnation=2", "--floor-ts=0"] == (
-        flags[0][-4:]
-    )
-    assert [False, False] == ["--recover-single" in words for words in flags[1:]]
+    assert [
+        "--recover-single",
+        "--from-incarnation=1",
+        "--to-incarnation=2",
+        "--min-timestamp=0",
+    ] == (flags[0][-4:])
+    assert [False, False] == ["--recover-single" in args for args in flags[1:]]
 
 
-def test_the_beginning_is_over_with_a_leader() -> None:
-    """A leader of the new incarnation ends the beginning; the mark on the volume goes first."""
-    led = answer(
+def test_restore_completes_when_new_incarnation_has_a_leader() -> None:
+    """The restore annotation is first removed from the PVC."""
+    leader = response(
         1,
         9,
         incarnation=2,
@@ -400,126 +431,135 @@ def test_the_beginning_is_over_with_a_leader() -> None:
         configuration=Configuration(ConfigurationId(2, 4, 10), (Peer(1, "", "n1"),)),
     )
 
-    marked = settle_beginning(view(led, claims=(claim(1, restore="r1"),), latch=BEGUN))
-    done = settle_beginning(view(led, claims=(claim(1),), latch=BEGUN))
+    marked = complete_restore(view(leader, pvcs=(pvc(1, restore="r1"),), identity=RECOVERING))
+    done = complete_restore(view(leader, pvcs=(pvc(1),), identity=RECOVERING))
 
-    assert ["annotate PersistentVolumeClaim data-orders-1 (restored)"] == said(marked)
-    assert done.actions[0].latch.origin.done  # type: ignore[union-attr]
+    assert ["annotate PersistentVolumeClaim data-orders-1 (restored)"] == action_texts(marked)
+    assert done.actions[0].identity.restore_origin.completed  # type: ignore[union-attr]
 
 
 RESTORING = request(
     BACKUP,
     phase="Restoring",
-    message="filling a fresh volume",
+    message="restoring the backup to a new volume",
     member=4,
     oldIncarnation=1,
     newIncarnation=2,
-    floorTs=77,
+    minTimestampMicros=77,
     source=STORED,
 )
-FULL = Job("back-restore", "j1", "1", "c4", "Complete", "", {"index": 20, "txn_ts": 5, "term": 2})
-TAKEN = msgspec.structs.replace(LATCH, next_member_serial=5)
+COMPLETED_JOB = Job(
+    "back-restore", "j1", "1", "c4", "Complete", "", {"index": 20, "txn_ts": 5, "term": 2}
+)
+ID_RESERVED = msgspec.structs.replace(IDENTITY, next_member_id=5)
 
 
 @pytest.mark.parametrize(
     ("given", "lines"),
     [
-        ({"asked": request(BACKUP)}, ["report back Fencing: stopping the members"]),
+        ({"restore": request(BACKUP)}, ["report back Fencing: stopping the members"]),
         (
-            {"asked": request(BACKUP, phase="Fencing"), "pods": (pod(1), pod(2))},
+            {"restore": request(BACKUP, phase="Fencing"), "pods": (pod(1), pod(2))},
             [
                 "delete Pod orders-1 (FaunaRestore back)",
                 "delete Pod orders-2 (FaunaRestore back)",
             ],
         ),
         (
-            {"asked": request(BACKUP, phase="Fencing")},
-            ["report back Restoring: filling a fresh volume"],
+            {"restore": request(BACKUP, phase="Fencing")},
+            ["report back Restoring: restoring the backup to a new volume"],
         ),
-        ({"asked": RESTORING}, ["latch bootstrapped, next serial 5"]),
+        ({"restore": RESTORING}, ["persist identity (bootstrapped, next member ID 5)"]),
         (
-            {"asked": RESTORING, "latch": TAKEN, "claims": (claim(1),)},
+            {"restore": RESTORING, "identity": ID_RESERVED, "pvcs": (pvc(1),)},
             ["create PersistentVolumeClaim data-orders-4"],
         ),
         (
-            {"asked": RESTORING, "latch": TAKEN, "claims": (claim(1), claim(4, restore="r1"))},
+            {"restore": RESTORING, "identity": ID_RESERVED, "pvcs": (pvc(1), pvc(4, restore="r1"))},
             ["create Job back-restore"],
         ),
         (
             {
-                "asked": RESTORING,
-                "latch": TAKEN,
-                "claims": (claim(1), claim(4, restore="r1")),
-                "jobs": (msgspec.structs.replace(FULL, claim_uid="c9"),),
+                "restore": RESTORING,
+                "identity": ID_RESERVED,
+                "pvcs": (pvc(1), pvc(4, restore="r1")),
+                "jobs": (msgspec.structs.replace(COMPLETED_JOB, pvc_uid="c9"),),
             },
-            ["delete Job back-restore (it filled another volume)"],
+            ["delete Job back-restore (it targets a different PVC)"],
         ),
         (
             {
-                "asked": RESTORING,
-                "latch": TAKEN,
-                "claims": (claim(1), claim(4, restore="r1")),
-                "jobs": (msgspec.structs.replace(FULL, state="Failed", message="corrupt: x"),),
+                "restore": RESTORING,
+                "identity": ID_RESERVED,
+                "pvcs": (pvc(1), pvc(4, restore="r1")),
+                "jobs": (
+                    msgspec.structs.replace(COMPLETED_JOB, state="Failed", message="corrupt: x"),
+                ),
             },
             ["report back Failed: Job back-restore failed: corrupt: x"],
         ),
         (
             {
-                "asked": RESTORING,
-                "latch": TAKEN,
-                "claims": (claim(1), claim(4, restore="r1")),
-                "jobs": (FULL,),
+                "restore": RESTORING,
+                "identity": ID_RESERVED,
+                "pvcs": (pvc(1), pvc(4, restore="r1")),
+                "jobs": (COMPLETED_JOB,),
             },
-            ["report back Restoring: the volume is full", "latch bootstrapped, next serial 5"],
+            [
+                "report back Restoring: the backup has been restored to the volume",
+                "persist identity (bootstrapped, next member ID 5)",
+            ],
         ),
         (
-            {"latch": TAKEN, "claims": (claim(1), claim(4, restore="r0"))},
-            ["annotate PersistentVolumeClaim data-orders-4 (its restore was called off)"],
+            {"identity": ID_RESERVED, "pvcs": (pvc(1), pvc(4, restore="r0"))},
+            ["annotate PersistentVolumeClaim data-orders-4 (its restore was cancelled)"],
         ),
     ],
 )
-def test_in_place_step_by_step(given: dict[str, Any], lines: list[str]) -> None:
-    """Stop all, take a serial, fill a fresh volume, latch; a failure changes nothing."""
-    assert lines == said(recover(view(**given)))
+def test_in_place_restore_steps(given: dict[str, Any], lines: list[str]) -> None:
+    """Stop all members, reserve a member ID, restore a new volume and persist the incarnation."""
+    assert lines == action_texts(recover(view(**given)))
 
 
-def test_the_new_incarnation_names_the_fresh_volume() -> None:
-    """The commit of a restore in place names the filled member and no source of its own."""
+def test_in_place_restore_records_restored_member_as_origin() -> None:
     given = view(
-        asked=RESTORING, latch=TAKEN, claims=(claim(1), claim(4, restore="r1")), jobs=(FULL,)
+        restore=RESTORING,
+        identity=ID_RESERVED,
+        pvcs=(pvc(1), pvc(4, restore="r1")),
+        jobs=(COMPLETED_JOB,),
     )
 
-    latch = recover(given).actions[-1].latch  # type: ignore[union-attr]
+    identity = recover(given).actions[-1].identity  # type: ignore[union-attr]
 
-    assert (2, Origin("back", "r1", 4, 1, recovers=False, floor_ts=77)) == (
-        latch.incarnation,
-        latch.origin,
+    assert (2, RestoreOrigin("back", "r1", 4, 1, from_survivor=False, min_timestamp_micros=77)) == (
+        identity.incarnation,
+        identity.restore_origin,
     )
 
 
-def test_an_overtaken_request_is_refused() -> None:
-    """A request that was begun at an earlier incarnation does nothing to a later one."""
+def test_request_from_earlier_incarnation_fails() -> None:
     later = msgspec.structs.replace(
-        TAKEN, incarnation=3, origin=Origin("other", "r9", 2, 2, recovers=True, done=True)
+        ID_RESERVED,
+        incarnation=3,
+        restore_origin=RestoreOrigin("other", "r9", 2, 2, from_survivor=True, completed=True),
     )
 
-    outcome = recover(view(asked=RESTORING, latch=later, claims=(claim(1),)))
+    outcome = recover(view(restore=RESTORING, identity=later, pvcs=(pvc(1),)))
 
-    assert ["report back Failed: the cluster is at incarnation 3 by another restore"] == (
-        said(outcome)
+    assert ["report back Failed: another restore has moved the cluster to incarnation 3"] == (
+        action_texts(outcome)
     )
 
 
-def test_people_hear_of_it() -> None:
-    """An event tells that members are stopped, that it is done, or why it was refused."""
-    leads: dict[str, Any] = {"pods": (pod(1),), "claims": (claim(1),)}
-    begun = recover(view(asked=request(BACKUP))).actions[0]
-    refused = recover(view(answer(1, 9), LEADING, asked=request(AUTO), **leads)).actions[0]
-    waiting = recover(view(answer(1, 9), asked=request(AUTO), leaderless_s=1.0)).actions[0]
-    assert isinstance(begun, Report)
-    assert isinstance(refused, Report)
-    assert isinstance(waiting, Report)
+def test_restore_start_and_failure_produce_events() -> None:
+    inventory: dict[str, Any] = {"pods": (pod(1),), "pvcs": (pvc(1),)}
+    started = recover(view(restore=request(BACKUP))).actions[0]
+    refused = recover(view(response(1, 9), LEADING, restore=request(AUTO), **inventory)).actions[0]
+    waiting = recover(view(response(1, 9), restore=request(AUTO), leaderless_s=1.0)).actions[0]
+    assert isinstance(started, UpdateRestoreStatus)
+    assert isinstance(refused, UpdateRestoreStatus)
+    assert isinstance(waiting, UpdateRestoreStatus)
 
-    notes = [of_restore(action) for action in (begun, refused, waiting)]
+    events = [event_for_restore(action) for action in (started, refused, waiting)]
 
-    assert ["RestoreStarted", "RestoreFailed", None] == [n and n.reason for n in notes]
+    assert ["RestoreStarted", "RestoreFailed", None] == [n and n.reason for n in events]

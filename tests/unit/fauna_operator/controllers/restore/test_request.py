@@ -1,4 +1,7 @@
-"""What a FaunaRestore does before a cluster's own loop takes over, as a table and as a contract."""
+"""Tests of the restore planner, the restore Jobs and the FaunaRestore CRD.
+
+The planner covers the phases before the cluster controller takes over the restore.
+"""
 
 from pathlib import Path
 from typing import Any
@@ -9,12 +12,12 @@ import pytest
 import yaml
 
 from fauna_operator.controllers.backup.model import Backup
-from fauna_operator.controllers.restore.plan import Facts, Step, Target, decide
-from fauna_operator.model import Desired, Job, Latch, Origin, Request
-from fauna_operator.model.restores import External, RestoreSpec
+from fauna_operator.controllers.restore.plan import Observation, Step, TargetCluster, plan
+from fauna_operator.model import ClusterIdentity, Desired, Job, RestoreOrigin, RestoreRequest
+from fauna_operator.model.restores import ExternalBackup, RestoreSpec
 from fauna_operator.model.stores import BackupStore, S3Store, StoreCredentials
-from fauna_operator.render import pod
-from fauna_operator.render.restores import Filling, restore_job, trial_job
+from fauna_operator.render import member_pod
+from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
 from faunadb.cli.main import commands as faunadb
 
 ROOT = Path(__file__).parents[5]
@@ -23,32 +26,34 @@ STORED = {"pvc": {"claimName": "nas"}}
 EXTERNAL = {"external": {"storage": STORED, "clusterID": ID, "backupID": "b1"}}
 NAMED = {"backupName": "nightly"}
 IN_PLACE = {"inPlace": {"clusterName": "orders"}}
-UNSAVED = {"inPlace": {"clusterName": "orders", "safetyBackup": False}}
+NO_SAFETY_BACKUP = {"inPlace": {"clusterName": "orders", "safetyBackup": False}}
 COPY = {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}}}}
 CONFIRM = {"clusterUID": "u1", "acceptDataLoss": True}
-MADE = {
+BOOTSTRAP = {
     "restore": {"storage": STORED, "clusterID": ID, "backupID": "b1", "timeout": "12h"},
 }
 
 
-def request(source: Any, target: Any, status: Any = None, **spec: Any) -> Request:
-    wanted = {"source": source, "target": target, "confirm": CONFIRM, **spec}
+def request(source: Any, target: Any, status: Any = None, **spec: Any) -> RestoreRequest:
+    full_spec = {"source": source, "target": target, "confirm": CONFIRM, **spec}
     metadata = {"name": "back", "namespace": "shop", "uid": "r1", "resourceVersion": "1"}
     metadata["creationTimestamp"] = "2026-01-01T00:00:00Z"
-    return Request.of({"metadata": metadata, "spec": wanted, "status": status or {}})
+    return RestoreRequest.from_resource(
+        {"metadata": metadata, "spec": full_spec, "status": status or {}}
+    )
 
 
-def target(name: str = "orders", bootstrap: Any = None, **status: Any) -> Target:
+def target(name: str = "orders", bootstrap: Any = None, **status: Any) -> TargetCluster:
     spec = {"storage": {"size": "1Gi"}, **({"bootstrap": bootstrap} if bootstrap else {})}
     metadata = {"name": name, "namespace": "shop", "uid": "u1"}
-    desired = Desired.of({"metadata": metadata, "spec": {"storage": {"size": "1Gi"}}})
-    return Target(desired, status, spec)
+    desired = Desired.from_resource({"metadata": metadata, "spec": {"storage": {"size": "1Gi"}}})
+    return TargetCluster(desired, status, spec)
 
 
 def backup(**record: Any) -> Backup:
-    made = {"startedAt": "2026-01-01T00:00:00Z", **record}
-    status = {"storage": STORED, "clusterID": ID, "backupID": "b1", **made}
-    return Backup.of(
+    fields = {"startedAt": "2026-01-01T00:00:00Z", **record}
+    status = {"storage": STORED, "clusterID": ID, "backupID": "b1", **fields}
+    return Backup.from_resource(
         {
             "metadata": {
                 "name": "nightly",
@@ -64,134 +69,156 @@ def backup(**record: Any) -> Backup:
 
 
 DONE = backup(completedAt="2026-01-01T01:00:00Z")
-BROKEN = backup(completedAt="2026-01-01T01:00:00Z", error="disk full")
+FAILED = backup(completedAt="2026-01-01T01:00:00Z", error="disk full")
 
 
-def said(step: Step) -> str:
-    made = f"{step.create['kind']} {step.create['metadata']['name']}" if step.create else ""
-    return made or (f"{step.status.phase}: {step.status.message}" if step.status else "")
+def describe(step: Step) -> str:
+    created = f"{step.create['kind']} {step.create['metadata']['name']}" if step.create else ""
+    return created or (f"{step.status.phase}: {step.status.message}" if step.status else "")
 
 
-ACCEPTED = "Accepted: handed to the cluster"
-SAVING = {
+ACCEPTED = "Accepted: waiting for the cluster controller to start the restore"
+SAFETY_BACKUP = {
     "phase": "SafetyBackup",
     "safetyBackupName": "back-safety",
     "source": EXTERNAL["external"],
 }
-TRYING = {"phase": "Trying", "source": EXTERNAL["external"]}
+VALIDATING = {"phase": "Validating", "source": EXTERNAL["external"]}
 CREATING = {"phase": "Creating", "source": EXTERNAL["external"]}
 READY = [{"type": "Ready", "status": "True"}]
 STUCK = [{"type": "Ready", "status": "False", "reason": "RestoreFailed", "message": "Job: bad"}]
-TRIED = Job(
-    "back-trial", "j", "1", "r1", state="Complete", result={"index": 7, "txn_ts": 1_000_000}
+VALIDATION_JOB = Job(
+    "back-validate", "j", "1", "r1", state="Complete", result={"index": 7, "txn_ts": 1_000_000}
 )
 
 
 @pytest.mark.parametrize(
-    ("asked", "facts", "expected"),
+    ("restore", "observed", "expected"),
     [
-        (request(EXTERNAL, IN_PLACE), Facts(), "Pending: there is no FaunaCluster orders"),
+        (request(EXTERNAL, IN_PLACE), Observation(), "Pending: FaunaCluster orders not found"),
         (
             request(EXTERNAL, IN_PLACE, confirm={"clusterUID": "u2", "acceptDataLoss": True}),
-            Facts(target()),
-            "Failed: confirm.clusterUID is not that of FaunaCluster orders",
+            Observation(target()),
+            "Failed: confirm.clusterUID does not match the UID of FaunaCluster orders",
         ),
         (
             request(EXTERNAL, IN_PLACE, confirm={"clusterUID": "u1"}),
-            Facts(target()),
-            "Failed: confirm.acceptDataLoss is not true",
+            Observation(target()),
+            "Failed: confirm.acceptDataLoss must be true for an in-place restore",
         ),
         (
             request(EXTERNAL, IN_PLACE),
-            Facts(target(), others=("other",)),
-            "Pending: other is under way",
+            Observation(target(), other_restores=("other",)),
+            "Pending: waiting for FaunaRestore other",
         ),
-        (request(NAMED, IN_PLACE), Facts(target()), "Pending: there is no FaunaBackup nightly"),
         (
             request(NAMED, IN_PLACE),
-            Facts(target(), backup()),
+            Observation(target()),
+            "Pending: FaunaBackup nightly not found",
+        ),
+        (
+            request(NAMED, IN_PLACE),
+            Observation(target(), backup()),
             "Pending: FaunaBackup nightly is Running",
         ),
         (
             request(NAMED, IN_PLACE),
-            Facts(target(), BROKEN),
+            Observation(target(), FAILED),
             "Failed: FaunaBackup nightly failed",
         ),
         (
             request(NAMED, IN_PLACE),
-            Facts(target(), msgspec.structs.replace(DONE, deleted=1.0)),
+            Observation(target(), msgspec.structs.replace(DONE, deleted=1.0)),
             "Failed: FaunaBackup nightly is being deleted",
         ),
         (
             request(NAMED, IN_PLACE),
-            Facts(target(), DONE),
-            "Trying: Job back-trial reads the backup",
+            Observation(target(), DONE),
+            "Validating: Job back-validate is validating the backup",
         ),
         (
-            request(EXTERNAL, IN_PLACE, TRYING),
-            Facts(target(), trial=TRIED),
-            "SafetyBackup: making FaunaBackup back-safety",
+            request(EXTERNAL, IN_PLACE, VALIDATING),
+            Observation(target(), validation_job=VALIDATION_JOB),
+            "SafetyBackup: creating FaunaBackup back-safety",
         ),
         (
-            request(EXTERNAL, UNSAVED, TRYING),
-            Facts(target(), trial=TRIED),
+            request(EXTERNAL, NO_SAFETY_BACKUP, VALIDATING),
+            Observation(target(), validation_job=VALIDATION_JOB),
             ACCEPTED,
         ),
         (
-            request(EXTERNAL, IN_PLACE, TRYING),
-            Facts(target(), trial=msgspec.structs.replace(TRIED, state="Failed", message="no")),
-            "Failed: Job back-trial failed: no",
+            request(EXTERNAL, IN_PLACE, VALIDATING),
+            Observation(
+                target(),
+                validation_job=msgspec.structs.replace(
+                    VALIDATION_JOB, state="Failed", message="no"
+                ),
+            ),
+            "Failed: Job back-validate failed: no",
         ),
         (
-            request(EXTERNAL, IN_PLACE, TRYING),
-            Facts(target(), trial=msgspec.structs.replace(TRIED, claim_uid="r0")),
-            "Trying: Job back-trial of an earlier FaunaRestore of this name is still there",
+            request(EXTERNAL, IN_PLACE, VALIDATING),
+            Observation(
+                target(), validation_job=msgspec.structs.replace(VALIDATION_JOB, pvc_uid="r0")
+            ),
+            "Validating: Job back-validate from an earlier restore with this name still exists",
         ),
-        (request({"survivingMember": {"auto": True}}, IN_PLACE), Facts(target()), ACCEPTED),
-        (request(EXTERNAL, IN_PLACE, SAVING), Facts(target()), "FaunaBackup back-safety"),
+        (request({"survivingMember": {"auto": True}}, IN_PLACE), Observation(target()), ACCEPTED),
         (
-            request(EXTERNAL, IN_PLACE, SAVING),
-            Facts(target(), safety=BROKEN),
-            "Failed: FaunaBackup back-safety failed: disk full; safetyBackup: false leaves it out",
+            request(EXTERNAL, IN_PLACE, SAFETY_BACKUP),
+            Observation(target()),
+            "FaunaBackup back-safety",
         ),
-        (request(EXTERNAL, IN_PLACE, SAVING), Facts(target(), safety=DONE), ACCEPTED),
         (
-            request(EXTERNAL, IN_PLACE, SAVING),
-            Facts(target(), safety=msgspec.structs.replace(DONE, created=1.0)),
-            "Failed: FaunaBackup back-safety is not of this FaunaRestore: delete or rename one",
+            request(EXTERNAL, IN_PLACE, SAFETY_BACKUP),
+            Observation(target(), safety_backup=FAILED),
+            "Failed: FaunaBackup back-safety failed: disk full; safetyBackup: false skips it",
+        ),
+        (
+            request(EXTERNAL, IN_PLACE, SAFETY_BACKUP),
+            Observation(target(), safety_backup=DONE),
+            ACCEPTED,
+        ),
+        (
+            request(EXTERNAL, IN_PLACE, SAFETY_BACKUP),
+            Observation(target(), safety_backup=msgspec.structs.replace(DONE, created=1.0)),
+            "Failed: FaunaBackup back-safety is not from this restore; use another restore name",
         ),
         (
             request(EXTERNAL, IN_PLACE, {"phase": "Restoring"}),
-            Facts(),
+            Observation(),
             "Failed: FaunaCluster orders was deleted",
         ),
-        (request(EXTERNAL, IN_PLACE, {"phase": "Restoring"}), Facts(target()), ""),
+        (request(EXTERNAL, IN_PLACE, {"phase": "Restoring"}), Observation(target()), ""),
         (
             request(EXTERNAL, IN_PLACE, dryRun=True),
-            Facts(target()),
-            "Trying: Job back-trial reads the backup",
+            Observation(target()),
+            "Validating: Job back-validate is validating the backup",
         ),
-        (request(EXTERNAL, IN_PLACE, TRYING), Facts(target()), "Job back-trial"),
+        (request(EXTERNAL, IN_PLACE, VALIDATING), Observation(target()), "Job back-validate"),
         (
-            request(EXTERNAL, IN_PLACE, TRYING, dryRun=True),
-            Facts(target(seen=[{"memberID": "1", "index": 9, "observedAt": "x"}]), trial=TRIED),
+            request(EXTERNAL, IN_PLACE, VALIDATING, dryRun=True),
+            Observation(
+                target(memberWatermarks=[{"memberID": "1", "index": 9, "observedAt": "x"}]),
+                validation_job=VALIDATION_JOB,
+            ),
             "Completed: entry 7 would be restored; at least 2 entries would be lost",
         ),
-        (request(EXTERNAL, COPY), Facts(), "Creating: making the cluster"),
+        (request(EXTERNAL, COPY), Observation(), "Creating: creating the cluster"),
         (
             request(EXTERNAL, COPY),
-            Facts(target("copy")),
-            "Failed: FaunaCluster copy exists already",
+            Observation(target("copy")),
+            "Failed: FaunaCluster copy already exists",
         ),
-        (request(EXTERNAL, COPY, CREATING), Facts(), "FaunaCluster copy"),
+        (request(EXTERNAL, COPY, CREATING), Observation(), "FaunaCluster copy"),
         (
             request(EXTERNAL, COPY, CREATING),
-            Facts(target("copy", MADE, conditions=STUCK)),
+            Observation(target("copy", BOOTSTRAP, conditions=STUCK)),
             "Failed: Job: bad",
         ),
         (
             request(EXTERNAL, COPY, CREATING),
-            Facts(target("copy", MADE, conditions=READY, restored={"index": 7})),
+            Observation(target("copy", BOOTSTRAP, conditions=READY, restored={"index": 7})),
             "Completed: the cluster is ready",
         ),
         (
@@ -199,73 +226,83 @@ TRIED = Job(
                 EXTERNAL,
                 {"newCluster": {"name": "copy", "spec": {"bootstrap": {}}}},
             ),
-            Facts(),
-            "Failed: target.newCluster.spec.bootstrap is filled in by the restore",
+            Observation(),
+            "Failed: target.newCluster.spec.bootstrap must be omitted because the restore sets it",
         ),
     ],
 )
-def test_step(asked: Request, facts: Facts, expected: str) -> None:
-    """The facts lead to exactly this status or object."""
-    assert expected == said(decide(asked, facts, 1_000.0))
+def test_plan_returns_expected_step(
+    restore: RestoreRequest, observed: Observation, expected: str
+) -> None:
+    assert expected == describe(plan(restore, observed, 1_000.0))
 
 
-def test_its_own_cluster_is_known_with_the_defaults_of_the_server() -> None:
-    """The API server fills in what we left out; that makes it nobody else's cluster."""
+def test_created_cluster_is_recognized_after_api_server_adds_defaults() -> None:
     bucket = {"bucket": "b", "endpoint": "http://h:1"}
     source = {"storage": {"s3": bucket}, "clusterID": ID, "backupID": "b1"}
     filled = {"prefix": "", "region": "us-east-1", "forcePathStyle": False, "credentials": {}}
     stored = {"restore": {**source, "storage": {"s3": {**bucket, **filled}}, "timeout": "12h"}}
-    asked = request({"external": source}, COPY, {"phase": "Creating", "source": source})
+    restore = request({"external": source}, COPY, {"phase": "Creating", "source": source})
 
-    step = decide(asked, Facts(target("copy", stored, conditions=READY)), 1_000.0)
+    step = plan(restore, Observation(target("copy", stored, conditions=READY)), 1_000.0)
 
-    assert "Completed: the cluster is ready" == said(step)
+    assert "Completed: the cluster is ready" == describe(step)
 
 
-def test_what_ended_stays() -> None:
-    """A restore that completed or failed does nothing more, whatever becomes of its cluster."""
+def test_finished_restore_takes_no_action() -> None:
     for phase in ("Completed", "Failed"):
-        assert Step() == decide(request(EXTERNAL, IN_PLACE, {"phase": phase}), Facts(), 1.0)
+        assert Step() == plan(request(EXTERNAL, IN_PLACE, {"phase": phase}), Observation(), 1.0)
 
 
-def filling(**more: Any) -> Filling:
+def job_spec(**overrides: Any) -> RestoreJobSpec:
     store = BackupStore(
         s3=S3Store("b", "p", endpoint="http://h:1", credentials=StoreCredentials("s"))
     )
     return msgspec.structs.replace(
-        Filling("x-restore", "c4", 4, ID, 2, External(store, ID, "b1"), None, "", 77, "1h", None),
-        **more,
+        RestoreJobSpec(
+            "x-restore", "c4", 4, ID, 2, ExternalBackup(store, ID, "b1"), None, "", 77, "1h", None
+        ),
+        **overrides,
     )
 
 
-def test_the_command_understands_what_jobs_and_survivors_say() -> None:
-    """Every argument that we render is one of the server's command line."""
+def test_rendered_arguments_match_faunadb_command_line() -> None:
+    """Every rendered option exists, and every required option is rendered."""
     desired = target().desired
-    latch = Latch(ID, 2, 1, 4, bootstrapped=True, origin=Origin("r", "u", 1, 1, recovers=True))
-    jobs = (
-        restore_job(desired, filling()),
-        restore_job(desired, filling(target_index=9)),
-        trial_job(desired, filling(target_time="2026-11-22T10:00:00Z")),
+    identity = ClusterIdentity(
+        ID,
+        2,
+        1,
+        4,
+        bootstrapped=True,
+        restore_origin=RestoreOrigin("r", "u", 1, 1, from_survivor=True),
     )
-    pods = [job["spec"]["template"]["spec"] for job in jobs] + [pod(desired, latch, 1)["spec"]]
+    jobs = (
+        restore_job(desired, job_spec()),
+        restore_job(desired, job_spec(target_index=9)),
+        trial_job(desired, job_spec(target_time="2026-11-22T10:00:00Z")),
+    )
+    pods = [job["spec"]["template"]["spec"] for job in jobs] + [
+        member_pod(desired, identity, 1)["spec"]
+    ]
     for spec in pods:
-        verb, *words = spec["containers"][0]["args"]
+        verb, *args = spec["containers"][0]["args"]
         command = faunadb.commands[verb]
         known = {flag for each in command.params for flag in (*each.opts, *each.secondary_opts)}
-        assert set() == {word.partition("=")[0] for word in words} - known, verb
-        given = {word.partition("=")[0] for word in words}
+        assert set() == {arg.partition("=")[0] for arg in args} - known, verb
+        given = {arg.partition("=")[0] for arg in args}
         required = [each for each in command.params if isinstance(each, click.Option)]
         assert all(given & set(each.opts) for each in required if each.required), verb
 
 
-def test_a_job_is_no_member_and_holds_no_secret_in_words() -> None:
-    """Its pod is restricted, has no token, is selected by no Service, and reads files only."""
-    job = restore_job(target().desired, filling())
+def test_restore_pod_is_restricted_and_reads_credentials_from_files() -> None:
+    """It has no service account token and no member label, so no Service selects it."""
+    job = restore_job(target().desired, job_spec())
     template = job["spec"]["template"]
     spec = template["spec"]
 
     assert "restore" == template["metadata"]["labels"]["fauna.dev/component"]
-    assert "fauna.dev/serial" not in template["metadata"]["labels"]
+    assert "fauna.dev/member-id" not in template["metadata"]["labels"]
     assert not spec["automountServiceAccountToken"]
     assert spec["securityContext"]["runAsNonRoot"]
     assert spec["containers"][0]["securityContext"]["readOnlyRootFilesystem"]
@@ -273,8 +310,7 @@ def test_a_job_is_no_member_and_holds_no_secret_in_words() -> None:
     assert {"secretName": "s", "defaultMode": 0o440} in [v.get("secret") for v in spec["volumes"]]
 
 
-def test_the_crd_and_the_model_say_the_same() -> None:
-    """A spec with the defaults of the CRD is the spec with the model's; the example is one."""
+def test_crd_and_model_agree_and_example_parses() -> None:
     crd = yaml.safe_load((ROOT / "crds/faunarestores.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     minimal = {"source": {"backupName": "a"}, "target": IN_PLACE}
@@ -291,11 +327,11 @@ def test_the_crd_and_the_model_say_the_same() -> None:
         assert msgspec.convert(document["spec"], RestoreSpec, strict=True).target
 
 
-def test_every_field_of_status_is_in_the_crd() -> None:
-    """What the operator writes is not pruned away."""
+def test_crd_declares_every_status_field() -> None:
+    """The API server prunes undeclared fields."""
     crd = yaml.safe_load((ROOT / "crds/faunarestores.yaml").read_text())
     schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
-    step = decide(request(EXTERNAL, IN_PLACE), Facts(target()), 1_000.0)
+    step = plan(request(EXTERNAL, IN_PLACE), Observation(target()), 1_000.0)
     assert step.status is not None
 
     names = {each.encode_name for each in msgspec.structs.fields(type(step.status))}

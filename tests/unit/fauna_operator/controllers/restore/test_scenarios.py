@@ -1,4 +1,4 @@
-"""Whole restores: both loops of the operator against a world that can lose a majority."""
+"""Scenario tests of restores, running the restore and cluster controllers together."""
 
 import asyncio
 import os
@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from fauna_operator.clients.kube import Object
-from fauna_operator.controllers.restore.reconciler import Restore
+from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.render import names
-from fauna_operator.runtime.workqueue import Loop
+from fauna_operator.runtime.workqueue import ReconcileLoop
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
 from support.k8s.fake_restore import (
@@ -19,578 +19,564 @@ from support.k8s.fake_restore import (
     EXTERNAL,
     RESTORED_LAST,
     Operator,
-    RestoreWorld,
-    begun,
-    recovery,
-    settle,
+    RestoreEnvironment,
+    converge,
+    new_environment,
+    restore_status,
     voters,
 )
 
 LONG_AGO = "2020-01-01T00:00:00Z"
 
 
-def run(world: RestoreWorld) -> None:
-    asyncio.run(settle(world, Operator(world)))
+def run(env: RestoreEnvironment) -> None:
+    asyncio.run(converge(env, Operator(env)))
 
 
-def formed(replicas: int = 3) -> RestoreWorld:
-    world = begun(replicas=replicas)
-    run(world)
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-    return world
+def ready_cluster(replicas: int = 3) -> RestoreEnvironment:
+    env = new_environment(replicas=replicas)
+    run(env)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    return env
 
 
-def volumes(world: RestoreWorld) -> set[str]:
-    return {name for kind, name in world.objects if kind == "PersistentVolumeClaim"}
+def volumes(env: RestoreEnvironment) -> set[str]:
+    return {name for kind, name in env.objects if kind == "PersistentVolumeClaim"}
 
 
-def lost() -> RestoreWorld:
-    """A majority of volumes is gone for ever; member 2 is left."""
-    world = formed()
-    for serial in (1, 3):
-        world.destroy(serial)
-    run(world)
-    return world
+def cluster_without_quorum() -> RestoreEnvironment:
+    """Return a cluster that has permanently lost two volumes. Member 2 survives."""
+    env = ready_cluster()
+    for member_id in (1, 3):
+        env.destroy_volume(member_id)
+    run(env)
+    return env
 
 
-def test_one_survivor_grows_to_three() -> None:
-    """Two of three volumes gone: one FaunaRestore, and three members vote in incarnation 2."""
-    world = lost()
-    assert ("False", "QuorumLost") == conditions(world)["Available"]
-    last = world.groups[1].last
+def test_recovery_from_one_survivor_scales_back_to_three() -> None:
+    env = cluster_without_quorum()
+    assert ("False", "QuorumLost") == conditions(env)["Available"]
+    last = env.groups[1].last
 
-    world.ask_for(AUTO, "again")
-    run(world)
+    env.request_restore(AUTO, "again")
+    run(env)
 
-    assert {"again": "Completed"} == world.restores()
-    assert [2, 4, 5] == voters(world)
-    assert world.groups[2].open
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-    told = recovery(world, "again")
+    assert {"again": "Completed"} == env.restores()
+    assert [2, 4, 5] == voters(env)
+    assert env.groups[2].open
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    reported = restore_status(env, "again")
     assert ("orders-2", 1, 2, last) == (
-        told["survivor"],
-        told["oldIncarnation"],
-        told["newIncarnation"],
-        told["restoredIndex"],
+        reported["survivor"],
+        reported["oldIncarnation"],
+        reported["newIncarnation"],
+        reported["restoredIndex"],
     )
 
 
-def test_what_the_lost_were_seen_to_have_is_told() -> None:
-    """`lostAtLeast` counts what the others were once seen to have beyond the survivor."""
-    world = formed()
-    operator = Operator(world)
-    asyncio.run(operator.look())
-    behind = world.running(2)
+def test_minimum_data_loss_counts_entries_seen_only_on_lost_members() -> None:
+    env = ready_cluster()
+    operator = Operator(env)
+    asyncio.run(operator.tick())
+    behind = env.running(2)
     assert behind is not None
-    for serial in (1, 3):
-        world.destroy(serial)
+    for member_id in (1, 3):
+        env.destroy_volume(member_id)
     behind.last -= 4
-    asyncio.run(settle(world, operator))
+    asyncio.run(converge(env, operator))
 
-    world.ask_for(AUTO, "again")
-    asyncio.run(settle(world, operator))
+    env.request_restore(AUTO, "again")
+    asyncio.run(converge(env, operator))
 
-    told = recovery(world, "again")
-    assert "Completed" == told["phase"]
-    assert 3 <= told["lostAtLeast"]["entries"] <= 4
-    assert told["restoredIndex"] + 1 == told["lostFromIndex"]
-
-
-def test_a_living_leader_refuses_it() -> None:
-    """While a majority lives nothing is recovered, and nobody is stopped."""
-    world = formed()
-
-    world.ask_for(AUTO, "again")
-    run(world)
-
-    assert {"again": "Failed"} == world.restores()
-    assert [1, 2, 3] == voters(world)
-    assert 1 == world.latched()
+    reported = restore_status(env, "again")
+    assert "Completed" == reported["phase"]
+    assert 3 <= reported["minimumDataLoss"]["entries"] <= 4
+    assert reported["restoredIndex"] + 1 == reported["lostFromIndex"]
 
 
-def test_unseen_members_are_not_stopped() -> None:
-    """Two members serve where the operator cannot see them: it waits, and they go on."""
-    world = formed()
-    world.unseen = {1, 2}
+def test_recovery_fails_while_cluster_has_a_leader() -> None:
+    env = ready_cluster()
 
-    world.ask_for(AUTO, "again")
-    run(world)
+    env.request_restore(AUTO, "again")
+    run(env)
 
-    assert {"again": "Accepted"} == world.restores()
-    assert world.led_by(1) in (1, 2)
-    assert ["orders-1", "orders-2", "orders-3"] == world.pods()
+    assert {"again": "Failed"} == env.restores()
+    assert [1, 2, 3] == voters(env)
+    assert 1 == env.current_incarnation()
 
 
-def test_a_stuck_pod_is_waited_for() -> None:
-    """A member whose node is not heard of may serve: nothing begins until it has surely ended."""
-    world = formed(replicas=5)
-    for serial in (1, 2, 3):
-        world.destroy(serial)
-    world.stuck = {5}
-    world.ask_for(AUTO, "again")
-    run(world)
-    assert {"again": "Fencing"} == world.restores()
-    assert 1 == world.latched()
+def test_recovery_waits_while_unreachable_members_may_be_serving() -> None:
+    env = ready_cluster()
+    env.unreachable = {1, 2}
 
-    world.stuck = set()
-    run(world)
+    env.request_restore(AUTO, "again")
+    run(env)
 
-    assert {"again": "Completed"} == world.restores()
-    assert 5 == len(voters(world))
+    assert {"again": "Accepted"} == env.restores()
+    assert env.leader_of(1) in (1, 2)
+    assert ["orders-1", "orders-2", "orders-3"] == env.pods()
 
 
-def test_in_place() -> None:
-    """Every member is stopped, a fresh volume is filled, and three grow from it."""
-    world = formed()
-    before = volumes(world)
+def test_fencing_waits_for_pod_on_unresponsive_node() -> None:
+    """The member may still be serving until its pod has certainly terminated."""
+    env = ready_cluster(replicas=5)
+    for member_id in (1, 2, 3):
+        env.destroy_volume(member_id)
+    env.kubelet_down = {5}
+    env.request_restore(AUTO, "again")
+    run(env)
+    assert {"again": "Fencing"} == env.restores()
+    assert 1 == env.current_incarnation()
 
-    world.ask_for(EXTERNAL, "back")
-    run(world)
+    env.kubelet_down = set()
+    run(env)
 
-    assert {"back": "Completed"} == world.restores()
-    assert [4, 5, 6] == voters(world)
-    assert ("FaunaBackup", "back-safety") in world.objects
-    told = recovery(world, "back")
-    assert (RESTORED_LAST, 2) == (told["restoredIndex"], told["newIncarnation"])
-    assert before <= volumes(world)
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-
-
-def test_nobody_is_stopped_for_a_backup_that_nobody_could_read() -> None:
-    """A wrong name of a Secret or a bucket costs nothing: the cluster serves meanwhile."""
-    world = formed()
-    world.unreadable = True
-
-    world.ask_for(EXTERNAL, "back")
-    run(world)
-
-    assert {"back": "Trying"} == world.restores()
-    assert 3 == len(world.pods())
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert {"again": "Completed"} == env.restores()
+    assert 5 == len(voters(env))
 
 
-async def looks(operator: Operator, count: int) -> None:
+def test_in_place_restore_rebuilds_cluster_on_new_volumes() -> None:
+    env = ready_cluster()
+    before = volumes(env)
+
+    env.request_restore(EXTERNAL, "back")
+    run(env)
+
+    assert {"back": "Completed"} == env.restores()
+    assert [4, 5, 6] == voters(env)
+    assert ("FaunaBackup", "back-safety") in env.objects
+    reported = restore_status(env, "back")
+    assert (RESTORED_LAST, 2) == (reported["restoredIndex"], reported["newIncarnation"])
+    assert before <= volumes(env)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+
+
+def test_cluster_keeps_serving_while_backup_is_unreadable() -> None:
+    """A mistyped Secret or bucket name must not cause downtime."""
+    env = ready_cluster()
+    env.unreadable = True
+
+    env.request_restore(EXTERNAL, "back")
+    run(env)
+
+    assert {"back": "Validating"} == env.restores()
+    assert 3 == len(env.pods())
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+
+
+async def ticks(operator: Operator, count: int) -> None:
     for _ in range(count):
-        await operator.look()
+        await operator.tick()
 
 
-def test_without_room_for_a_volume_everybody_starts_again() -> None:
-    """The request is refused with the reason of the API server."""
-    world = formed()
+def test_members_restart_when_quota_rejects_restore_volume() -> None:
+    env = ready_cluster()
 
     async def create(manifest: Object) -> Object:
         if manifest["kind"] == "PersistentVolumeClaim":
             raise Refused("exceeded quota: three", code="403")
-        return await RestoreWorld.create(world, manifest)
+        return await RestoreEnvironment.create(env, manifest)
 
-    world.create = create  # type: ignore[method-assign]
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
+    env.create = create  # type: ignore[method-assign]
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
 
-    assert "exceeded quota" in recovery(world, "back")["message"]
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert "exceeded quota" in restore_status(env, "back")["message"]
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_an_image_that_is_edited_meanwhile_does_not_count() -> None:
-    """The members are stopped by then: only what they ran is known to start."""
-    world = formed()
-    operator = Operator(world)
-    world.ask_for(EXTERNAL, "back")
-    while world.restores()["back"] != "SafetyBackup":
-        asyncio.run(looks(operator, 1))
-    cluster = world.objects["FaunaCluster", NAME]
+def test_restore_job_ignores_image_changed_during_restore() -> None:
+    """The members are stopped by then, and only their previous image is known to start."""
+    env = ready_cluster()
+    operator = Operator(env)
+    env.request_restore(EXTERNAL, "back")
+    while env.restores()["back"] != "SafetyBackup":
+        asyncio.run(ticks(operator, 1))
+    cluster = env.objects["FaunaCluster", NAME]
     cluster["spec"]["image"] = {"tag": "no-such"}
-    world._bump(cluster)
-    while ("Job", "back-restore") not in world.objects:
-        asyncio.run(looks(operator, 1))
+    env._bump_version(cluster)
+    while ("Job", "back-restore") not in env.objects:
+        asyncio.run(ticks(operator, 1))
 
-    pod = world.objects["Job", "back-restore"]["spec"]["template"]["spec"]
+    pod = env.objects["Job", "back-restore"]["spec"]["template"]["spec"]
     assert not pod["containers"][0]["image"].endswith("no-such")
 
 
-def test_a_survivor_whose_pod_is_evicted_gets_it_back() -> None:
-    """Fencing may wait for hours until a dead node is known to be dead."""
-    world = formed(5)
-    operator = Operator(world)
-    for serial in (1, 2, 3):
-        world.destroy(serial)
-    world.stuck = {5}
-    world.ask_for(AUTO, "again")
-    asyncio.run(looks(operator, 20))
-    survivor = recovery(world, "again")["survivor"]
-    del world.objects["Pod", survivor]
-    asyncio.run(looks(operator, 10))
-    world.stuck = set()
-    run(world)
+def test_survivor_pod_evicted_during_fencing_is_recreated() -> None:
+    """Fencing can wait for hours until a dead node is confirmed dead."""
+    env = ready_cluster(5)
+    operator = Operator(env)
+    for member_id in (1, 2, 3):
+        env.destroy_volume(member_id)
+    env.kubelet_down = {5}
+    env.request_restore(AUTO, "again")
+    asyncio.run(ticks(operator, 20))
+    survivor = restore_status(env, "again")["survivor"]
+    del env.objects["Pod", survivor]
+    asyncio.run(ticks(operator, 10))
+    env.kubelet_down = set()
+    run(env)
 
-    assert "Completed" == recovery(world, "again")["phase"]
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert "Completed" == restore_status(env, "again")["phase"]
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
 @pytest.mark.parametrize("writes", [1, 2, 3])
-def test_a_new_cluster_from_a_backup_survives_its_operator(writes: int) -> None:
-    """Killed after so many writes behind the Job that fills the first volume."""
+def test_bootstrap_from_backup_survives_operator_crash(writes: int) -> None:
+    """The operator crashes `writes` writes after creating the restore Job."""
 
-    def begin() -> RestoreWorld:
-        return begun(bootstrap={"restore": {**EXTERNAL["external"], "timeout": "1h"}})
+    def begin() -> RestoreEnvironment:
+        return new_environment(bootstrap={"restore": {**EXTERNAL["external"], "timeout": "1h"}})
 
-    world = begin()
-    asyncio.run(looks(Operator(world), 16))
-    job = next(at for at, line in enumerate(world.log) if "'Job'" in line)
-    world = begin()
-    world.faults.crash_after = job + writes
+    env = begin()
+    asyncio.run(ticks(Operator(env), 16))
+    job = next(at for at, line in enumerate(env.log) if "'Job'" in line)
+    env = begin()
+    env.faults.crash_after = job + writes
     with pytest.raises(Crash):
-        asyncio.run(looks(Operator(world), 30))
-    run(world)
+        asyncio.run(ticks(Operator(env), 30))
+    run(env)
 
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-
-
-def test_a_restore_of_an_old_name_does_not_trust_its_old_safety_backup() -> None:
-    """What was written since the first one would be lost."""
-    world = formed()
-    world.ask_for(EXTERNAL, "back")
-    run(world)
-    for kind, name in (("FaunaRestore", "back"), ("Job", "back-restore"), ("Job", "back-trial")):
-        del world.objects[kind, name]
-    world.objects["FaunaBackup", "back-safety"]["metadata"]["creationTimestamp"] = LONG_AGO
-
-    world.ask_for(EXTERNAL, "back")
-    run(world)
-
-    assert {"back": "Failed"} == world.restores()
-    assert "back-safety" in recovery(world, "back")["message"]
-    assert 2 == world.latched()
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_members_that_come_back_are_waited_for() -> None:
-    """Their nodes boot and take no pods for some seconds: their volumes may have more."""
-    world = formed()
-    operator = Operator(world)
-    behind = world.running(1)
+def test_restore_rejects_safety_backup_of_earlier_restore_with_same_name() -> None:
+    """That backup lacks everything written since the first restore."""
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "back")
+    run(env)
+    for kind, name in (("FaunaRestore", "back"), ("Job", "back-restore"), ("Job", "back-validate")):
+        del env.objects[kind, name]
+    env.objects["FaunaBackup", "back-safety"]["metadata"]["creationTimestamp"] = LONG_AGO
+
+    env.request_restore(EXTERNAL, "back")
+    run(env)
+
+    assert {"back": "Failed"} == env.restores()
+    assert "back-safety" in restore_status(env, "back")["message"]
+    assert 2 == env.current_incarnation()
+
+
+def test_recovery_waits_for_members_whose_nodes_are_rebooting() -> None:
+    """Their volumes may hold more entries than the survivor's."""
+    env = ready_cluster()
+    operator = Operator(env)
+    behind = env.running(1)
     assert behind is not None
-    world.stuck = world.unseen = {2, 3}
-    for serial in (2, 3):
-        world.objects["Pod", f"{NAME}-{serial}"]["status"]["phase"] = "Unknown"
-    world.ask_for(AUTO, "again")
+    env.kubelet_down = env.unreachable = {2, 3}
+    for member_id in (2, 3):
+        env.objects["Pod", f"{NAME}-{member_id}"]["status"]["phase"] = "Unknown"
+    env.request_restore(AUTO, "again")
     for _ in range(10):
-        asyncio.run(operator.look())
+        asyncio.run(operator.tick())
     behind.last -= 4
 
-    world.homeless, world.stuck, world.unseen = {2, 3}, set(), set()
-    for serial in (2, 3):
-        del world.objects["Pod", f"{NAME}-{serial}"]
+    env.unschedulable, env.kubelet_down, env.unreachable = {2, 3}, set(), set()
+    for member_id in (2, 3):
+        del env.objects["Pod", f"{NAME}-{member_id}"]
     for _ in range(10):
-        asyncio.run(operator.look())
-    assert {"again": "Accepted"} == world.restores()
-    world.homeless = set()
-    asyncio.run(settle(world, operator))
+        asyncio.run(operator.tick())
+    assert {"again": "Accepted"} == env.restores()
+    env.unschedulable = set()
+    asyncio.run(converge(env, operator))
 
-    assert {"again": "Failed"} == world.restores()
-    assert ([1, 2, 3], 1) == (voters(world), world.latched())
+    assert {"again": "Failed"} == env.restores()
+    assert ([1, 2, 3], 1) == (voters(env), env.current_incarnation())
 
 
-def test_a_cluster_that_outlived_its_resource_is_not_begun_again() -> None:
-    """Deleted with its pods orphaned and applied again: its backup is older than what runs."""
-    begins = {"restore": {**EXTERNAL["external"], "timeout": "1h"}}
-    world = begun(bootstrap=begins)
-    run(world)
-    for item in world.objects.values():
+def test_recreated_resource_does_not_restore_while_orphaned_pods_run() -> None:
+    """The backup in `spec.bootstrap` is older than the data of the running members."""
+    bootstrap = {"restore": {**EXTERNAL["external"], "timeout": "1h"}}
+    env = new_environment(bootstrap=bootstrap)
+    run(env)
+    for item in env.objects.values():
         item["metadata"].pop("ownerReferences", None)
-    world.put(resource(bootstrap=begins))
-    run(world)
-    assert ("False", "VolumesOfFormerCluster") == conditions(world)["Ready"]
-    assert [1, 2, 3] == voters(world)
+    env.put(resource(bootstrap=bootstrap))
+    run(env)
+    assert ("False", "OrphanedVolumes") == conditions(env)["Ready"]
+    assert [1, 2, 3] == voters(env)
 
-    for name in world.pods():
-        del world.objects["Pod", name]
-    run(world)
+    for name in env.pods():
+        del env.objects["Pod", name]
+    run(env)
 
-    assert ["orders-4", "orders-5", "orders-6"] == world.pods()
-    assert {f"data-orders-{serial}" for serial in range(1, 7)} == volumes(world)
-
-
-def test_a_failed_job_changes_nothing() -> None:
-    """When the backup cannot be read the cluster goes on as it was, and its volumes with it."""
-    world = formed()
-    world.job_fails = True
-
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
-
-    assert {"back": "Failed"} == world.restores()
-    assert [1, 2, 3] == voters(world)
-    assert 1 == world.latched()
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert ["orders-4", "orders-5", "orders-6"] == env.pods()
+    assert {f"data-orders-{member_id}" for member_id in range(1, 7)} == volumes(env)
 
 
-def test_a_deleted_request_is_called_off() -> None:
-    """A FaunaRestore that is deleted before the latch leaves the cluster as it was."""
-    world = formed()
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    operator = Operator(world)
-    while "Restoring" != world.restores()["back"]:
-        asyncio.run(operator.look())
-    del world.objects["FaunaRestore", "back"]
+def test_failed_restore_job_leaves_cluster_unchanged() -> None:
+    env = ready_cluster()
+    env.job_fails = True
 
-    run(world)
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
 
-    assert [1, 2, 3] == voters(world)
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
+    assert {"back": "Failed"} == env.restores()
+    assert [1, 2, 3] == voters(env)
+    assert 1 == env.current_incarnation()
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_a_request_that_may_not_be_seen_for_a_moment_goes_on() -> None:
-    """An API server that has just begun knows no rights yet."""
-    world = formed()
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    operator = Operator(world)
-    while "data-orders-4" not in volumes(world):
-        asyncio.run(looks(operator, 1))
+def test_deleting_restore_before_new_incarnation_cancels_it() -> None:
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    operator = Operator(env)
+    while "Restoring" != env.restores()["back"]:
+        asyncio.run(operator.tick())
+    del env.objects["FaunaRestore", "back"]
 
-    async def find(kind: str, *place: Any, **more: Any) -> list[Object]:
+    run(env)
+
+    assert [1, 2, 3] == voters(env)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+
+
+def test_restore_survives_temporary_403_on_list() -> None:
+    """An API server that has just started has not loaded its RBAC rules yet."""
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    operator = Operator(env)
+    while "data-orders-4" not in volumes(env):
+        asyncio.run(ticks(operator, 1))
+
+    async def find(kind: str, *args: Any, **kwargs: Any) -> list[Object]:
         if kind == "FaunaRestore":
             raise Refused("not yet", code="403")
-        return await RestoreWorld.find(world, kind, *place, **more)
+        return await RestoreEnvironment.find(env, kind, *args, **kwargs)
 
-    world.find = find  # type: ignore[method-assign]
-    asyncio.run(looks(operator, 5))
-    del world.find
-    run(world)
+    env.find = find  # type: ignore[method-assign]
+    asyncio.run(ticks(operator, 5))
+    del env.find
+    run(env)
 
-    assert "Completed" == recovery(world, "back")["phase"]
+    assert "Completed" == restore_status(env, "back")["phase"]
 
 
-def test_a_late_operator_starts_nobody() -> None:
-    """Who decided to start pods before a restore, and wakes after it, must not start them."""
-    world = formed()
-    for name in world.pods():
-        del world.objects["Pod", name]
-    world.faults.crash_after = 1  # status says that pods are missing, and none is made yet
+def test_stale_operator_does_not_recreate_pods_of_old_incarnation() -> None:
+    env = ready_cluster()
+    for name in env.pods():
+        del env.objects["Pod", name]
+    env.faults.crash_after = 1  # Crash after the status update, before any pod is created.
     with pytest.raises(Crash):
-        asyncio.run(Operator(world).look())
-    world.remember()
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
-    assert [4, 5, 6] == voters(world)
+        asyncio.run(Operator(env).tick())
+    env.save_stale_view()
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+    assert [4, 5, 6] == voters(env)
 
-    world.faults.stale = True
+    env.faults.stale = True
     with pytest.raises(Stale):
-        asyncio.run(Operator(world).cluster.one_pass())
-    world.faults.stale = False
+        asyncio.run(Operator(env).cluster.reconcile())
+    env.faults.stale = False
 
-    assert ["orders-4", "orders-5", "orders-6"] == world.pods()
-    world.kubelets()
-
-
-def test_one_restore_after_another() -> None:
-    """A second restore, and then a recovery, raise the incarnation once each."""
-    world = formed()
-    world.ask_for(EXTERNAL, "one", safetyBackup=False)
-    world.ask_for(EXTERNAL, "two", safetyBackup=False)
-    run(world)
-    assert {"one": "Completed", "two": "Completed"} == world.restores()
-    assert 3 == world.latched()
-    for serial in voters(world)[:2]:
-        world.destroy(serial)
-    run(world)
-
-    world.ask_for(AUTO, "three")
-    run(world)
-
-    assert "Completed" == world.restores()["three"]
-    assert 4 == world.latched()
-    assert 3 == len(voters(world))
+    assert ["orders-4", "orders-5", "orders-6"] == env.pods()
+    env.run_kubelets()
 
 
-STRIDE = int(os.environ.get("FAUNA_OPERATOR_STRIDE", "4"))  # 1 is every write
-LIVES_MAX = 300
-STORIES: dict[str, Callable[[], RestoreWorld]] = {"recovery": lost, "in place": formed}
+def test_each_successive_restore_increments_incarnation_once() -> None:
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "one", safetyBackup=False)
+    env.request_restore(EXTERNAL, "two", safetyBackup=False)
+    run(env)
+    assert {"one": "Completed", "two": "Completed"} == env.restores()
+    assert 3 == env.current_incarnation()
+    for member_id in voters(env)[:2]:
+        env.destroy_volume(member_id)
+    run(env)
+
+    env.request_restore(AUTO, "three")
+    run(env)
+
+    assert "Completed" == env.restores()["three"]
+    assert 4 == env.current_incarnation()
+    assert 3 == len(voters(env))
 
 
-def asked(story: str) -> RestoreWorld:
-    world = STORIES[story]()
-    world.ask_for(AUTO if story == "recovery" else EXTERNAL, "it")
-    world.log.clear()
-    return world
+STRIDE = int(os.environ.get("FAUNA_OPERATOR_STRIDE", "4"))  # 1 tests every write
+RESTARTS_MAX = 300
+SCENARIOS: dict[str, Callable[[], RestoreEnvironment]] = {
+    "recovery": cluster_without_quorum,
+    "in place": ready_cluster,
+}
 
 
-@pytest.mark.parametrize("story", STORIES)
-def test_killed_at_every_write(story: str) -> None:
-    """Killed before its n-th write, a new operator brings the same outcome."""
-    template = asked(story)
-    world = template.copy()
-    run(world)
-    writes, outcome = len(world.log), (world.restores(), voters(world), world.latched())
+def with_restore_request(scenario: str) -> RestoreEnvironment:
+    env = SCENARIOS[scenario]()
+    env.request_restore(AUTO if scenario == "recovery" else EXTERNAL, "it")
+    env.log.clear()
+    return env
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_restore_has_same_outcome_after_operator_crash_at_any_write(scenario: str) -> None:
+    template = with_restore_request(scenario)
+    env = template.copy()
+    run(env)
+    writes, outcome = len(env.log), (env.restores(), voters(env), env.current_incarnation())
 
     for n in range(0, writes, STRIDE):
-        world = template.copy()
-        world.faults.crash_after = n
+        env = template.copy()
+        env.faults.crash_after = n
         with pytest.raises(Crash):
-            run(world)
-        run(world)
-        assert (n, outcome) == (n, (world.restores(), voters(world), world.latched()))
+            run(env)
+        run(env)
+        assert (n, outcome) == (n, (env.restores(), voters(env), env.current_incarnation()))
 
 
-@pytest.mark.parametrize("story", STORIES)
-def test_operators_that_live_for_one_write(story: str) -> None:
-    """Each dies right after its first write; one after the other they get to the same outcome."""
-    template = asked(story)
-    world = template.copy()
-    run(world)
-    outcome = (world.restores(), voters(world), world.latched())
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_restore_completes_when_operator_crashes_after_every_write(scenario: str) -> None:
+    template = with_restore_request(scenario)
+    env = template.copy()
+    run(env)
+    outcome = (env.restores(), voters(env), env.current_incarnation())
 
-    world = template.copy()
-    for _ in range(LIVES_MAX):
-        world.faults.crash_after = 1
+    env = template.copy()
+    for _ in range(RESTARTS_MAX):
+        env.faults.crash_after = 1
         try:
-            run(world)
+            run(env)
         except Crash:
             continue
         break
 
-    assert outcome == (world.restores(), voters(world), world.latched())
+    assert outcome == (env.restores(), voters(env), env.current_incarnation())
 
 
-@pytest.mark.parametrize("story", STORIES)
-def test_a_lost_answer_at_every_write(story: str) -> None:
-    """Each write in turn happens but looks failed; the outcome is the same."""
-    template = asked(story)
-    world = template.copy()
-    run(world)
-    writes, outcome = len(world.log), (world.restores(), voters(world), world.latched())
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_restore_has_same_outcome_after_lost_response_at_any_write(scenario: str) -> None:
+    template = with_restore_request(scenario)
+    env = template.copy()
+    run(env)
+    writes, outcome = len(env.log), (env.restores(), voters(env), env.current_incarnation())
 
-    async def lose(n: int) -> RestoreWorld:
-        world = template.copy()
-        operator = Operator(world)
-        while len(world.log) <= n:
-            world.faults.lose_answer = len(world.log) == n
-            await operator.look()
-        world.faults.lose_answer = False
-        await settle(world, operator)
-        return world
+    async def run_with_lost_response(n: int) -> RestoreEnvironment:
+        env = template.copy()
+        operator = Operator(env)
+        while len(env.log) <= n:
+            env.faults.lose_response = len(env.log) == n
+            await operator.tick()
+        env.faults.lose_response = False
+        await converge(env, operator)
+        return env
 
     for n in range(0, writes, STRIDE):
-        world = asyncio.run(lose(n))
-        assert (n, outcome) == (n, (world.restores(), voters(world), world.latched()))
+        env = asyncio.run(run_with_lost_response(n))
+        assert (n, outcome) == (n, (env.restores(), voters(env), env.current_incarnation()))
 
 
-def test_a_majority_lost_again_while_it_grows_back() -> None:
-    """The first restore hinders no second one: it says who goes on, and that one does."""
-    world = lost()
-    world.ask_for(AUTO, "first")
-    operator = Operator(world)
+def test_second_recovery_supersedes_first_after_quorum_loss_during_scale_up() -> None:
+    env = cluster_without_quorum()
+    env.request_restore(AUTO, "first")
+    operator = Operator(env)
 
     async def grow() -> None:
         for _ in range(200):
-            await operator.look()
-            world.kubelets()
-            if len(voters(world)) == 2:
+            await operator.tick()
+            env.run_kubelets()
+            if len(voters(env)) == 2:
                 return
-        raise AssertionError(f"it does not grow: {world.restores()}")
+        raise AssertionError(f"the cluster did not scale up: {env.restores()}")
 
     asyncio.run(grow())
-    assert {"first": "Regrowing"} == world.restores()
-    world.destroy(voters(world)[0])
-    run(world)
-    assert {"first": "Regrowing"} == world.restores()
+    assert {"first": "ScalingUp"} == env.restores()
+    env.destroy_volume(voters(env)[0])
+    run(env)
+    assert {"first": "ScalingUp"} == env.restores()
 
-    world.ask_for(AUTO, "second")
-    run(world)
+    env.request_restore(AUTO, "second")
+    run(env)
 
-    assert {"first": "Failed", "second": "Completed"} == world.restores()
-    assert "FaunaRestore second goes on from here" in recovery(world, "first")["message"]
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-    assert 3 == len(voters(world))
+    assert {"first": "Failed", "second": "Completed"} == env.restores()
+    assert "FaunaRestore second takes over" in restore_status(env, "first")["message"]
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    assert 3 == len(voters(env))
 
 
-def test_a_new_cluster_takes_nothing_over_from_the_one_just_deleted() -> None:
-    """Its pods still answer, its CA and certificates are still there: none of it is believed."""
-    world = formed()
-    former = world.objects[names.KIND, NAME]
+def test_new_cluster_ignores_pods_and_certificates_of_deleted_one() -> None:
+    """They still exist until the garbage collector removes them."""
+    env = ready_cluster()
+    former = env.objects[names.KIND, NAME]
     restore = {**EXTERNAL["external"], "timeout": "1h"}
-    world.put(resource(bootstrap={"restore": restore}))
+    env.put(resource(bootstrap={"restore": restore}))
 
     async def replaced() -> None:
-        operator = Operator(world)
+        operator = Operator(env)
         for _ in range(5):
-            await operator.look()
-        world.collect(former["metadata"]["uid"])
-        await settle(world, operator)
+            await operator.tick()
+        env.collect_garbage(former["metadata"]["uid"])
+        await converge(env, operator)
 
     asyncio.run(replaced())
 
-    status = world.objects[names.KIND, NAME]["status"]
+    status = env.objects[names.KIND, NAME]["status"]
     assert former["status"]["clusterID"] != status["clusterID"]
-    assert [4, 5, 6] == voters(world)
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-    assert ("True", "Valid") == conditions(world)["TLSReady"]
+    assert [4, 5, 6] == voters(env)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    assert ("True", "Valid") == conditions(env)["TLSReady"]
 
 
-def test_a_restore_that_is_applied_again_restores_nothing() -> None:
-    """GitOps brings back what was cleaned up; the data are newer by then."""
-    world = formed()
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
-    assert 2 == world.latched()
-    for kind, name in (("FaunaRestore", "back"), ("Job", "back-restore"), ("Job", "back-trial")):
-        world.objects.pop((kind, name), None)
+def test_reapplied_restore_does_not_run_again() -> None:
+    """A GitOps tool may recreate a deleted FaunaRestore, which must not discard newer data."""
+    env = ready_cluster()
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+    assert 2 == env.current_incarnation()
+    for kind, name in (("FaunaRestore", "back"), ("Job", "back-restore"), ("Job", "back-validate")):
+        env.objects.pop((kind, name), None)
 
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
 
-    assert 2 == world.latched()
-    assert "use another name" in recovery(world, "back")["message"]
+    assert 2 == env.current_incarnation()
+    assert "use a different name" in restore_status(env, "back")["message"]
 
 
-def test_the_job_of_an_application_is_left_alone() -> None:
-    """It has the name that ours would have: the restore ends, and the cluster goes on."""
-    world = formed()
+def test_unrelated_job_with_same_name_fails_restore_and_is_kept() -> None:
+    env = ready_cluster()
     metadata = {"name": "nightly-restore", "namespace": "default", "labels": {"app": "warehouse"}}
-    world.put({"kind": "Job", "metadata": metadata, "spec": {}, "status": {"active": 1}})
-    before = world.objects["Job", "nightly-restore"]["metadata"]["uid"]
+    env.put({"kind": "Job", "metadata": metadata, "spec": {}, "status": {"active": 1}})
+    before = env.objects["Job", "nightly-restore"]["metadata"]["uid"]
 
-    world.ask_for(EXTERNAL, "nightly", safetyBackup=False)
-    run(world)
+    env.request_restore(EXTERNAL, "nightly", safetyBackup=False)
+    run(env)
 
-    assert before == world.objects["Job", "nightly-restore"]["metadata"]["uid"]
-    assert "needs another name" in recovery(world, "nightly")["message"]
-    assert ("True", "AllMembersReady") == conditions(world)["Ready"]
-
-
-def test_a_restore_waits_for_a_dead_node_before_it_stops_anybody() -> None:
-    """Two of three serve until a person has said that the third cannot come back."""
-    world = formed()
-    world.stuck, world.unseen = {3}, {3}
-    world.objects["Pod", f"{NAME}-3"]["status"]["conditions"] = [
-        {"type": "Ready", "status": "False"}
-    ]
-    world.objects["Node", "n3"]["status"]["conditions"][0]["status"] = "False"
-    run(world)
-
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
-
-    assert "True" == conditions(world)["Available"][0]
-    assert "out-of-service" in recovery(world, "back")["message"]
+    assert before == env.objects["Job", "nightly-restore"]["metadata"]["uid"]
+    assert "is not a restore Job" in restore_status(env, "nightly")["message"]
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_a_restore_lets_no_volume_go() -> None:
-    """Somebody deleted the claims: the data stay for as long as the pods do."""
-    world = formed()
-    world.objects[names.KIND, NAME]["spec"]["selfHealing"] = {"enabled": False}
-    for (kind, _), claim in world.objects.items():
+def test_restore_stops_no_member_until_dead_node_is_out_of_service() -> None:
+    """The other two members keep serving in the meantime."""
+    env = ready_cluster()
+    env.kubelet_down, env.unreachable = {3}, {3}
+    env.objects["Pod", f"{NAME}-3"]["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+    env.objects["Node", "n3"]["status"]["conditions"][0]["status"] = "False"
+    run(env)
+
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+
+    assert "True" == conditions(env)["Available"][0]
+    assert "out-of-service" in restore_status(env, "back")["message"]
+
+
+def test_restore_keeps_pods_whose_pvcs_are_being_deleted() -> None:
+    """The data of a deleted PVC exists only as long as its pod does."""
+    env = ready_cluster()
+    env.objects[names.KIND, NAME]["spec"]["selfHealing"] = {"enabled": False}
+    for (kind, _), pvc in env.objects.items():
         if kind == "PersistentVolumeClaim":
-            claim["metadata"]["deletionTimestamp"] = LONG_AGO
+            pvc["metadata"]["deletionTimestamp"] = LONG_AGO
 
-    world.ask_for(EXTERNAL, "back", safetyBackup=False)
-    run(world)
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
 
-    assert {f"{NAME}-1", f"{NAME}-2", f"{NAME}-3"} <= set(world.pods())
-    assert "deleted the volume claims" in recovery(world, "back")["message"]
+    assert {f"{NAME}-1", f"{NAME}-2", f"{NAME}-3"} <= set(env.pods())
+    assert "are being deleted, so stopping" in restore_status(env, "back")["message"]
 
 
-class Picky(RestoreWorld):
-    """Its API server takes no further FaunaCluster."""
+class RejectingEnvironment(RestoreEnvironment):
+    """An environment whose API server rejects every new FaunaCluster."""
 
     async def create(self, manifest: Object) -> Object:
         if manifest["kind"] == names.KIND:
@@ -598,11 +584,10 @@ class Picky(RestoreWorld):
         return await super().create(manifest)
 
 
-def test_a_new_cluster_that_is_refused_is_told() -> None:
-    """In the status, where the person who asked for it looks."""
-    world = Picky()
+def test_rejected_new_cluster_is_reported_in_restore_status() -> None:
+    env = RejectingEnvironment()
     target = {"newCluster": {"name": "copy", "spec": {"storage": {"size": "1Gi"}, "replcas": 5}}}
-    world.put(
+    env.put(
         {
             "apiVersion": names.API_VERSION,
             "kind": "FaunaRestore",
@@ -610,12 +595,12 @@ def test_a_new_cluster_that_is_refused_is_told() -> None:
             "spec": {"source": EXTERNAL, "target": target},
         }
     )
-    loop = Loop(Restore(world, (NAMESPACE, "back"), lambda *_: None), "back")
+    loop = ReconcileLoop(RestoreReconciler(env, (NAMESPACE, "back"), lambda *_: None), "back")
 
-    async def passes() -> None:
+    async def reconcile_repeatedly() -> None:
         for _ in range(6):
-            await loop._guarded_pass()
+            await loop._try_reconcile()
 
-    asyncio.run(passes())
+    asyncio.run(reconcile_repeatedly())
 
-    assert 'unknown field "spec.replcas"' in recovery(world, "back")["message"]
+    assert 'unknown field "spec.replcas"' in restore_status(env, "back")["message"]

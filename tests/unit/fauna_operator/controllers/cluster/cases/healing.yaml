@@ -1,55 +1,56 @@
-- name: all is as it should be
+# Pod recreation and member replacement. plan/test_cases.py describes the keys.
+- name: healthy cluster needs no action
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: []
-- name: one pod is missing - it comes back on its volume
+- name: missing pod is recreated on its volume
   pvcs: [1, 2, 3]
   pods: [1, 3]
   voters: [1, 2, 3]
   actions: [create Pod orders-2]
-- name: all pods are missing and nobody leads - all come back at once
+- name: all missing pods are recreated at once without a leader
   pvcs: [1, 2, 3]
   actions: [create Pod orders-1, create Pod orders-2, create Pod orders-3]
-- name: pods came back without a leader - nothing that needs one is done
+- name: actions that need a leader wait for one
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   blocked: [NoLeader]
-- name: a pod was evicted - deleted by uid
+- name: evicted pod is deleted
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, phase: Failed}, 3]
   voters: [1, 2, 3]
   actions: [delete Pod orders-2 (Failed)]
-- name: a pod ended and is the last to hold the volume of a member - it stays
+- name: failed pod is kept while it holds a deleted PVC
   spec: {selfHealing: {enabled: false}}
   pvcs: [1, {member_id: 2, deleting: true}, 3]
   pods: [1, {member_id: 2, phase: Failed}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   blocked: [ReplaceBlocked]
-- name: a pod that cannot start and is rendered differently by now - deleted without waiting
+- name: pod that cannot start is deleted immediately if its template is outdated
   pvcs: [1, 2, 3]
   pods: [1, 2, {member_id: 3, ready: false, waiting: ImagePullBackOff, template_hash: old}]
   voters: [1, 2]
   actions: ["delete Pod orders-3 (cannot start, and its template changed)"]
-- name: a pod that cannot start although it is as asked - left alone
+- name: pod that cannot start is kept if its template is current
   pvcs: [1, 2, 3]
   pods: [1, 2, {member_id: 3, ready: false, waiting: ImagePullBackOff}]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   actions: []
-- name: a volume claim is gone - a new member_id is taken before it is used
+- name: missing PVC - a member ID is reserved for the replacement
   pvcs: [1, 3]
   pods: [1, 3]
   voters: [1, 2, 3]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: a member_id is taken - its learner is added
+- name: replacement is added as a learner
   identity: {nextMemberID: 5}
   pvcs: [1, 3]
   pods: [1, 3]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
-- name: the learner gets its volume; the lost voter gets none
+- name: replacement gets a PVC and the lost voter does not
   identity: {nextMemberID: 5}
   pvcs: [1, 3]
   pods: [1, 3]
@@ -57,99 +58,99 @@
   learners: [4]
   behind: [4]
   actions: [create PersistentVolumeClaim data-orders-4]
-- name: the learner has caught up - one change swaps it for the dead
+- name: caught-up replacement is swapped in with one change
   identity: {nextMemberID: 5}
   pvcs: [1, 3, {member_id: 4, replaces: 2}]
   pods: [1, 3, 4]
   voters: [1, 2, 3]
   learners: [4]
   actions: [swap member 4 for member 2 (if configuration is 1/6/987)]
-- name: the swapped-out member's volume is put aside, not deleted
+- name: volume of the replaced member is quarantined
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
   pods: [1, 3, 4]
   voters: [1, 3, 4]
   actions: [annotate PersistentVolumeClaim data-orders-2 (quarantined)]
-- name: a removed member's pod goes first
+- name: pod of a removed member is deleted before its volume is quarantined
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
   pods: [1, 2, 3, 4]
   voters: [1, 3, 4]
   actions: [delete Pod orders-2 (not in configuration 1/6/987)]
-- name: a quarantine that is over
+- name: PVC is deleted when its quarantine expires
   identity: {nextMemberID: 5}
   pvcs: [1, {member_id: 2, quarantined: true, delete_after: 5.0}, 3, 4]
   pods: [1, 3, 4]
   voters: [1, 3, 4]
   actions: [delete PersistentVolumeClaim data-orders-2 (its quarantine has expired)]
-- name: a quarantine that is not over
+- name: PVC is kept during its quarantine
   identity: {nextMemberID: 5}
   pvcs: [1, {member_id: 2, quarantined: true, delete_after: 9999999999.0}, 3, 4]
   pods: [1, 3, 4]
   voters: [1, 3, 4]
   actions: []
-- name: an emptied volume under a bound claim is a lost one
+- name: empty volume under a bound PVC counts as lost
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   waiting: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: a volume that says of itself that it is corrupt is a lost one
+- name: corrupt volume counts as lost
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: frame}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: so is one whose log is shorter than it was
+- name: truncated log counts as lost
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: tail}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: peers refuse a member because its directory is another one - its volume is lost
+- name: data directory with the wrong nonce counts as lost
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: wrong-nonce}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: exit 78 for another reason is a person's work
+- name: identity error is left to the user
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, exit_code: 78, exit_reason: identity}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: []
-- name: a silent member with its volume is not replaced
+- name: unreachable member with an intact volume is not replaced
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: []
-- name: lost, and self-healing is off
+- name: replacement is blocked when self-healing is disabled
   spec: {selfHealing: {enabled: false}}
   pvcs: [1, 3]
   pods: [1, 3]
   voters: [1, 2, 3]
   blocked: [ReplaceBlocked]
-- name: lost, and another voter is silent - a majority comes first
+- name: replacement is blocked without a healthy majority
   pvcs: [1, 3]
   pods: [1, 3]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   blocked: [ReplaceBlocked]
-- name: lost, and most nodes are down - nothing is replaced
+- name: replacement is blocked when most nodes are down
   pvcs: [1, 3]
   pods: [1, 3]
   voters: [1, 2, 3]
   nodes: [true, false, false]
   blocked: [ReplaceBlocked]
-- name: lost, and two were replaced within the hour
+- name: replacement is blocked by the hourly limit
   identity: {nextMemberID: 6}
   pvcs: [{member_id: 4, replaces: 1, created: 999.0}, {member_id: 5, replaces: 2, created: 999.0}]
   pods: [4, 5]
   voters: [3, 4, 5]
   leader: 4
   blocked: [ReplaceBlocked]
-- name: a learner that makes no progress is made again under a new id
+- name: stalled learner is removed so that a new one can be added
   identity: {nextMemberID: 5}
   pvcs: [1, 3, {member_id: 4, replaces: 2}]
   pods: [1, 3, 4]
@@ -158,7 +159,7 @@
   behind: [4]
   learner_stalled_s: {4: 1000.0}
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: a learner without a node is waited for
+- name: unschedulable learner is not treated as stalled
   identity: {nextMemberID: 5}
   pvcs: [1, 3, {member_id: 4, replaces: 2, nonce: ""}]
   pods: [1, 3, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
@@ -168,57 +169,57 @@
   learner_stalled_s: {4: 1000.0}
   match: {4: 0}
   blocked: [Unschedulable]
-- name: a claim that is being deleted counts as lost while its pod still runs
+- name: PVC that is being deleted counts as lost while its pod runs
   pvcs: [1, {member_id: 2, deleting: true}, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: paused
+- name: paused cluster takes no action
   spec: {paused: true}
   pvcs: [1, 2, 3]
   blocked: [Paused]
-- name: being deleted
+- name: cluster that is being deleted takes no action
   deleting: true
   pvcs: [1, 2, 3]
   blocked: [Deleting]
-- name: the CA was deleted - nobody is signed anew by another
-  authority: none
+- name: deleted CA is not replaced by a new one
+  ca: none
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   blocked: [CASecretMissing, NoLeader]
-- name: the named root secret does not exist
+- name: missing root Secret is reported
   spec: {auth: {rootSecret: {name: mine}}}
   root_secret: false
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   blocked: [RootSecretMissing]
-- name: a leaf that expires within a month is issued again
+- name: certificate that expires within a month is reissued
   expiring: [2]
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [issue certificate orders-member-tls-2]
-- name: leadership moved - labels follow
+- name: role labels follow a leader change
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, role: voter}, {member_id: 2, role: leader}, 3]
   voters: [1, 2, 3]
   actions: [annotate Pod orders-1 (leader), annotate Pod orders-2 (voter)]
-- name: the leader's claim is being deleted under it - its successor is swapped in after it handed over
+- name: leader with a deleted PVC transfers leadership before the swap
   identity: {nextMemberID: 5}
   pvcs: [{member_id: 1, deleting: true}, 2, 3, {member_id: 4, replaces: 1}]
   pods: [1, 2, 3, 4]
   voters: [1, 2, 3]
   learners: [4]
   actions: ["transfer leadership from member 1 to 2 (its volume is lost)"]
-- name: a single member's claim is being deleted under it - its data is copied while it lives
+- name: single member with a deleted PVC gets a learner while it still runs
   spec: {replicas: 1}
   identity: {nextMemberID: 3}
   pvcs: [{member_id: 1, deleting: true}]
   pods: [1]
   voters: [1]
   actions: [add_learner member 2 (if configuration is 1/6/987)]
-- name: a single member's claim is being deleted under it - swapped with nobody to hand over to
+- name: single member with a deleted PVC is swapped without a leadership transfer
   spec: {replicas: 1}
   identity: {nextMemberID: 3}
   pvcs: [{member_id: 1, deleting: true}, {member_id: 2, replaces: 1}]
@@ -226,73 +227,73 @@
   voters: [1]
   learners: [2]
   actions: [swap member 2 for member 1 (if configuration is 1/6/987)]
-- name: the volume of a member is Lost
+- name: PVC in phase Lost counts as lost
   pvcs: [1, {member_id: 2, phase: Lost}, 3]
   pods: [1, {member_id: 2, ready: false, phase: Pending}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: the node of a local volume is gone, and its pod waits in vain
+- name: local volume on a deleted node counts as lost
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, phase: Pending, unschedulable: no node fits}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   node_gone_s: {2: 61.0}
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: the node of a local volume is gone since a moment - it may register again
+- name: local volume on a recently deleted node is not yet lost
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, phase: Pending, unschedulable: no node fits}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   node_gone_s: {2: 30.0}
   actions: []
-- name: the node is gone and the member answers all the same - it is not lost
+- name: member that responds is not lost although its node is gone
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   node_gone_s: {2: 61.0}
   actions: []
-- name: unreachable for long - left alone unless somebody asked for more
+- name: unreachable member is never replaced by default
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   no_contact_s: {2: 100000.0}
   actions: []
-- name: unreachable for longer than somebody allows - replaced
+- name: member is replaced after unreachableAfter
   spec: {selfHealing: {unreachableAfter: 10m}}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   no_contact_s: {2: 601.0}
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: unreachable, and not yet for so long
+- name: member is not replaced before unreachableAfter
   spec: {selfHealing: {unreachableAfter: 10m}}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   no_contact_s: {2: 599.0}
   actions: []
-- name: unreachable because its container crashes on a node that is well - another would crash too
+- name: crash-looping member on a healthy node is not replaced
   spec: {selfHealing: {unreachableAfter: 10m}}
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, waiting: CrashLoopBackOff, node: "0"}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   no_contact_s: {2: 601.0}
   actions: []
-- name: unreachable on a node that is NotReady, as most are - nothing is replaced
+- name: unreachable member is not replaced when most nodes are down
   spec: {selfHealing: {unreachableAfter: 10m}}
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false, node: "0"}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   no_contact_s: {2: 601.0}
   nodes: [false, false, true]
   blocked: [ReplaceBlocked]
-- name: an unreachable one came back while its successor caught up - the successor is dropped
+- name: replacement is removed when the unreachable member returns
   spec: {selfHealing: {unreachableAfter: 10m}}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, {member_id: 4, replaces: 2}]
@@ -300,7 +301,7 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: healing was switched off while a successor caught up - the successor is dropped
+- name: replacement is removed when self-healing gets disabled
   spec: {selfHealing: {enabled: false}}
   identity: {nextMemberID: 5}
   pvcs: [1, 3, {member_id: 4, replaces: 2}]
@@ -309,7 +310,7 @@
   learners: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
   blocked: [ReplaceBlocked]
-- name: most nodes went down while a successor caught up - it is kept, and not swapped in
+- name: replacement is kept but not swapped in when most nodes go down
   identity: {nextMemberID: 5}
   pvcs: [1, 3, {member_id: 4, replaces: 2}]
   pods: [1, 3, 4]
@@ -317,7 +318,7 @@
   learners: [4]
   nodes: [true, false, false]
   blocked: [ReplaceBlocked]
-- name: the rate limit counts those to come, not the one that is on its way
+- name: hourly limit does not block a replacement in progress
   spec: {selfHealing: {maxReplacementsPerHour: 1}}
   identity: {nextMemberID: 5}
   pvcs: [1, 3, {member_id: 4, replaces: 2, created: 999.0}]
@@ -325,7 +326,7 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: [swap member 4 for member 2 (if configuration is 1/6/987)]
-- name: a read replica is no successor - the lost voter gets one of its own
+- name: read replica is not used to replace a lost voter
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 3, 4]
@@ -333,7 +334,7 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: ["persist identity (bootstrapped, next member ID 6)"]
-- name: a lost voter that may not be replaced does not stop a person from adding others
+- name: blocked replacement does not prevent scaling up
   spec: {replicas: 5, selfHealing: {enabled: false}}
   identity: {nextMemberID: 5}
   pvcs: [1, 3]
@@ -341,35 +342,35 @@
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
   blocked: [ReplaceBlocked]
-- name: a pod is stuck in its end on a node that is not there any more - it goes by force
+- name: terminating pod on a deleted node is force-deleted
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, deleting: true, ready: false, node: n9}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   nodes: [true, true]
   actions: [delete Pod orders-2 (its node is gone)]
-- name: a pod is stuck in its end on a node that a person declared dead - it goes by force
+- name: terminating pod on an out-of-service node is force-deleted
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, deleting: true, ready: false, node: "1"}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   nodes: [true, {ready: false, out_of_service: true}]
   actions: [delete Pod orders-2 (its node is gone)]
-- name: a pod is stuck in its end on a node that only looks dead - never by force
+- name: terminating pod on a NotReady node is not force-deleted
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, deleting: true, ready: false, node: "1"}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   nodes: [true, false]
   actions: []
-- name: nodes that we may not see are not gone
+- name: nodes that cannot be listed do not count as deleted
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, deleting: true, ready: false, node: n9}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   nodes: []
   actions: []
-- name: without a leader the budget stays what the last one made it
+- name: disruption budget is unchanged without a leader
   spec: {replicas: 3}
   status: {voters: 5}
   identity: {nextMemberID: 6}
@@ -377,7 +378,7 @@
   pvcs: [1, 2, 3, 4, 5]
   pods: [1, 2, 3, 4, 5]
   blocked: [NoLeader]
-- name: a second voter is lost while the first one's successor catches up - one at a time
+- name: second lost voter waits for the first replacement
   spec: {replicas: 5}
   identity: {nextMemberID: 7}
   pvcs: [1, 3, 5, {member_id: 6, replaces: 4}]
@@ -386,7 +387,7 @@
   learners: [6]
   behind: [6]
   blocked: [CatchingUp]
-- name: a second voter is lost - the successor goes to whom it was added for
+- name: replacement is swapped for the voter that it was added for
   spec: {replicas: 5}
   identity: {nextMemberID: 7}
   pvcs: [1, 3, 5, {member_id: 6, replaces: 4}]

@@ -1,19 +1,19 @@
-# A change of what members run. GOOD is the hash of what ran before, HASH of what is asked now.
-- name: a rollout - the first is Ready, but not for long enough
+# Rolling updates. GOOD is the hash of the previous pod template, and HASH that of the desired one.
+- name: waits for minReadySeconds after the first pod
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, 2, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   ready_s: {2: 5.0}
   blocked: [WaitingForMember]
-- name: a rollout - the first is Ready for long enough, the next goes
+- name: next pod is updated after minReadySeconds
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, 2, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   ready_s: {2: 15.0}
   actions: [delete Pod orders-3 (update from template GOOD to HASH)]
-- name: a rollout - read replicas go before voters
+- name: read replicas are updated before voters
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -22,120 +22,120 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: [delete Pod orders-4 (update from template GOOD to HASH)]
-- name: a rollout - a broken pod goes first, whoever else is away
+- name: unready pod is updated first
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD, ready: false}]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   actions: [delete Pod orders-3 (update from template GOOD to HASH)]
-- name: a rollout - one that is slow to become Ready is waited for
+- name: waits for a slow pod until memberReadyTimeout
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   unready_s: {2: 899.0}
   blocked: [WaitingForMember]
-- name: a rollout - one that is too slow ends it
+- name: template is marked failed after memberReadyTimeout
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   unready_s: {2: 901.0}
   actions: ["record failed template (orders-2 did not become Ready with template HASH)"]
-- name: a rollout that failed - the member gets the last good template back
+- name: failed rollout - unready pod is rolled back
   templates: {good: GOOD, failed: HASH}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   unready_s: {2: 901.0}
   actions: ["delete Pod orders-2 (did not become Ready, and its template changed)"]
   blocked: [RolloutStuck]
-- name: a leader that misses one answer - nobody is stopped for being slow
+- name: one missed leader response does not restart unready pods
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false, template_hash: GOOD}, {member_id: 3, ready: false, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [1]
+  unreachable: [1]
   since_leader_s: 3.0
   unready_s: {2: 1000.0, 3: 1000.0}
   actions: []
   blocked: [NoLeader]
-- name: a rollout that failed - at once where the kubelet says that it cannot start
+- name: failed rollout - pod that cannot start is rolled back immediately
   templates: {good: GOOD, failed: HASH}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false, waiting: ImagePullBackOff}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   actions: ["delete Pod orders-2 (cannot start, and its template changed)"]
   blocked: [RolloutStuck]
-- name: a rollout that failed - those that are well with it are left alone, as are the others
+- name: failed rollout - healthy pods are left alone
   templates: {good: GOOD, failed: HASH}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, 2, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   blocked: [RolloutStuck]
-- name: a rollout that failed - a pod that is missing comes back with what was good
+- name: failed rollout - missing pod is recreated from the last good template
   templates: {good: GOOD, failed: HASH}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   actions: [create Pod orders-2]
   blocked: [RolloutStuck]
-- name: a rollout that failed, and another spec - the new one is tried
+- name: failed rollout - a new spec is tried
   templates: {good: GOOD, failed: a-third}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: a-third}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
   actions: [delete Pod orders-2 (update from template a-third to HASH)]
-- name: a rollout that failed, and the spec went back - all is well, the failure is forgotten
+- name: failed rollout - reverting the spec clears the failure
   templates: {good: HASH, failed: a-third}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [record good template (all members are Ready with it)]
-- name: a rollout that ended - its template is the good one from now on
+- name: finished rollout records its template as good
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [record good template (all members are Ready with it)]
-- name: a rollout that ended - not before all have been Ready for a while
+- name: template is not recorded as good before minReadySeconds
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   ready_s: {3: 1.0}
   actions: []
-- name: a first template that never worked is nobody's failure - there is nothing to go back to
+- name: first template is never marked failed, as there is none to roll back to
   templates: {}
   pvcs: [1, 2, 3]
   pods: [1, {member_id: 2, ready: false}, 3]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   unready_s: {2: 10000.0}
   actions: []
-- name: not Ready on a node that is not well - the template is not to blame
+- name: unready pod on a NotReady node does not fail the template
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false, node: "1"}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   nodes: [true, false, true]
   unready_s: {2: 901.0}
   blocked: [WaitingForMember]
-- name: not Ready because its volume is gone - the template is not to blame
+- name: unready pod with a lost volume does not fail the template
   templates: {good: GOOD}
   pvcs: [1, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, ready: false}, {member_id: 3, template_hash: GOOD}]
   voters: [1, 2, 3]
-  silent: [2]
+  unreachable: [2]
   unready_s: {2: 901.0}
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: nobody leads and the only member does not start - it gets the last good template back
+- name: single member is rolled back without a leader
   spec: {replicas: 1}
   identity: {nextMemberID: 2}
   templates: {good: GOOD, failed: HASH}
@@ -144,7 +144,7 @@
   unready_s: {1: 901.0}
   actions: ["delete Pod orders-1 (did not become Ready, and its template changed)"]
   blocked: [RolloutStuck]
-- name: a rollout waits for a scale that is under way
+- name: rollout waits for scaling in progress
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -154,14 +154,14 @@
   learners: [4]
   behind: [4]
   blocked: [CatchingUp]
-- name: the heir is who has most of the log
+- name: leadership goes to the voter with the longest log
   templates: {good: GOOD}
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, 2, 3]
   voters: [1, 2, 3]
   match: {3: 101}
   actions: ["transfer leadership from member 1 to 3 (the leader is next in the rollout)"]
-- name: one that left during a rollout is not Ready any more - nobody blames the template
+- name: unready pod of a removed member does not fail the template
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
   pvcs: [1, 2, 3, 4]
@@ -169,12 +169,12 @@
   voters: [1, 3, 4]
   unready_s: {2: 901.0}
   actions: [delete Pod orders-2 (not in configuration 1/6/987)]
-- name: the last one is not Ready, and the old version cannot read the data any more - no way back
+- name: no rollback after the feature level was raised
   templates: {good: GOOD}
   feature_level: 2
   pvcs: [1, 2, 3]
   pods: [1, 2, {member_id: 3, ready: false}]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   unready_s: {3: 901.0}
   blocked: [RolloutStuck]

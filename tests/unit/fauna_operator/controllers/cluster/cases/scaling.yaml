@@ -1,64 +1,65 @@
-- name: 3 to 5 - a member_id is taken
+# Scaling voters and read replicas. plan/test_cases.py describes the keys.
+- name: 3 to 5 - a member ID is reserved
   spec: {replicas: 5}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: ["persist identity (bootstrapped, next member ID 5)"]
-- name: 3 to 5 - a member_id that was taken and never used comes first
+- name: 3 to 5 - an unused reserved member ID is used first
   spec: {replicas: 5}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
-- name: 3 to 5 and back before the commit point - the learner is dropped
+- name: 3 to 5 reverted before promotion - the learner is removed
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
   pods: [1, 2, 3, 4]
   voters: [1, 2, 3]
   learners: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: 3 to 5 and back after it - the youngest leaves again
+- name: 3 to 5 reverted after promotion - the newest voter is removed
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
   pods: [1, 2, 3, 4]
   voters: [1, 2, 3, 4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: 5 to 3 - a silent one leaves before a healthy one
+- name: 5 to 3 - an unreachable voter is removed before a healthy one
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 4, 5]
   pods: [1, 2, 3, 4, 5]
   voters: [1, 2, 3, 4, 5]
-  silent: [2]
+  unreachable: [2]
   actions: [remove member 2 (if configuration is 1/6/987)]
-- name: 5 to 3 - a lost one simply leaves; nobody replaces it first
+- name: 5 to 3 - a lost voter is removed without being replaced
   identity: {nextMemberID: 6}
   pvcs: [1, 3, 4, 5]
   pods: [1, 3, 4, 5]
   voters: [1, 2, 3, 4, 5]
   actions: [remove member 2 (if configuration is 1/6/987)]
-- name: 5 to 3 - the pod of the last one that left is about to end, and is waited for
+- name: 5 to 3 - waits for the removed member's pod to terminate
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, {member_id: 4, quarantined: true}, 5]
   pods: [1, 2, 3, {member_id: 5, deleting: true}]
   voters: [1, 2, 3]
   actions: []
   blocked: [Retiring]
-- name: 5 to 3 - the pod of one that left is on a dead node, and nobody waits for it
+- name: 5 to 3 - does not wait for a removed member's pod on a dead node
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 5]
   pods: [1, 2, 3, {member_id: 5, deleting: true, node: "3"}]
   nodes: [true, true, true, false]
   voters: [1, 2, 3]
   actions: []
-- name: 3 to 1 - the leader is about to be removed
+- name: 3 to 1 - the leader is kept although it is the newest
   spec: {replicas: 1}
   leader: 3
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [remove member 2 (if configuration is 1/6/987)]
-- name: 2 to 1 - the last step removes the follower
+- name: 2 to 1 - the follower is removed
   spec: {replicas: 1}
   pvcs: [1, 2]
   pods: [1, 2]
@@ -66,51 +67,51 @@
   identity: {nextMemberID: 4}
   leader: 2
   actions: [remove member 1 (if configuration is 1/6/987)]
-- name: 3 to 1 while another is silent - only the silent one may leave
+- name: 3 to 1 - the unreachable voter is removed first
   spec: {replicas: 1}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   actions: [remove member 3 (if configuration is 1/6/987)]
-- name: a change is being committed - nothing else happens
+- name: pending membership change blocks other actions
   spec: {replicas: 5}
   pending: true
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   blocked: [ChangePending]
-- name: a new template - a follower first
+- name: new template - followers are updated first
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, 3]
   voters: [1, 2, 3]
   actions: [delete Pod orders-2 (update from template GOOD to HASH)]
-- name: a new template - the leader last, after it handed over
+- name: new template - the leader transfers leadership and is updated last
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, 2, 3]
   voters: [1, 2, 3]
   actions: ["transfer leadership from member 1 to 2 (the leader is next in the rollout)"]
-- name: a new template - one that was taken must be back first
+- name: new template - waits for the previously updated pod
   pvcs: [1, 2, 3]
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, ready: false}]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   blocked: [WaitingForMember]
-- name: a new template for a single member - it goes alone
+- name: new template - a single member is restarted
   spec: {replicas: 1}
   identity: {nextMemberID: 2}
   pvcs: [1]
   pods: [{member_id: 1, template_hash: GOOD}]
   voters: [1]
   actions: [delete Pod orders-1 (update from template GOOD to HASH)]
-- name: a member_id that was taken, and whose volume was put aside, is never used
+- name: member ID with a quarantined volume is never reused
   spec: {replicas: 5}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, {member_id: 4, quarantined: true, delete_after: 9999999999.0}]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [add_learner member 5 (if configuration is 1/6/987)]
-- name: four are three voters and a read replica
+- name: four replicas are three voters and a read replica
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
@@ -118,7 +119,7 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: []
-- name: a read replica that fell behind is left alone, however long it takes
+- name: lagging read replica is never treated as stalled
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
@@ -128,14 +129,14 @@
   behind: [4]
   learner_stalled_s: {4: 100000.0}
   actions: []
-- name: 3 to 4 - added as a read replica, and never promoted
+- name: 3 to 4 - a read replica is added
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
-- name: 4 at creation - the fourth keeps its volume and joins when the three are open
+- name: 4 at creation - the fourth member joins after writes are enabled
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
@@ -143,7 +144,7 @@
   waiting: [4]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
-- name: 4 at creation - open with three voters, not with four
+- name: 4 at creation - writes are enabled with three voters
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
@@ -152,7 +153,7 @@
   voters: [1, 2, 3]
   open: false
   actions: [enable writes with 3 voters]
-- name: 4 to 5 - the read replica gets a vote, and four voters are only passed through
+- name: 4 to 5 - the read replica is promoted
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
@@ -160,37 +161,37 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: [promote member 4 (if configuration is 1/6/987)]
-- name: 4 to 5 - the read replica votes, the fifth member is next
+- name: 4 to 5 - the fifth member is added after the promotion
   spec: {replicas: 5}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 4]
   pods: [1, 2, 3, 4]
   voters: [1, 2, 3, 4]
   actions: [add_learner member 5 (if configuration is 1/6/987)]
-- name: 5 to 4 - two votes fewer, not one
+- name: 5 to 4 - a second voter is removed
   spec: {replicas: 4}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 4]
   pods: [1, 2, 3, 4]
   voters: [1, 2, 3, 4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: 5 to 4 - then a read replica
+- name: 5 to 4 - a read replica is added afterwards
   spec: {replicas: 4}
   identity: {nextMemberID: 7}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [add_learner member 4 (if configuration is 1/6/987)]
-- name: 8 to 6 - read replicas leave before voters, the broken one first
+- name: 8 to 6 - the unreachable read replica is removed first
   spec: {replicas: 6}
   identity: {nextMemberID: 9}
   pvcs: [1, 2, 3, 4, 5, 6, 7, 8]
   pods: [1, 2, 3, 4, 5, 6, 7, 8]
   voters: [1, 2, 3, 4, 5]
   learners: [6, 7, 8]
-  silent: [7]
+  unreachable: [7]
   actions: [remove member 7 (if configuration is 1/6/987)]
-- name: 8 to 6 - of well ones the youngest
+- name: 8 to 6 - the newest healthy read replica is removed
   spec: {replicas: 6}
   identity: {nextMemberID: 9}
   pvcs: [1, 2, 3, 4, 5, 6, 7, 8]
@@ -207,7 +208,7 @@
   learners: [6]
   behind: [6]
   actions: [add_learner member 7 (if configuration is 1/6/987)]
-- name: 3 to 8 - but not while somebody is on the way to a vote
+- name: 3 to 8 - no read replica is added while a future voter catches up
   spec: {replicas: 8}
   identity: {nextMemberID: 8}
   pvcs: [1, 2, 3, 4, 5]
@@ -216,14 +217,14 @@
   learners: [5]
   behind: [5]
   blocked: [CatchingUp]
-- name: fewer votes are asked for - the fourth and fifth leave, and come back as read replicas
+- name: lower maxVoters - excess voters are removed
   spec: {replicas: 5, maxVoters: 3}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 4, 5]
   pods: [1, 2, 3, 4, 5]
   voters: [1, 2, 3, 4, 5]
   actions: [remove member 5 (if configuration is 1/6/987)]
-- name: more votes are asked for - the read replica that has caught up is first
+- name: higher maxVoters - the caught-up read replica is promoted first
   spec: {replicas: 5, maxVoters: 5}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 4, 5]
@@ -232,21 +233,21 @@
   learners: [4, 5]
   behind: [4]
   actions: [promote member 5 (if configuration is 1/6/987)]
-- name: 5 to 3 - the youngest of the fullest zone leaves
+- name: 5 to 3 - the newest voter of the largest zone is removed
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, 4, 5]
   pods: [{member_id: 1, node: "0"}, {member_id: 2, node: "1"}, {member_id: 3, node: "2"}, {member_id: 4, node: "3"}, {member_id: 5, node: "4"}]
   nodes: [{zone: a}, {zone: b}, {zone: b}, {zone: b}, {zone: c}]
   voters: [1, 2, 3, 4, 5]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: 5 to 3 - a lost one leaves before one that is only silent
+- name: 5 to 3 - a lost voter is removed before an unreachable one
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 4, 5]
   pods: [1, 2, 4, 5]
   voters: [1, 2, 3, 4, 5]
-  silent: [5]
+  unreachable: [5]
   actions: [remove member 3 (if configuration is 1/6/987)]
-- name: a read replica whose claim is gone is taken out, and not given an empty volume
+- name: read replica without its PVC is removed and gets no empty volume
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3]
@@ -254,7 +255,7 @@
   voters: [1, 2, 3]
   learners: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: an emptied read replica is taken out
+- name: read replica with an emptied volume is removed
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, 4]
@@ -263,16 +264,16 @@
   learners: [4]
   waiting: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: a lost read replica is left to a person where healing is off
+- name: lost read replica is kept when self-healing is disabled
   spec: {replicas: 4, selfHealing: {enabled: false}}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, {member_id: 4, phase: Lost}]
   pods: [1, 2, 3, 4]
   voters: [1, 2, 3]
   learners: [4]
-  silent: [4]
+  unreachable: [4]
   blocked: [ReplaceBlocked]
-- name: a learner whose volume is gone is dropped at once, and made again under a new id
+- name: learner with a lost volume is removed immediately
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, {member_id: 4, phase: Lost}]
@@ -281,10 +282,10 @@
   learners: [4]
   behind: [4]
   actions: [remove member 4 (if configuration is 1/6/987)]
-- name: one voter less - one is silent, and one that is heard can be spared
+- name: 3 to 1 - an unreachable voter is removed before a responding one with a deleted PVC
   spec: {replicas: 1}
   pvcs: [1, {member_id: 2, deleting: true}, 3]
   pods: [1, 2, {member_id: 3, ready: false}]
   voters: [1, 2, 3]
-  silent: [3]
+  unreachable: [3]
   actions: [remove member 3 (if configuration is 1/6/987)]

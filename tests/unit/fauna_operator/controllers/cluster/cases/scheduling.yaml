@@ -1,6 +1,6 @@
-# A new member that finds no node. It has no data yet, so nobody waits for it; and because it would
-# take the place of whoever makes room for a moment, it steps aside when a pod is taken.
-- name: 3 to 5 and no room - a rollout goes on, and the new one does not take the place of the next
+# Unschedulable new members. Such a member has no data, so a rollout does not wait for it. Its pod
+# is deleted whenever another pod is restarted, because it would take the node that becomes free.
+- name: rollout deletes the unschedulable pod before it restarts a member
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -9,11 +9,11 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [4]
+  unreachable: [4]
   match: {4: 0}
   actions: ["delete Pod orders-4 (unschedulable, and must not take the node of orders-2)", "delete Pod orders-2 (update from template GOOD to HASH)"]
   blocked: [Unschedulable]
-- name: no room - the one that was taken comes back first
+- name: restarted member's pod is recreated first
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -23,7 +23,7 @@
   learners: [4]
   behind: [4]
   actions: [create Pod orders-2]
-- name: no room - and until it has its node again, nobody else looks for one
+- name: new member gets no pod until the restarted one is scheduled
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -32,9 +32,9 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [2]
+  unreachable: [2]
   blocked: [Unschedulable, WaitingForMember]
-- name: no room - nor while the one that is taken is about to end
+- name: new member gets no pod while the restarted one is terminating
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -44,7 +44,7 @@
   learners: [4]
   behind: [4]
   blocked: [Unschedulable, WaitingForMember]
-- name: no room - it has a node again, and the new one may look for one
+- name: new member gets a pod once the restarted one is scheduled
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -53,19 +53,19 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [2]
+  unreachable: [2]
   actions: [create Pod orders-4]
-- name: the node of a voter is gone for ever - its successor needs a node, and it does not
+- name: replacement gets a pod although the lost voter is unschedulable
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
   pods: [1, {member_id: 2, phase: Pending, ready: false, unschedulable: no node fits}, 3]
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [2]
+  unreachable: [2]
   node_gone_s: {2: 61.0}
   actions: [create Pod orders-4]
-- name: a member is without a node for long - more members may be what helps
+- name: new member gets a pod when an existing one stays unschedulable
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
@@ -73,10 +73,10 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [2]
+  unreachable: [2]
   unready_s: {2: 121.0}
   actions: [create Pod orders-4]
-- name: no room - all others run what is asked, and that is what is good
+- name: template is recorded as good when all scheduled members run it
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -85,11 +85,11 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [4]
+  unreachable: [4]
   match: {4: 0}
   actions: [record good template (all members are Ready with it)]
   blocked: [Unschedulable]
-- name: no room for long - the template is not to blame
+- name: long-unschedulable new member does not fail the template
   spec: {replicas: 5}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -98,12 +98,12 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [4]
+  unreachable: [4]
   match: {4: 0}
   unready_s: {4: 901.0}
   actions: ["transfer leadership from member 1 to 2 (the leader is next in the rollout)"]
   blocked: [Unschedulable]
-- name: no room for a new read replica - a rollout does not wait for it either
+- name: rollout does not wait for an unschedulable new read replica
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -112,10 +112,10 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [4]
+  unreachable: [4]
   match: {4: 0}
   actions: ["delete Pod orders-4 (unschedulable, and must not take the node of orders-3)", "delete Pod orders-3 (update from template GOOD to HASH)"]
-- name: a read replica had a node before the rollout took it - that is the rollout's business
+- name: rollout waits for a read replica that it made unschedulable
   spec: {replicas: 4}
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
@@ -123,9 +123,9 @@
   pods: [{member_id: 1, template_hash: GOOD}, {member_id: 2, template_hash: GOOD}, {member_id: 3, template_hash: GOOD}, {member_id: 4, phase: Pending, ready: false, unschedulable: no node fits}]
   voters: [1, 2, 3]
   learners: [4]
-  silent: [4]
+  unreachable: [4]
   blocked: [WaitingForMember]
-- name: no room for the successor of a lost voter - nobody is taken meanwhile
+- name: rollout waits for the unschedulable replacement of a lost voter
   identity: {nextMemberID: 5}
   templates: {good: GOOD}
   pvcs: [1, {member_id: 2, deleting: true}, 3, {member_id: 4, replaces: 2, nonce: ""}]
@@ -133,10 +133,10 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [4]
+  unreachable: [4]
   match: {4: 0}
   blocked: [Unschedulable]
-- name: no room for the fourth of eight - the next one may find some
+- name: 3 to 8 - the next member is added although the fourth is unschedulable
   spec: {replicas: 8}
   identity: {nextMemberID: 6}
   pvcs: [1, 2, 3, {member_id: 4, nonce: ""}]
@@ -144,7 +144,7 @@
   voters: [1, 2, 3]
   learners: [4]
   behind: [4]
-  silent: [4]
+  unreachable: [4]
   match: {4: 0}
   actions: [add_learner member 5 (if configuration is 1/6/987)]
   blocked: [Unschedulable]

@@ -1,11 +1,11 @@
-# How clients reach members, spec.tls. See test_cases.py for the shorthand.
-- name: https under the cluster's own authority - clients find it in a ConfigMap
+# Client TLS (spec.tls). plan/test_cases.py describes the keys.
+- name: SelfSigned publishes the CA in a ConfigMap
   spec: {tls: {mode: SelfSigned}}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
   actions: [apply ConfigMap orders-ca]
-- name: the leaves name members only - issued again with what clients call them
+- name: SelfSigned reissues certificates that lack the Service names
   spec: {tls: {mode: SelfSigned}}
   certificate_dns_names: 3
   pvcs: [1, 2, 3]
@@ -16,12 +16,12 @@
     - issue certificate orders-member-tls-2
     - issue certificate orders-member-tls-3
     - apply ConfigMap orders-ca
-- name: a certificate that somebody brings - nothing to make
+- name: user-provided certificate needs no action
   spec: {tls: {mode: Secret, secret: {serverSecretName: orders-tls}}}
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]
-- name: it is not there - said, and no member is taken for it
+- name: missing server Secret is reported and blocks the rollout
   spec: {tls: {mode: Secret, secret: {serverSecretName: orders-tls}}}
   server_secret_error: does not exist
   pvcs: [1, 2, 3]
@@ -29,7 +29,7 @@
   voters: [1, 2, 3]
   templates: {good: GOOD}
   blocked: [ServerSecretUnusable]
-- name: it is not there, and a pod was evicted - back with what can start
+- name: missing server Secret - an evicted pod is recreated from the last good template
   spec: {tls: {mode: Secret, secret: {serverSecretName: orders-tls}}}
   server_secret_error: does not exist
   pvcs: [1, 2, 3]
@@ -38,10 +38,10 @@
   templates: {good: GOOD}
   actions: [create Pod orders-3]
   blocked: [ServerSecretUnusable]
-- name: it is not there, and the authority is lost, too - both are said
+- name: missing server Secret and missing CA are both reported
   spec: {tls: {mode: Secret, secret: {serverSecretName: orders-tls}}}
   server_secret_error: does not exist
-  authority: none
+  ca: none
   pvcs: [1, 2, 3]
   pods: [1, 2, 3]
   voters: [1, 2, 3]

@@ -1,10 +1,17 @@
-"""The plan as data: `cases/*.yaml`, each what is there and what the next pass does.
+"""Table-driven tests of the cluster planner.
 
-Shorthand of a case: `pods` and `claims` are serials, or mappings of what differs; `voters` and
-`learners` make a committed configuration shown by `leader` (default: the first voter); `silent`
-do not answer, `behind` have not caught up, `waiting` answer from an empty directory; `*_s` are
-durations by serial; `templates` is what is remembered of rollouts. What is not named is as it
-should be.
+Each case in `../cases/*.yaml` describes a state and the expected plan. Anything that a case omits
+is healthy. The main keys are:
+
+- `pods`, `pvcs`: member IDs, or mappings of the fields that differ from a healthy object.
+- `voters`, `learners`: the committed configuration, reported by `leader` (by default the first
+  voter).
+- `unreachable`, `behind`, `waiting`: members that do not respond, have not caught up, or have an
+  empty data directory.
+- `identity`, `map`: overrides of the cluster identity in the status and in the ConfigMap.
+- `*_s`: durations in seconds, by member ID.
+- `templates`: the recorded last good and failed pod templates.
+- `actions`, `blocked`, `rule`: the expected actions, reasons for waiting, and deciding rule.
 """
 
 from pathlib import Path
@@ -16,22 +23,22 @@ import yaml
 
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.model import (
-    Answer,
     Certificate,
-    Claim,
+    ClusterIdentity,
     Configuration,
     ConfigurationId,
     Desired,
-    Latch,
-    Lists,
+    Inventory,
+    MemberResponse,
     Node,
     Observed,
     Peer,
     Pod,
     Progress,
-    Templates,
+    Pvc,
+    TemplateHistory,
 )
-from fauna_operator.render import budget, services, template_hash
+from fauna_operator.render import disruption_budget, services, template_hash
 
 CASES = [
     pytest.param(case, id=case["name"])
@@ -43,189 +50,205 @@ ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_case(case: dict[str, Any]) -> None:
-    """The facts of the case lead to exactly its actions, and to its reasons."""
-    desired = wanted(case)
+def test_plan_matches_case(case: dict[str, Any]) -> None:
+    desired = build_desired(case)
 
-    decided = plan(desired, observed(case, desired), NOW)
+    actual = plan(desired, build_observed(case, desired), NOW)
 
     names = hashes(desired)
-    expected = [_filled(text, names) for text in case.get("actions", [])]
-    assert expected == [str(action) for action in decided.actions]
-    assert case.get("blocked", []) == [blocked.reason for blocked in decided.blocked]
-    assert case.get("rule", decided.rule) == decided.rule
+    expected = [_substitute(text, names) for text in case.get("actions", [])]
+    assert expected == [str(action) for action in actual.actions]
+    assert case.get("blocked", []) == [blocked.reason for blocked in actual.blocked]
+    assert case.get("rule", actual.rule) == actual.rule
 
 
 def hashes(desired: Desired) -> dict[str, str]:
-    """Return HASH, of what is asked, and GOOD, of what was before."""
-    return {"HASH": template_hash(desired), "GOOD": template_hash(before(desired))}
+    """Return the placeholders HASH (the desired template) and GOOD (the previous one)."""
+    return {"HASH": template_hash(desired), "GOOD": template_hash(with_previous_image(desired))}
 
 
-def before(desired: Desired) -> Desired:
-    """Return the same with the image that ran before."""
+def with_previous_image(desired: Desired) -> Desired:
     image = msgspec.structs.replace(desired.spec.image, tag="before")
     spec = msgspec.structs.replace(desired.spec, image=image)
     return msgspec.structs.replace(desired, spec=spec)
 
 
-def _filled(text: str, names: dict[str, str]) -> str:
+def _substitute(text: str, names: dict[str, str]) -> str:
     for name, value in names.items():
         text = text.replace(name, value)
     return text
 
 
-def wanted(case: dict[str, Any]) -> Desired:
+def build_desired(case: dict[str, Any]) -> Desired:
     metadata = {"name": "orders", "namespace": "default", "uid": "u1", "generation": 1}
     if case.get("deleting"):
         metadata["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    return Desired.of(
+    return Desired.from_resource(
         {"metadata": metadata, "spec": {"storage": {"size": "1Gi"}, **case.get("spec", {})}}
     )
 
 
-def observed(case: dict[str, Any], desired: Desired) -> Observed:
-    bare = set(case) <= {"name", "actions", "rule"}
-    latch = None if bare and case["actions"][:1] != [] else _latch(case.get("latch", {}))
-    stored = latch if "map" not in case else _latch(case["map"])
+def build_observed(case: dict[str, Any], desired: Desired) -> Observed:
+    is_empty = set(case) <= {"name", "actions", "rule"}
+    identity = (
+        None if is_empty and case["actions"][:1] != [] else _identity(case.get("identity", {}))
+    )
+    stored = identity if "map" not in case else _identity(case["map"])
     return Observed(
         resource_version="1",
-        lists=_lists(case, desired, latch if latch is not None else stored),
-        status_latch=latch,
-        map_latch=stored,
-        map_version="1" if stored else "",
-        answers=_answers(case),
-        silences=dict.fromkeys(case.get("silent", []), "no answer"),
-        idle_s=case.get("idle_s", {}),
-        unheard_s=case.get("unheard_s", {}),
+        inventory=_inventory(case, desired, identity if identity is not None else stored),
+        status_identity=identity,
+        config_map_identity=stored,
+        config_map_version="1" if stored else "",
+        responses=_responses(case),
+        query_errors=dict.fromkeys(case.get("unreachable", []), "no response"),
+        learner_stalled_s=case.get("learner_stalled_s", {}),
+        no_contact_s=case.get("no_contact_s", {}),
         node_gone_s=case.get("node_gone_s", {}),
-        ready_s={f"p{serial}": 1000.0 for serial in range(20)}
-        | {f"p{serial}": s for serial, s in case.get("ready_s", {}).items()},
-        unready_s={f"p{serial}": s for serial, s in case.get("unready_s", {}).items()},
-        leader_silent_s=case.get("leader_silent_s"),
+        ready_s={f"p{member_id}": 1000.0 for member_id in range(20)}
+        | {f"p{member_id}": s for member_id, s in case.get("ready_s", {}).items()},
+        unready_s={f"p{member_id}": s for member_id, s in case.get("unready_s", {}).items()},
+        since_leader_s=case.get("since_leader_s"),
         status=case.get("status", {}),
-        fresh_id=ID,
+        new_cluster_id=ID,
     )
 
 
-def _latch(given: Any) -> Latch | None:
+def _identity(given: Any) -> ClusterIdentity | None:
     if given == "none":
         return None
     base = {
         "clusterID": ID,
         "incarnation": 1,
-        "seed": 1,
-        "nextMemberSerial": 4,
+        "bootstrapMemberID": 1,
+        "nextMemberID": 4,
         "bootstrapped": True,
     }
-    return msgspec.convert(base | given, Latch)
+    return msgspec.convert(base | given, ClusterIdentity)
 
 
-def _lists(case: dict[str, Any], desired: Desired, latch: Latch | None) -> Lists:
-    known = case.get("objects") != "none"
+def _inventory(
+    case: dict[str, Any], desired: Desired, identity: ClusterIdentity | None
+) -> Inventory:
+    objects_exist = case.get("objects") != "none"
     voters = case.get("budget") or len(case.get("voters", [])) or desired.spec.voters
-    manifests = (*services(desired), budget(desired, voters))
-    lasting = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
-    lasting |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
-    return Lists(
+    manifests = (*services(desired), disruption_budget(desired, voters))
+    expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
+    expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
+    return Inventory(
         pods=tuple(_pod(given, case, desired) for given in case.get("pods", [])),
-        claims=tuple(_claim(given, case, latch) for given in case.get("claims", [])),
-        objects={f"{m['kind']}/{m['metadata']['name']}": m for m in manifests} if known else {},
+        pvcs=tuple(_pvc(given, case, identity) for given in case.get("pvcs", [])),
+        objects={f"{m['kind']}/{m['metadata']['name']}": m for m in manifests}
+        if objects_exist
+        else {},
         certificates={
-            serial: Certificate(
-                ID, desired.leaf_names(serial)[: case.get("leaf_names")], until, "ca"
+            member_id: Certificate(
+                ID,
+                desired.certificate_dns_names(member_id)[: case.get("certificate_dns_names")],
+                not_after,
+                "ca",
             )
-            for serial, until in lasting.items()
-            if known
+            for member_id, not_after in expiry_times.items()
+            if objects_exist
         },
-        authority="ca" if known and case.get("authority") != "none" else None,
-        authority_pem="PEM" if known else "",
-        root_secret=known and case.get("root_secret", True),
-        server_secret_fault=case.get("server_secret_fault", ""),
+        ca_fingerprint="ca" if objects_exist and case.get("ca") != "none" else None,
+        ca_pem="PEM" if objects_exist else "",
+        root_secret=objects_exist and case.get("root_secret", True),
+        server_secret_error=case.get("server_secret_error", ""),
         nodes=tuple(_node(n, given) for n, given in enumerate(case.get("nodes", [True]))),
         templates=_templates(case, desired),
     )
 
 
 def _node(number: int, given: Any) -> Node:
-    more = given if isinstance(given, dict) else {"ready": given}
-    return msgspec.convert({"name": str(number), "ready": True, **more}, Node)
+    overrides = given if isinstance(given, dict) else {"ready": given}
+    return msgspec.convert({"name": str(number), "ready": True, **overrides}, Node)
 
 
-def _templates(case: dict[str, Any], desired: Desired) -> Templates:
-    """By default what is asked is what is known to be good; `good: GOOD` is what was before."""
+def _templates(case: dict[str, Any], desired: Desired) -> TemplateHistory:
+    """Build the template history. By default the desired template is the last good one."""
     names = hashes(desired)
-    given = {k: _filled(v, names) for k, v in case.get("templates", {"good": "HASH"}).items()}
-    spec = before(desired).spec if given.get("good") == names["GOOD"] else desired.spec
-    return Templates(spec=spec, **given)
+    given = {k: _substitute(v, names) for k, v in case.get("templates", {"good": "HASH"}).items()}
+    spec = with_previous_image(desired).spec if given.get("good") == names["GOOD"] else desired.spec
+    return TemplateHistory(spec=spec, **given)
 
 
 def _pod(given: Any, case: dict[str, Any], desired: Desired) -> Pod:
-    more = given if isinstance(given, dict) else {"serial": given}
-    serial = more["serial"]
-    role = "voter" if serial in case.get("voters", []) else "learner"
+    overrides = given if isinstance(given, dict) else {"member_id": given}
+    member_id = overrides["member_id"]
+    role = "voter" if member_id in case.get("voters", []) else "learner"
     base = {
-        "name": desired.member(serial),
-        "uid": f"p{serial}",
+        "name": desired.member(member_id),
+        "uid": f"p{member_id}",
         "resource_version": "1",
         "ready": True,
         "ip": "10.0.0.1",
-        "role": "leader" if serial == _leader(case) else role,
+        "role": "leader" if member_id == _leader(case) else role,
         "template_hash": template_hash(desired),
     }
-    if "template_hash" in more:
-        more = {**more, "template_hash": _filled(more["template_hash"], hashes(desired))}
-    return msgspec.convert(base | more, Pod)
+    if "template_hash" in overrides:
+        overrides = {
+            **overrides,
+            "template_hash": _substitute(overrides["template_hash"], hashes(desired)),
+        }
+    return msgspec.convert(base | overrides, Pod)
 
 
-def _claim(given: Any, case: dict[str, Any], latch: Latch | None) -> Claim:
-    more = given if isinstance(given, dict) else {"serial": given}
+def _pvc(given: Any, case: dict[str, Any], identity: ClusterIdentity | None) -> Pvc:
+    overrides = given if isinstance(given, dict) else {"member_id": given}
     base = {
-        "name": f"data-orders-{more['serial']}",
-        "uid": f"c{more['serial']}",
+        "name": f"data-orders-{overrides['member_id']}",
+        "uid": f"c{overrides['member_id']}",
         "resource_version": "1",
-        "cluster_uid": case.get("claim_uid", "u1"),
+        "cluster_uid": case.get("pvc_cluster_uid", "u1"),
         "size": "1Gi",
-        "nonce": f"n{more['serial']}",
+        "nonce": f"n{overrides['member_id']}",
     }
-    return msgspec.structs.replace(msgspec.convert(base | more, Claim), latch=latch)
+    return msgspec.structs.replace(msgspec.convert(base | overrides, Pvc), identity=identity)
 
 
 def _leader(case: dict[str, Any]) -> int:
     return int(case.get("leader", (case.get("voters") or [0])[0]))
 
 
-def _answers(case: dict[str, Any]) -> dict[int, Answer]:
-    waiting, silent = case.get("waiting", []), case.get("silent", [])
+def _responses(case: dict[str, Any]) -> dict[int, MemberResponse]:
+    waiting, unreachable = case.get("waiting", []), case.get("unreachable", [])
     voters, learners = case.get("voters", []), case.get("learners", [])
-    given = {pod["serial"] if isinstance(pod, dict) else pod for pod in case.get("pods", [])}
-    cluster_id = case.get("says", ID)
-    answers = {serial: Answer("waiting", cluster_id, 1, serial) for serial in waiting}
-    for serial in (*voters, *learners):
-        if serial in given and serial not in (*waiting, *silent):
-            answers[serial] = Answer("member", cluster_id, 1, serial, nonce=f"n{serial}")
+    given = {pod["member_id"] if isinstance(pod, dict) else pod for pod in case.get("pods", [])}
+    cluster_id = case.get("reported_cluster_id", ID)
+    responses = {
+        member_id: MemberResponse("waiting", cluster_id, 1, member_id) for member_id in waiting
+    }
+    for member_id in (*voters, *learners):
+        if member_id in given and member_id not in (*waiting, *unreachable):
+            responses[member_id] = MemberResponse(
+                "member", cluster_id, 1, member_id, nonce=f"n{member_id}"
+            )
     leader = _leader(case)
-    if leader in answers and leader not in waiting:
-        answers[leader] = msgspec.structs.replace(
-            answers[leader],
+    if leader in responses and leader not in waiting:
+        responses[leader] = msgspec.structs.replace(
+            responses[leader],
             role="leader",
             open=case.get("open", True),
             cluster_feature_level=case.get("feature_level", 1),
             configuration=Configuration(
                 ConfigurationId(1, 6, 987),
-                tuple(Peer(serial, "", f"n{serial}") for serial in voters),
+                tuple(Peer(member_id, "", f"n{member_id}") for member_id in voters),
                 pending=case.get("pending", False),
-                learners=tuple(Peer(serial, "") for serial in learners),
+                learners=tuple(Peer(member_id, "") for member_id in learners),
                 highest_member_id=max(voters + learners),
             ),
             members=tuple(
                 Progress(
-                    serial,
-                    nonce=f"n{serial}",
-                    match=case.get("match", {}).get(serial, 100 if serial in given else 0),
-                    last_contact_ms=10 if serial in answers and serial not in waiting else None,
-                    caught_up=serial not in case.get("behind", []),
+                    member_id,
+                    nonce=f"n{member_id}",
+                    match=case.get("match", {}).get(member_id, 100 if member_id in given else 0),
+                    last_contact_ms=10
+                    if member_id in responses and member_id not in waiting
+                    else None,
+                    caught_up=member_id not in case.get("behind", []),
                 )
-                for serial in (*voters, *learners)
+                for member_id in (*voters, *learners)
             ),
         )
-    return answers
+    return responses
