@@ -27,7 +27,7 @@ spec:
         - name: Phase
           type: string
           jsonPath: .status.phase
-        - name: Why
+        - name: Reason
           type: string
           jsonPath: .status.conditions[?(@.type=="Succeeded")].reason
         - name: Size

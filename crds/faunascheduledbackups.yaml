@@ -30,7 +30,7 @@ spec:
         - name: Suspended
           type: boolean
           jsonPath: .spec.suspend
-        - name: Why
+        - name: Reason
           type: string
           jsonPath: .status.conditions[?(@.type=="Ready")].reason
         - name: Last

@@ -1,4 +1,4 @@
-"""What holds for every test: nobody is judged by how fast the machine is just now."""
+"""Settings for all tests. Hypothesis has no deadline, because the machine may be slow."""
 
 from hypothesis import settings
 

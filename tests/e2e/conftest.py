@@ -1,4 +1,4 @@
-"""Every test here gets its Kubernetes from these fixtures, and its logs when it fails."""
+"""Fixtures that provide a Kubernetes cluster, and hooks that collect its logs on failure."""
 
 from collections.abc import Iterator
 
@@ -29,20 +29,20 @@ SHARED = "shared"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the tests that start clusters of their own, while there is no shared one."""
+    """Run the tests that start their own Kubernetes first, before the shared one exists."""
     items.sort(key=lambda item: "kubernetes" in getattr(item, "fixturenames", ()))
 
 
 @pytest.fixture
 def installed(kubernetes: Cluster, namespace: str) -> Database:
-    """A namespace with an operator of its own, and the name of a database that is not there."""
+    """A namespace with its own operator, and a handle for a FaunaCluster not yet created."""
     deploy.install_operator(kubernetes, namespace, replicas=1)
     return Database(kubernetes, namespace)
 
 
 @pytest.fixture(scope="session")
 def shared(kubernetes: Cluster) -> Members:
-    """Three members that all tests use which leave them whole."""
+    """A three-member cluster shared by all tests that leave it healthy."""
     kubernetes.make_namespace(SHARED)
     deploy.install_operator(kubernetes, SHARED)
     database = Database(kubernetes, SHARED)
@@ -54,7 +54,7 @@ def shared(kubernetes: Cluster) -> Members:
 
 @pytest.fixture
 def members(shared: Members) -> Iterator[Members]:
-    """The shared members, whole."""
-    shared.await_whole()
+    """The shared cluster, checked to be healthy before and after the test."""
+    shared.await_healthy()
     yield shared
-    shared.await_whole()
+    shared.await_healthy()

@@ -1,4 +1,4 @@
-"""A FaunaCluster is formed once, whatever happens to the operator meanwhile."""
+"""Cluster bootstrap, which must happen exactly once even if the operator crashes."""
 
 import contextlib
 import signal
@@ -12,29 +12,29 @@ from fauna.http.httpx_client import HTTPXClient
 
 from devcluster import deploy
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import Database, condition
 from devcluster.paths import REPOSITORY
 from kind_test_helpers.gate import Gate
-from support.e2e.killer import Killer
-from support.e2e.markers import of_our_own
+from support.e2e.killer import OperatorKiller
+from support.e2e.markers import local_provider_only
 from support.e2e.members import Members
 
 pytestmark = pytest.mark.e2e
 
-HANG_SECONDS = 300.0
+TIMEOUT_S = 300.0
 
 
-def asked(endpoint: str, secret: str, question: str) -> object:
-    """Ask through the official driver."""
+def driver_query(endpoint: str, secret: str, query: str) -> object:
+    """Run a query through the official driver and return its data."""
     with httpx.Client(timeout=30, trust_env=False) as http:
         client = Client(endpoint=endpoint, secret=secret, http_client=HTTPXClient(http))
-        answer: object = client.query(fql(question)).data
-        return answer
+        result: object = client.query(fql(query)).data
+        return result
 
 
-def test_from_nothing_to_ready(installed: Database) -> None:
-    """Three members vote on three nodes, and the official driver is answered at every door."""
+def test_new_cluster_becomes_ready(installed: Database) -> None:
+    """Three voters run on three nodes, and every endpoint serves the official driver."""
     installed.create(deploy.manifest(installed.cluster))
 
     print(f"\n{installed.await_ready():.1f} s from apply to Ready")
@@ -43,11 +43,11 @@ def test_from_nothing_to_ready(installed: Database) -> None:
     assert [3, 3, 3] == [status["voters"], status["readyReplicas"], len(pods)]
     assert [True, "Running"] == [status["bootstrapped"], status["phase"]]
     assert 3 == len({pod["spec"]["nodeName"] for pod in pods})
-    assert_answers_at_every_door(installed)
+    assert_every_endpoint_serves(installed)
 
 
 def test_wiped_status_is_rebuilt(members: Members) -> None:
-    """A status that was lost is rebuilt with the same cluster id, and nothing is made again."""
+    """The rebuilt status has the same cluster ID, and no pod or PVC is recreated."""
     database = members.database
     before, uids, restarts = database.status(), members.uids(), members.restarts()
 
@@ -60,52 +60,54 @@ def test_wiped_status_is_rebuilt(members: Members) -> None:
         status = database.status()
         return "clusterID" in status and condition(status, "Ready") == "True"
 
-    await_that("a rebuilt status", rebuilt, seconds_max=HANG_SECONDS)
-    members.await_whole()
+    wait_for("a rebuilt status", rebuilt, seconds_max=TIMEOUT_S)
+    members.await_healthy()
     after = database.status()
-    kept = ("clusterID", "incarnation", "bootstrapped", "nextMemberSerial", "voters")
+    kept = ("clusterID", "incarnation", "bootstrapped", "nextMemberID", "voters")
     assert [before[name] for name in kept] == [after[name] for name in kept]
     assert (uids, restarts) == (members.uids(), members.restarts())
 
 
 @pytest.mark.extended
-@of_our_own  # beside the cluster, an operator reaches no pod of another provider's
-def test_operator_killed_after_every_write_of_the_bootstrap(
+@local_provider_only  # with other providers, an operator on the host cannot reach pods
+def test_bootstrap_survives_operator_kill_after_every_write(
     kubernetes: Cluster, namespace: str, tmp_path: Path
 ) -> None:
-    """An operator that dies right after each write that it makes forms one cluster, once."""
+    """The cluster gets one identity, and each object is created once."""
     kubernetes.kubectl("apply", "--server-side", "-f", str(REPOSITORY / "crds"))
     kubernetes.kubectl("wait", "--for=condition=Established", "crd/faunaclusters.fauna.dev")
     database = Database(kubernetes, namespace)
     database.create(deploy.manifest(kubernetes))
-    killer, kubeconfig = Killer(), tmp_path / "kubeconfig"
+    killer, kubeconfig = OperatorKiller(), tmp_path / "kubeconfig"
 
     def ready() -> bool:
         return condition(database.status(), "Ready") == "True"
 
-    with Gate(kubernetes.api, killer.told).open(kubeconfig):
+    with Gate(kubernetes.api, killer.on_write).open(kubeconfig):
         killer.until(kubeconfig, namespace, "a ready cluster", ready)
     print(f"\n{killer.report()}")
-    status, made = database.status(), killer.made()
+    status, created = database.status(), killer.created_paths()
     assert {status["clusterID"]} == killer.cluster_ids()
-    assert [3, 4] == [status["voters"], status["nextMemberSerial"]]
-    assert status["initAttempts"] > 1  # it died between announcing and forming
-    assert sorted(set(made)) == sorted(made)
+    assert [3, 4] == [status["voters"], status["nextMemberID"]]
+    assert status["initAttempts"] > 1  # killed between recording an attempt and making it
+    assert sorted(set(created)) == sorted(created)
     assert [] == [write for write in killer.writes if write.method == "DELETE"]
-    assert killer.deaths > len(made) > 0
-    assert [-signal.SIGKILL] * len(killer.ends) == killer.ends
-    assert_answers_at_every_door(database)
+    assert killer.kills > len(created) > 0
+    assert [-signal.SIGKILL] * len(killer.exit_codes) == killer.exit_codes
+    assert_every_endpoint_serves(database)
 
 
-def assert_answers_at_every_door(database: Database) -> None:
-    """The official driver is answered at each Service and each pod."""
-    secret, doors = database.secret(), [database.endpoint(), *database.endpoints()]
+def assert_every_endpoint_serves(database: Database) -> None:
+    """Check that the official driver can read through each Service and each pod."""
+    secret, endpoints = database.secret(), [database.endpoint(), *database.endpoints()]
     with contextlib.ExitStack() as forwarded:
         for pod in database.pods():
-            where = (database.namespace, pod["metadata"]["name"], deploy.CLIENT_PORT)
-            host, port = forwarded.enter_context(database.cluster.forwarded(*where))
-            doors.append(f"http://{host}:{port}")
-        asked(doors[0], secret, 'Collection.create({ name: "Thing" })')
-        asked(doors[0], secret, 'Thing.create({ id: "1", name: "lamp" })')
-        answers = [asked(door, secret, 'Thing.byId("1")!.name') for door in doors]
-    assert ["lamp"] * len(doors) == answers
+            target = (database.namespace, pod["metadata"]["name"], deploy.CLIENT_PORT)
+            host, port = forwarded.enter_context(database.cluster.forwarded(*target))
+            endpoints.append(f"http://{host}:{port}")
+        driver_query(endpoints[0], secret, 'Collection.create({ name: "Thing" })')
+        driver_query(endpoints[0], secret, 'Thing.create({ id: "1", name: "lamp" })')
+        results = [
+            driver_query(endpoint, secret, 'Thing.byId("1")!.name') for endpoint in endpoints
+        ]
+    assert ["lamp"] * len(endpoints) == results

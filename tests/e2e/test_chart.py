@@ -1,4 +1,4 @@
-"""The chart as a person uses it: install, upgrade, uninstall; what it protects and may do."""
+"""The Helm chart: install, upgrade, uninstall, leader election and admission policies."""
 
 import json
 import os
@@ -13,7 +13,7 @@ import yaml
 from devcluster import deploy
 from devcluster.api import Json
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that, run
+from devcluster.commands import run, wait_for
 from devcluster.deploy import Database, exists
 from devcluster.failures import CommandFailed
 from devcluster.paths import REPOSITORY
@@ -22,12 +22,12 @@ from devcluster.tools import ensure
 from support.e2e.members import Members
 from support.e2e.releases import (
     CHART,
-    HANG_SECONDS,
     NAME,
+    TIMEOUT_S,
     Release,
-    await_figure,
     await_leader,
-    released,
+    await_metric,
+    installed_release,
 )
 
 pytestmark = pytest.mark.e2e
@@ -43,8 +43,8 @@ VARIANTS = [
 
 @pytest.fixture
 def release(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[Release]:
-    with released(kubernetes, namespace, tmp_path) as made:
-        yield made
+    with installed_release(kubernetes, namespace, tmp_path) as installed:
+        yield installed
 
 
 def columns(cluster: Cluster) -> list[str]:
@@ -56,19 +56,21 @@ def rendered(*settings: str) -> str:
     return run(
         *(ensure(HELM), "template", NAME, str(CHART), "--namespace", "default"),
         *("--kube-version", KUBERNETES_VERSION),
-        *(word for each in settings for word in ("--set", each)),
+        *(argument for each in settings for argument in ("--set", each)),
     )
 
 
 @pytest.mark.extended
-def test_crds_are_upgraded_and_stay(kubernetes: Cluster, namespace: str, tmp_path: Path) -> None:
-    """An upgrade brings the new CRDs; an uninstall leaves them and every FaunaCluster alone."""
+def test_crds_are_upgraded_and_survive_uninstall(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    """An uninstall also leaves existing FaunaClusters in place."""
     older = tmp_path / "older"
     shutil.copytree(CHART, older)  # follows the link to crds/
     crd_file = older / "files/crds/faunaclusters.yaml"
     crd = yaml.safe_load(crd_file.read_text())
-    shown = crd["spec"]["versions"][0]["additionalPrinterColumns"]
-    shown[:] = [column for column in shown if column["name"] != "Reason"]
+    printer_columns = crd["spec"]["versions"][0]["additionalPrinterColumns"]
+    printer_columns[:] = [column for column in printer_columns if column["name"] != "Reason"]
     crd_file.write_text(yaml.safe_dump(crd))
     release = Release(kubernetes, namespace, tmp_path)
     database = Database(kubernetes, namespace)
@@ -87,20 +89,22 @@ def test_crds_are_upgraded_and_stay(kubernetes: Cluster, namespace: str, tmp_pat
         assert before == database.resource()["metadata"]["uid"]
         deployments = f"/apis/apps/v1/namespaces/{namespace}/deployments"
         assert [] == kubernetes.api.items(deployments)
-        release.upgrade()  # and it comes back to the resources that it left
+        release.upgrade()  # a reinstall keeps the existing resources
         assert before == database.resource()["metadata"]["uid"]
     finally:
-        release.forget()
+        release.clean_up()
 
 
-def test_every_command_of_the_page(kubernetes: Cluster, namespace: str, tmp_path: Path) -> None:
-    """`docs/how-to/install.md`, line by line, in a namespace of our own."""
+def test_install_guide_commands_succeed(
+    kubernetes: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    """Run each command of `docs/how-to/install.md` in the test's namespace."""
     release = Release(kubernetes, namespace, tmp_path)
     (tmp_path / "charts").symlink_to(CHART.parent)
     repository, _, tag = kubernetes.images[NAME].rpartition(":")
     image = {"repository": repository, "tag": tag}
     (tmp_path / "my-values.yaml").write_text(json.dumps({"image": image}))
-    kubernetes.kubectl("delete", "namespace", namespace)  # the page begins by making it
+    kubernetes.kubectl("delete", "namespace", namespace)  # the guide creates it
     (tmp_path / "kubectl").symlink_to(kubernetes.kubectl_program)
     (tmp_path / "helm").symlink_to(ensure(HELM))
     page = (REPOSITORY / "docs/how-to/install.md").read_text()
@@ -109,42 +113,42 @@ def test_every_command_of_the_page(kubernetes: Cluster, namespace: str, tmp_path
     ]
     try:
         for line in lines:
-            mine = re.sub(r"\bdatabases\b", namespace, line)
-            taken = " --take-ownership" if "helm install" in line else ""  # others applied the CRDs
-            said = run(
-                *("sh", "-ec", mine + taken),
+            command = re.sub(r"\bdatabases\b", namespace, line)
+            # Other tests have applied the CRDs with kubectl.
+            extra_flags = " --take-ownership" if "helm install" in line else ""
+            output = run(
+                *("sh", "-ec", command + extra_flags),
                 environment={**release.environment, "PATH": f"{tmp_path}:{os.environ['PATH']}"},
                 folder=tmp_path,
-                seconds_max=HANG_SECONDS,
+                seconds_max=TIMEOUT_S,
             )
-            assert said.strip(), line
+            assert output.strip(), line
     finally:
-        release.forget()
+        release.clean_up()
 
 
 @pytest.mark.parametrize("settings", VARIANTS, ids=lambda given: ",".join(given) or "default")
-def test_the_server_accepts_what_is_rendered(
+def test_rendered_chart_passes_server_dry_run(
     kubernetes: Cluster, settings: tuple[str, ...]
 ) -> None:
-    """`helm template | kubectl apply --dry-run=server`, strictly."""
     apply = ("apply", "--dry-run=server", "--validate=strict", "--server-side")
     kubernetes.kubectl(*apply, "--force-conflicts", "-f", "-", stdin=rendered(*settings))
 
 
 @pytest.mark.parametrize("settings", VARIANTS, ids=lambda given: ",".join(given) or "default")
-def test_the_schemas_accept_what_is_rendered(
+def test_rendered_chart_passes_kubeconform(
     kubernetes: Cluster, settings: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """kubeconform, with the schemas of this very API server."""
+    """The schemas come from the API server under test."""
     objects = [each for each in yaml.safe_load_all(rendered(*settings)) if each]
     for each in objects:
         write_schema(kubernetes, each["apiVersion"], each["kind"], tmp_path)
-    told = run(
+    output = run(
         *(ensure(KUBECONFORM), "-strict", "-summary", "-output", "json"),
         *("-schema-location", f"{tmp_path}/{{{{.ResourceKind}}}}.json", "-"),
         stdin="\n---\n".join(json.dumps(each) for each in objects),
     )
-    summary = json.loads(told)["summary"]
+    summary = json.loads(output)["summary"]
     assert [len(objects), 0, 0, 0] == [
         summary[key] for key in ("valid", "invalid", "errors", "skipped")
     ]
@@ -161,83 +165,85 @@ def write_schema(cluster: Cluster, version: str, kind: str, folder: Path) -> Non
         for each in schema.get("x-kubernetes-group-version-kind", ())
         if (each["group"], each["version"], each["kind"]) == (group, short, kind)
     ]
-    whole = {"$ref": f"#/components/schemas/{name}", "components": {"schemas": schemas}}
-    (folder / f"{kind.lower()}.json").write_text(json.dumps(whole))
+    root_schema = {"$ref": f"#/components/schemas/{name}", "components": {"schemas": schemas}}
+    (folder / f"{kind.lower()}.json").write_text(json.dumps(root_schema))
 
 
 @pytest.mark.extended
-def test_the_standby_watches_nothing_and_takes_over(release: Release) -> None:
-    """Of two pods one watches; the other asks for the Lease alone, until the first one is gone."""
-    chosen = ("-l", f"app.kubernetes.io/name={NAME}", "-n", release.namespace)
-    release.cluster.kubectl("rollout", "status", "deployment", *chosen, "--timeout=240s")
+def test_standby_operator_is_idle_until_failover(release: Release) -> None:
+    """The standby accesses only the Lease until the leading pod is deleted."""
+    selector = ("-l", f"app.kubernetes.io/name={NAME}", "-n", release.namespace)
+    release.cluster.kubectl("rollout", "status", "deployment", *selector, "--timeout=240s")
     first = await_leader(release)
-    await_figure(release, first, "fauna_operator_leader", 1.0)
-    await_that("it to watch", lambda: watches(release, first), seconds_max=HANG_SECONDS)
+    await_metric(release, first, "fauna_operator_leader", 1.0)
+    wait_for("the leader to watch", lambda: watches(release, first), seconds_max=TIMEOUT_S)
     [second] = [pod for pod in release.pods() if pod != first]
     assert 0.0 == release.scrape(second)["fauna_operator_leader"]
-    assert {"leases"} == {resource for resource, _ in calls_of(release, second)}
+    assert {"leases"} == {resource for resource, _ in api_calls(release, second)}
 
     release.cluster.kubectl("delete", "pod", first, "-n", release.namespace)
 
-    heir = await_leader(release, other_than=first)  # the second, or the one that came instead
-    await_figure(release, heir, "fauna_operator_leader", 1.0)
-    await_that("the heir to watch", lambda: watches(release, heir), seconds_max=HANG_SECONDS)
-    others = {pod for pod in release.pods() if pod != heir}
+    successor = await_leader(release, other_than=first)  # the standby or the replacement pod
+    await_metric(release, successor, "fauna_operator_leader", 1.0)
+    wait_for("the new leader to watch", lambda: watches(release, successor), seconds_max=TIMEOUT_S)
+    others = {pod for pod in release.pods() if pod != successor}
     assert not {pod for pod in others if watches(release, pod)}
 
 
 def watches(release: Release, pod: str) -> bool:
-    return {("faunaclusters", "watch"), ("pods", "watch")} <= calls_of(release, pod)
+    return {("faunaclusters", "watch"), ("pods", "watch")} <= api_calls(release, pod)
 
 
-def calls_of(release: Release, pod: str) -> set[tuple[str, str]]:
-    """Resources and verbs that one pod asked for."""
+def api_calls(release: Release, pod: str) -> set[tuple[str, str]]:
+    """Return the (resource, verb) pairs of one pod's API requests."""
     key = "authentication.kubernetes.io/pod-name"
     return {
-        (reference["resource"], each["verb"])
-        for each in release.asked()
-        for reference in [each.get("objectRef", {})]
-        if "resource" in reference and pod in each["user"].get("extra", {}).get(key, ())
+        (reference["resource"], event["verb"])
+        for event in release.audit_events()
+        for reference in [event.get("objectRef", {})]
+        if "resource" in reference and pod in event["user"].get("extra", {}).get(key, ())
     }
 
 
 @pytest.mark.extended
-def test_protected_clusters_are_not_deleted(release: Release) -> None:
-    """A FaunaCluster with deletionProtection stays, with a sentence, until it is lifted."""
+def test_deletion_protection_blocks_cluster_deletion(release: Release) -> None:
     database = Database(release.cluster, release.namespace)
     database.create(deploy.manifest(release.cluster, paused=True, deletionProtection=True))
     where = ("faunacluster", "orders", "-n", release.namespace)
-    refused(release, "deletionProtection is true", "delete", *where)
+    assert_denied(release, "deletionProtection is true", "delete", *where)
 
-    lift = ("--type=merge", "-p", '{"spec": {"deletionProtection": false}}')
-    release.cluster.kubectl("patch", *where, *lift)
+    unprotect = ("--type=merge", "-p", '{"spec": {"deletionProtection": false}}')
+    release.cluster.kubectl("patch", *where, *unprotect)
     release.cluster.kubectl("delete", *where)
     assert not exists(release.cluster, database.path)
 
 
-def refused(release: Release, sentence: str, *command: str) -> None:
-    """Try until it is refused: a policy is in force some moments after it was stored."""
+def assert_denied(release: Release, message: str, *command: str) -> None:
+    """Check that a kubectl command is denied with `message`.
 
-    def tried() -> bool:
-        with pytest.raises(CommandFailed, match=sentence):
+    An admission policy takes effect shortly after it is created, so poll with dry runs first.
+    """
+
+    def dry_run() -> bool:
+        with pytest.raises(CommandFailed, match=message):
             release.cluster.kubectl(*command, "--dry-run=server")
         return True
 
-    def in_force() -> bool | None:
+    def is_enforced() -> bool | None:
         try:
-            return tried()
+            return dry_run()
         except pytest.fail.Exception:
             return None
 
-    await_that(f"to be refused: {sentence}", in_force, seconds_max=HANG_SECONDS)
-    with pytest.raises(CommandFailed, match=sentence):
+    wait_for(f"the denial: {message}", is_enforced, seconds_max=TIMEOUT_S)
+    with pytest.raises(CommandFailed, match=message):
         release.cluster.kubectl(*command)
 
 
 @pytest.mark.extended
-def test_claims_of_members_are_not_deleted(release: Release) -> None:
-    """A labelled claim stays unless it is quarantined; others are nobody's business."""
-    space = ("-n", release.namespace)
+def test_member_pvc_cannot_be_deleted_unless_quarantined(release: Release) -> None:
+    """PVCs without the cluster label are not affected."""
+    scope = ("-n", release.namespace)
     for name, labels in (
         ("kept", {"fauna.dev/cluster": "orders"}),
         ("quarantined", {"fauna.dev/cluster": "orders", "fauna.dev/quarantined": "true"}),
@@ -245,11 +251,13 @@ def test_claims_of_members_are_not_deleted(release: Release) -> None:
     ):
         release.cluster.apply(claim(release.namespace, name, labels))
 
-    refused(release, "holds the data of a FaunaCluster's member", "delete", "pvc", "kept", *space)
+    assert_denied(
+        release, "holds the data of a FaunaCluster member", "delete", "pvc", "kept", *scope
+    )
 
-    release.cluster.kubectl("delete", "pvc", "quarantined", "foreign", *space)
-    release.cluster.kubectl("label", "pvc", "kept", "fauna.dev/quarantined=true", *space)
-    release.cluster.kubectl("delete", "pvc", "kept", *space)
+    release.cluster.kubectl("delete", "pvc", "quarantined", "foreign", *scope)
+    release.cluster.kubectl("label", "pvc", "kept", "fauna.dev/quarantined=true", *scope)
+    release.cluster.kubectl("delete", "pvc", "kept", *scope)
 
 
 def claim(namespace: str, name: str, labels: dict[str, str]) -> Json:
@@ -266,12 +274,11 @@ def claim(namespace: str, name: str, labels: dict[str, str]) -> Json:
 
 
 @pytest.mark.extended
-def test_a_namespace_goes_with_what_it_protects_only_on_request(release: Release) -> None:
-    """By default a protected cluster holds its namespace; with the exemption it goes along."""
+def test_exemption_allows_deleting_namespace_with_protected_cluster(release: Release) -> None:
     cluster, path = release.cluster, f"/api/v1/namespaces/{release.namespace}"
     database = Database(cluster, release.namespace)
     database.create(deploy.manifest(cluster, paused=True, deletionProtection=True))
-    refused(
+    assert_denied(
         release,
         "deletionProtection is true",
         "delete",
@@ -284,31 +291,29 @@ def test_a_namespace_goes_with_what_it_protects_only_on_request(release: Release
 
     cluster.kubectl("delete", "namespace", release.namespace, "--wait=false")
 
-    await_that(
-        "the namespace to be gone", lambda: not exists(cluster, path), seconds_max=HANG_SECONDS
-    )
-    cluster.make_namespace(release.namespace)  # for the fixture that takes it away
+    wait_for("the namespace to be gone", lambda: not exists(cluster, path), seconds_max=TIMEOUT_S)
+    cluster.make_namespace(release.namespace)  # the fixture deletes it
 
 
 @pytest.mark.extended
-def test_every_alert_and_panel_has_its_figure(shared: Members) -> None:
-    """Each metric that an alert or the dashboard asks for is in a scrape of a real process."""
+def test_metrics_used_by_alerts_and_dashboard_are_exported(shared: Members) -> None:
     database = shared.database
     release = Release(database.cluster, database.namespace, Path())
     operator = release.scrape(await_leader(release))
     member = release.scrape(database.pods()[0]["metadata"]["name"], "8444")
     assert member["faunadb_commit_index"] > 0
 
-    asked = (CHART / "files/alerts.yaml").read_text()
-    asked += "".join(path.read_text() for path in (CHART / "dashboards").glob("*.json"))
-    named = set(re.findall(r"\b(?:fauna|faunadb|process)_[a-z_]+", asked)) - {"fauna_dev_cluster"}
-    wanted = {name.removesuffix("_bucket") for name in named}
-    assert set() == wanted - set(operator) - set(member)
+    queries = (CHART / "files/alerts.yaml").read_text()
+    queries += "".join(path.read_text() for path in (CHART / "dashboards").glob("*.json"))
+    referenced = set(re.findall(r"\b(?:fauna|faunadb|process)_[a-z_]+", queries)) - {
+        "fauna_dev_cluster"
+    }
+    expected = {name.removesuffix("_bucket") for name in referenced}
+    assert set() == expected - set(operator) - set(member)
 
 
 @pytest.mark.extended
-def test_the_columns_answer_the_first_question(shared: Members) -> None:
-    """`kubectl get` answers whether it is available, and why not."""
+def test_printer_columns_show_availability_and_reason(shared: Members) -> None:
     database = shared.database
     line = database.cluster.kubectl("get", "faunacluster", database.name, "-n", database.namespace)
     header, row = line.splitlines()[:2]

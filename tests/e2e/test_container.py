@@ -1,4 +1,4 @@
-"""What `docs/development.md` gives to `docker run` works in a container."""
+"""What `docs/tutorials/single-node.md` gives to `docker run` works in a container."""
 
 import shlex
 
@@ -15,7 +15,7 @@ NAME = "alone"
 
 def told() -> tuple[str, ...]:
     """The words after the name of the image."""
-    page = (REPOSITORY / "docs/development.md").read_text().replace("\\\n", "")
+    page = (REPOSITORY / "docs/tutorials/single-node.md").read_text().replace("\\\n", "")
     [line] = [line for line in page.splitlines() if line.startswith("docker run ")]
     words = shlex.split(line)
     return tuple(words[words.index("dev") :])

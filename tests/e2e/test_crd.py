@@ -1,4 +1,4 @@
-"""The CRD on a real API server: what is refused, and with which sentence."""
+"""CRD validation on a real API server: the rejected specs and their error messages."""
 
 import json
 from pathlib import Path
@@ -31,7 +31,7 @@ def manifest(name: str = "orders", **spec: Any) -> str:
     )
 
 
-REFUSED = [
+INVALID_SPECS = [
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
     ({"replicas": 0}, "greater than or equal to 1"),
     ({"replicas": 32}, "less than or equal to 31"),
@@ -59,35 +59,32 @@ REFUSED = [
 ]
 
 
-@pytest.mark.parametrize(("spec", "sentence"), REFUSED, ids=lambda given: str(given)[:40])
-def test_refused_at_creation(
-    crd: Cluster, namespace: str, spec: dict[str, Any], sentence: str
+@pytest.mark.parametrize(("spec", "message"), INVALID_SPECS, ids=lambda value: str(value)[:40])
+def test_invalid_spec_is_rejected_on_create(
+    crd: Cluster, namespace: str, spec: dict[str, Any], message: str
 ) -> None:
-    """A spec that cannot work is refused with a sentence that says why."""
-    with pytest.raises(CommandFailed, match=sentence):
+    with pytest.raises(CommandFailed, match=message):
         crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(**spec))
 
 
-CHANGES = [
+INVALID_CHANGES = [
     ({"storage": {"storageClassName": "fast"}}, "storageClassName cannot be added or removed"),
     ({"auth": {"rootSecret": {"name": "other"}}}, "auth.rootSecret cannot be changed"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
 ]
 
 
-@pytest.mark.parametrize(("change", "sentence"), CHANGES, ids=lambda given: str(given)[:40])
-def test_refused_as_a_change(
-    crd: Cluster, namespace: str, change: dict[str, Any], sentence: str
+@pytest.mark.parametrize(("change", "message"), INVALID_CHANGES, ids=lambda value: str(value)[:40])
+def test_invalid_change_is_rejected_on_update(
+    crd: Cluster, namespace: str, change: dict[str, Any], message: str
 ) -> None:
-    """What cannot be changed later is refused then."""
     crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest())
     patch = json.dumps({"spec": change})
-    with pytest.raises(CommandFailed, match=sentence):
+    with pytest.raises(CommandFailed, match=message):
         crd.kubectl("patch", "-n", namespace, "fauna", "orders", "--type=merge", "-p", patch)
 
 
-def test_two_is_refused_through_scale_too(crd: Cluster, namespace: str) -> None:
-    """`kubectl scale` meets the same rule; 5 is fine."""
+def test_scale_subresource_rejects_two_replicas(crd: Cluster, namespace: str) -> None:
     crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
     with pytest.raises(CommandFailed, match="replicas must be 1, or 3 to 31"):
         crd.kubectl("scale", "-n", namespace, "faunacluster", "orders", "--replicas=2")
@@ -98,23 +95,21 @@ def test_two_is_refused_through_scale_too(crd: Cluster, namespace: str) -> None:
     assert 5 == found["spec"]["replicas"]
 
 
-def test_what_is_drawn_once_stays(crd: Cluster, namespace: str) -> None:
-    """Status refuses another cluster id, and `bootstrapped` going back to false."""
+def test_cluster_id_and_bootstrapped_are_immutable(crd: Cluster, namespace: str) -> None:
     crd.kubectl("create", "-n", namespace, "-f", "-", stdin=manifest(paused=True))
-    status(crd, namespace, {"clusterID": "aa", "bootstrapped": True})
+    patch_status(crd, namespace, {"clusterID": "aa", "bootstrapped": True})
     with pytest.raises(CommandFailed, match="clusterID is immutable"):
-        status(crd, namespace, {"clusterID": "bb"})
+        patch_status(crd, namespace, {"clusterID": "bb"})
     with pytest.raises(CommandFailed, match="bootstrapped cannot change from true to false"):
-        status(crd, namespace, {"bootstrapped": False})
+        patch_status(crd, namespace, {"bootstrapped": False})
 
 
-def status(cluster: Cluster, namespace: str, fields: dict[str, Any]) -> None:
+def patch_status(cluster: Cluster, namespace: str, fields: dict[str, Any]) -> None:
     patch = json.dumps({"status": fields})
     where = ("-n", namespace, "fauna", "orders", "--subresource=status")
     cluster.kubectl("patch", *where, "--type=merge", "-p", patch)
 
 
-def test_the_example_is_accepted(crd: Cluster, namespace: str) -> None:
-    """Every example is what the API server takes, with defaults filled in."""
+def test_examples_are_accepted(crd: Cluster, namespace: str) -> None:
     for example in sorted((ROOT / "examples").glob("*.yaml")):
         crd.kubectl("create", "-n", namespace, "--dry-run=server", "-f", str(example))

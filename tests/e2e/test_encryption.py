@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 
 from devcluster import deploy
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
 from devcluster.paths import REPOSITORY
 from fauna_client import Client
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
-HANG_SECONDS = 200.0
-PAGE = (REPOSITORY / "docs/encryption.md").read_text()
+TIMEOUT_S = 200.0
+PAGE = (REPOSITORY / "docs/how-to/tls.md").read_text()
 FLAG = "--client-tls-dir"
 
 
@@ -68,7 +68,7 @@ def test_clients_are_encrypted_from_then_on(installed: Database, tmp_path: Path)
         pods = [pod["spec"]["containers"][0]["args"] for pod in installed.pods()]
         return len(pods) == 3 and all(any(FLAG in word for word in args) for args in pods)
 
-    await_that("all members to speak TLS", all_encrypted, seconds_max=HANG_SECONDS)
+    wait_for("all members to speak TLS", all_encrypted, seconds_max=TIMEOUT_S)
     installed.await_ready()
 
     with typed(installed, tmp_path) as said:

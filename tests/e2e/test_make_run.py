@@ -16,7 +16,7 @@ from support.e2e import run_output
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
-HANG_SECONDS = 1200.0
+TIMEOUT_S = 1200.0
 
 
 @dataclass(frozen=True)
@@ -37,7 +37,7 @@ class Person:
             stderr=subprocess.STDOUT,
             text=True,
         ) as making:
-            limit = threading.Timer(HANG_SECONDS, making.kill)
+            limit = threading.Timer(TIMEOUT_S, making.kill)
             limit.start()
             assert making.stdout is not None
             for line in making.stdout:
@@ -53,7 +53,7 @@ class Person:
 
 @pytest.fixture
 def person(tmp_path: Path) -> Iterator[Person]:
-    run_output.stand_in(tmp_path)
+    run_output.fake_checkout(tmp_path)
     found = Person(tmp_path)
     yield found
     found.makes("down")
@@ -65,7 +65,7 @@ def test_from_nothing_and_back(person: Person) -> None:
 
     shown = person.makes("run")
     print(*(line for line in shown.splitlines() if "apply to Ready" in line))
-    run_output.assert_true(shown, person.folder)
+    run_output.assert_output_is_correct(shown, person.folder)
     person.makes("down")
 
     assert_same(before)

@@ -20,19 +20,19 @@ from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.deploy import Database
 from kind_test_helpers.faults import Faults
-from support.e2e.backups import Backed, saved, storage, store
-from support.e2e.documents import assert_whole, fill, overflow_log
-from support.e2e.lost_writes import Writers, fates
+from support.e2e.backups import BackupEnv, backup_store, storage_spec, take_retained_backup
+from support.e2e.documents import assert_documents_intact, fill, overflow_log
+from support.e2e.lost_writes import Writers, presence_runs
 from support.e2e.members import Members
-from support.e2e.releases import NAME, Release, await_leader, released
-from support.e2e.restores import Restores, say_time
+from support.e2e.releases import NAME, Release, await_leader, installed_release
+from support.e2e.restores import Restores, format_target_time
 from support.e2e.topology import (
-    QUICK,
-    Shape,
+    FAST_UPDATES,
+    Topology,
+    assert_replaced,
     empty_directory,
     follower,
     pod_uids,
-    replaced,
     under_load,
 )
 from support.e2e.workload import Workload
@@ -51,24 +51,24 @@ def release(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> It
     namespace = f"mission-{secrets.token_hex(3)}"
     kubernetes.make_namespace(namespace)
     try:
-        with released(kubernetes, namespace, tmp_path_factory.mktemp("helm")) as installed:
+        with installed_release(kubernetes, namespace, tmp_path_factory.mktemp("helm")) as installed:
             yield installed
     finally:
         kubernetes.kubectl("delete", "namespace", namespace, "--wait=false")
 
 
 @pytest.fixture(scope="module")
-def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Backed]:
+def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupEnv]:
     """A FaunaCluster with a few documents, and the S3 server for its backups."""
     cluster, namespace = release.cluster, release.namespace
     database = Database(cluster, namespace)
-    with store(cluster, namespace, tmp_path_factory.mktemp("s3")) as server:
-        backup = {"storage": storage(server)}
+    with backup_store(cluster, namespace, tmp_path_factory.mktemp("s3")) as server:
+        backup = {"storage": storage_spec(server)}
         try:
-            database.create(deploy.manifest(cluster, updateStrategy=QUICK, backup=backup))
+            database.create(deploy.manifest(cluster, updateStrategy=FAST_UPDATES, backup=backup))
             database.await_ready()
             fill(database, MEGABYTES)
-            yield Backed(database, server)
+            yield BackupEnv(database, server)
         finally:
             # Finalizers need the operator and the S3 server, so these resources go first.
             for kind in ("faunarestore", "faunabackup", "faunacluster"):
@@ -76,15 +76,15 @@ def backups(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 
 @pytest.fixture
-def shape(backups: Backed) -> Shape:
+def topology(backups: BackupEnv) -> Topology:
     """The shared FaunaCluster, with three healthy members."""
-    found = Shape(backups.database)
-    found.await_settled(3)
+    found = Topology(backups.database)
+    found.await_stable(3)
     return found
 
 
 @pytest.fixture(scope="module")
-def truncated_log(backups: Backed) -> None:
+def truncated_log(backups: BackupEnv) -> None:
     """Make the leader send a snapshot, instead of the whole log, to every new member."""
     overflow_log(backups.database)
 
@@ -98,15 +98,17 @@ def checked_clients(
 
 def assert_serves_clients(database: Database, name: str) -> None:
     """Check that a cluster has all documents and produces a linearizable history."""
-    assert_whole(database, MEGABYTES)  # first, because `under_load` rewrites missing documents
+    assert_documents_intact(
+        database, MEGABYTES
+    )  # first, because `under_load` rewrites missing documents
     with checked_clients(database, name):
-        Shape(database).await_settled(3)
+        Topology(database).await_stable(3)
 
 
 def restore(database: Database, name: str, source: Json, target: Json | None = None) -> Json:
     """Run a FaunaRestore to completion and return its status. The default target is in place."""
     restores = Restores(database)
-    restores.ask(name, source, target)
+    restores.create(name, source, target)
     status = restores.await_phase(name, "Completed", "Failed")
     assert "Completed" == status["phase"], status
     return status
@@ -120,73 +122,73 @@ def test_helm_install_starts_the_operator(release: Release) -> None:
     assert await_leader(release) in release.pods()
 
 
-def test_applied_cluster_becomes_ready(shape: Shape) -> None:
-    status, pods = shape.status(), shape.database.pods()
+def test_applied_cluster_becomes_ready(topology: Topology) -> None:
+    status, pods = topology.status(), topology.database.pods()
 
     assert ("Running", 3, 3) == (status["phase"], status["voters"], status["readyReplicas"])
     assert 3 == len({pod["spec"]["nodeName"] for pod in pods})
-    assert_serves_clients(shape.database, "ready")
+    assert_serves_clients(topology.database, "ready")
 
 
-def test_killed_leader_loses_no_write(shape: Shape) -> None:
-    database, members, voters = shape.database, Members(shape.database), shape.voters()
+def test_killed_leader_loses_no_write(topology: Topology) -> None:
+    database, members, voters = topology.database, Members(topology.database), topology.voters()
     with checked_clients(database, "killed-leader", CLIENTS_DURING_FAULT) as workload:
         leader, restarts = members.leader(), members.restarts()
         with workload.fault(f"kill -9 of {leader}") as fault:
             Faults.of(database.cluster).kill(database.namespace, leader)
         workload.await_recovery(fault)
-        shape.await_step(f"{leader} to restart", lambda: members.restarts() != restarts)
-        members.await_whole()
+        topology.await_true(f"{leader} to restart", lambda: members.restarts() != restarts)
+        members.await_healthy()
 
     assert {**restarts, leader: restarts[leader] + 1} == members.restarts()
-    assert voters == shape.voters()
+    assert voters == topology.voters()
 
 
-def test_rolling_update_fails_no_request(shape: Shape) -> None:
-    shape.await_template()
-    pods, voters = pod_uids(shape), shape.voters()
-    with checked_clients(shape.database, "rolling-update") as workload:
-        shape.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
-        shape.await_step("new pods", lambda: not pods.items() & pod_uids(shape).items())
-        shape.await_settled(3)
+def test_rolling_update_fails_no_request(topology: Topology) -> None:
+    topology.await_template()
+    pods, voters = pod_uids(topology), topology.voters()
+    with checked_clients(topology.database, "rolling-update") as workload:
+        topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
+        topology.await_true("new pods", lambda: not pods.items() & pod_uids(topology).items())
+        topology.await_stable(3)
 
-    assert [] == workload.failed_for_the_client()
-    assert voters == shape.voters()
-    containers = [pod["spec"]["containers"][0] for pod in shape.database.pods()]
+    assert [] == workload.client_failures()
+    assert voters == topology.voters()
+    containers = [pod["spec"]["containers"][0] for pod in topology.database.pods()]
     assert ["90m"] * 3 == [each["resources"]["requests"]["cpu"] for each in containers]
 
 
 @pytest.mark.usefixtures("truncated_log")
-def test_scale_from_three_to_five_and_back(shape: Shape) -> None:
-    three = shape.voters()
-    with checked_clients(shape.database, "scale") as workload:
-        shape.edit(replicas=5)
-        shape.await_settled(5)
-        five = shape.voters()
+def test_scale_from_three_to_five_and_back(topology: Topology) -> None:
+    three = topology.voters()
+    with checked_clients(topology.database, "scale") as workload:
+        topology.edit(replicas=5)
+        topology.await_stable(5)
+        five = topology.voters()
         added = five.keys() - three.keys()
-        assert [True, True] == [shape.received_snapshot(name) for name in added]
+        assert [True, True] == [topology.received_snapshot(name) for name in added]
         workload.run_until(writes=WRITES)
 
-        shape.edit(replicas=3)
-        shape.await_settled(3)
+        topology.edit(replicas=3)
+        topology.await_stable(3)
 
-    removed = five.keys() - shape.voters().keys()
-    quarantined = {claim["metadata"]["name"] for claim in shape.claims(quarantined=True)}
+    removed = five.keys() - topology.voters().keys()
+    quarantined = {claim["metadata"]["name"] for claim in topology.claims(quarantined=True)}
     assert 2 == len(removed)
     assert {f"data-{name}" for name in removed} <= quarantined
 
 
 @pytest.mark.usefixtures("truncated_log")
-def test_member_with_lost_volume_is_replaced(shape: Shape) -> None:
-    with checked_clients(shape.database, "lost-volume", CLIENTS_DURING_FAULT) as workload:
-        replaced(shape, workload, follower(shape), "lost volume", empty_directory)
+def test_member_with_lost_volume_is_replaced(topology: Topology) -> None:
+    with checked_clients(topology.database, "lost-volume", CLIENTS_DURING_FAULT) as workload:
+        assert_replaced(topology, workload, follower(topology), "lost volume", empty_directory)
 
-    assert "MemberReplaced" in shape.events()
+    assert "MemberReplaced" in topology.events()
 
 
-def test_backup_to_s3(shape: Shape, backups: Backed) -> None:
-    name = backups.fresh("backup")
-    with checked_clients(shape.database, "backup"):
+def test_backup_to_s3(topology: Topology, backups: BackupEnv) -> None:
+    name = backups.unique_name("backup")
+    with checked_clients(topology.database, "backup"):
         backups.backup(name, verify="Restore")
         status = backups.await_phase(name, "Completed", "Failed")
 
@@ -195,78 +197,80 @@ def test_backup_to_s3(shape: Shape, backups: Backed) -> None:
     assert status["parts"] + 1 == len(backups.objects(name))
 
 
-def test_restore_in_place(shape: Shape, backups: Backed) -> None:
+def test_restore_in_place(topology: Topology, backups: BackupEnv) -> None:
     """Only the writes between the backup and the restore are discarded."""
-    database, before = shape.database, shape.status()
+    database, before = topology.database, topology.status()
     with Writers(database) as writers:
         writers.run_until(writes=WRITES)
         before_backup = set(writers.acknowledged)
-        backup = saved(backups, "in-place")
+        backup = take_retained_backup(backups, "in-place")
         writers.run_until(writes=WRITES)
 
-        status = restore(database, backups.fresh("in-place"), {"backupName": backup})
+        status = restore(database, backups.unique_name("in-place"), {"backupName": backup})
 
-        after = shape.await_settled(3)
+        after = topology.await_stable(3)
         writers.run_until(writes=WRITES)
 
-    present = writers.there()
+    present = writers.read_back()
     assert before_backup <= present
-    assert [True, False, True] == fates(writers.acknowledged, present)
+    assert [True, False, True] == presence_runs(writers.acknowledged, present)
     assert backups.status(backup)["stateHash"] == status["stateHash"]
     assert before["clusterID"] == after["clusterID"]
     assert before["incarnation"] + 1 == after["incarnation"]
     assert_serves_clients(database, "in-place")
 
 
-def test_restore_to_a_point_in_time(shape: Shape, backups: Backed) -> None:
+def test_restore_to_a_point_in_time(topology: Topology, backups: BackupEnv) -> None:
     """The archived log adds the writes between the backup and the target time, and no others."""
-    database = shape.database
+    database = topology.database
     backups.archive(enabled=True)
     with Writers(database) as writers:
-        backup = saved(backups, "base")
+        backup = take_retained_backup(backups, "base")
         writers.run_until(writes=WRITES)
         target = max(writers.acknowledged.copy().values())
         writers.run_until(writes=WRITES)
         before_restore = writers.acknowledged.copy()
-        shape.await_step(
+        topology.await_true(
             "the archive to pass the target time",
-            lambda: backups.archived().get("archived_ts", 0) >= max(before_restore.values()),
+            lambda: backups.archive_status().get("archived_ts", 0) >= max(before_restore.values()),
         )
 
-        source = {"backupName": backup, "targetTime": say_time(target)}
-        status = restore(database, backups.fresh("point-in-time"), source)
+        source = {"backupName": backup, "targetTime": format_target_time(target)}
+        status = restore(database, backups.unique_name("point-in-time"), source)
 
-        shape.await_settled(3)
+        topology.await_stable(3)
         writers.run_until(writes=WRITES)
     backups.archive(enabled=False)
 
-    present = writers.there()
+    present = writers.read_back()
     up_to_target = {number for number, ts in before_restore.items() if ts <= target}
     assert up_to_target == before_restore.keys() & present
-    assert [True, False, True] == fates(writers.acknowledged, present)
+    assert [True, False, True] == presence_runs(writers.acknowledged, present)
     assert backups.status(backup)["snapshotIndex"] < status["restoredIndex"]
     assert_serves_clients(database, "point-in-time")
 
 
-def test_restore_to_a_new_cluster(shape: Shape, backups: Backed) -> None:
+def test_restore_to_a_new_cluster(topology: Topology, backups: BackupEnv) -> None:
     """The new cluster has the writes up to the backup, and the source cluster keeps all writes."""
-    source = shape.database
+    source = topology.database
     copy = Database(source.cluster, source.namespace, "copy")
     target = {"newCluster": {"name": copy.name, "spec": deploy.manifest(source.cluster)["spec"]}}
     try:
         with Writers(source) as writers:
             writers.run_until(writes=WRITES)
             before_backup = set(writers.acknowledged)
-            backup = saved(backups, "new-cluster")
+            backup = take_retained_backup(backups, "new-cluster")
             writers.run_until(writes=WRITES)
 
-            status = restore(source, backups.fresh("new-cluster"), {"backupName": backup}, target)
+            status = restore(
+                source, backups.unique_name("new-cluster"), {"backupName": backup}, target
+            )
 
         copy.await_ready()
-        present = writers.there(copy)
+        present = writers.read_back(copy)
         assert before_backup <= present
-        assert [True, False] == fates(writers.acknowledged, present)
-        assert [True] == fates(writers.acknowledged, writers.there())
+        assert [True, False] == presence_runs(writers.acknowledged, present)
+        assert [True] == presence_runs(writers.acknowledged, writers.read_back())
         assert backups.status(backup)["stateHash"] == status["stateHash"]
         assert source.status()["clusterID"] != copy.status()["clusterID"] == status["newClusterID"]
         assert_serves_clients(copy, "new-cluster")
@@ -275,30 +279,32 @@ def test_restore_to_a_new_cluster(shape: Shape, backups: Backed) -> None:
         copy.cluster.kubectl("delete", "faunacluster", copy.name, *where)
 
 
-def test_recovery_from_a_lost_majority(shape: Shape, backups: Backed) -> None:
+def test_recovery_from_a_lost_majority(topology: Topology, backups: BackupEnv) -> None:
     """Two of three volumes are lost. Only writes that the survivor never received may be lost."""
-    database, before, survivor = shape.database, shape.status(), follower(shape)
-    faults, lost = Faults.of(database.cluster), shape.voters().keys() - {survivor}
+    database, before, survivor = topology.database, topology.status(), follower(topology)
+    faults, lost = Faults.of(database.cluster), topology.voters().keys() - {survivor}
     with Writers(database) as writers:
         writers.run_until(writes=10 * WRITES)
         for member in lost:
             faults.destroy_volume(database.namespace, f"data-{member}")
         for member in lost:
             faults.delete(database.namespace, member, force=True)
-        shape.await_step(
-            "Available=False", lambda: deploy.condition(shape.status(), "Available") == "False"
+        topology.await_true(
+            "Available=False", lambda: deploy.condition(topology.status(), "Available") == "False"
         )
         before_recovery = writers.acknowledged.copy()
 
-        status = restore(database, backups.fresh("recovery"), {"survivingMember": {"auto": True}})
+        status = restore(
+            database, backups.unique_name("recovery"), {"survivingMember": {"auto": True}}
+        )
 
-        shape.await_settled(3)
+        topology.await_stable(3)
         writers.run_until(writes=WRITES)
 
     assert (survivor, before["incarnation"] + 1) == (status["survivor"], status["newIncarnation"])
-    assert survivor in shape.voters()
-    assert not lost & shape.voters().keys()
-    present = writers.there()
-    assert fates(before_recovery, present) in ([True], [True, False])
+    assert survivor in topology.voters()
+    assert not lost & topology.voters().keys()
+    present = writers.read_back()
+    assert presence_runs(before_recovery, present) in ([True], [True, False])
     assert writers.acknowledged.keys() - before_recovery.keys() <= present
     assert_serves_clients(database, "recovery")

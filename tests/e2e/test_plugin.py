@@ -10,20 +10,20 @@ from pathlib import Path
 
 import pytest
 
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.paths import REPOSITORY
 from support.e2e.members import Members
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
-PAGE = (REPOSITORY / "docs/kubectl-fauna.md").read_text()
+PAGE = (REPOSITORY / "docs/how-to/kubectl-plugin.md").read_text()
 COMMANDS = [
     line
     for block in re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
     for line in block.splitlines()
     if line
 ]
-HANG_SECONDS = 200.0
+TIMEOUT_S = 200.0
 PLUGIN = """#!/bin/sh
 exec {python} -m fauna_plugin "$@"
 """
@@ -57,7 +57,7 @@ class Person:
             env=self._environment,
             capture_output=True,
             text=True,
-            timeout=HANG_SECONDS,
+            timeout=TIMEOUT_S,
             check=False,
         )
         print(f"$ {mine}\n{done.stdout}{done.stderr}")
@@ -69,7 +69,9 @@ def person(members: Members, tmp_path: Path) -> Person:
     return Person(members, tmp_path)
 
 
-@pytest.mark.parametrize("line", [c for c in COMMANDS if "promote" not in c], ids=lambda c: c[-30:])
+@pytest.mark.parametrize(
+    "line", [c for c in COMMANDS if "transfer-leader" not in c], ids=lambda c: c[-30:]
+)
 def test_a_command_of_the_page(person: Person, line: str) -> None:
     """It ends with 0 and says something."""
     code, said = person.types(line)
@@ -92,7 +94,7 @@ def test_the_leader_moves(person: Person) -> None:
     before = person.database.status()["leader"]
     voters = [m["name"] for m in person.database.status()["members"] if m["name"] != before]
     for member in (voters[0], before):
-        code, said = person.types(f"kubectl fauna -n shop promote orders {member}")
-        assert (0, True) == (code, f"{member} lead" in said)
+        code, said = person.types(f"kubectl fauna -n shop transfer-leader orders {member}")
+        assert (0, True) == (code, f"{member} is the leader" in said)
         leads = partial(person.leads, member)
-        await_that(f"{member} to lead", leads, seconds_max=HANG_SECONDS)
+        wait_for(f"{member} to lead", leads, seconds_max=TIMEOUT_S)

@@ -13,11 +13,11 @@ import pytest
 from devcluster import deploy
 from devcluster.api import Json
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
-from support.e2e.backups import Backed, backed
+from support.e2e.backups import BackupEnv, backup_env
 from support.e2e.documents import fill
-from support.e2e.releases import HANG_SECONDS, NAME, Release
+from support.e2e.releases import NAME, TIMEOUT_S, Release
 from support.e2e.restores import Restores
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
@@ -26,12 +26,12 @@ MEGABYTES = 8  # at 1 MiB/s a backup lasts for long enough to be stopped
 
 
 @pytest.fixture
-def here(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[Backed]:
-    with backed(kubernetes, namespace, tmp_path / "s3") as found:
+def here(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[BackupEnv]:
+    with backup_env(kubernetes, namespace, tmp_path / "s3") as found:
         yield found
 
 
-def test_the_rights_are_those_that_are_used(here: Backed, tmp_path: Path) -> None:
+def test_the_rights_are_those_that_are_used(here: BackupEnv, tmp_path: Path) -> None:
     """Over a life with a lost volume, backups and a restore: none is refused, none is unused."""
     lose_a_volume(here.database)
     quarantine_ends(here.database)
@@ -39,7 +39,7 @@ def test_the_rights_are_those_that_are_used(here: Backed, tmp_path: Path) -> Non
     here.archive(enabled=False)
     backups_come_and_go(here)
     come_back(here)
-    release = Release(here.cluster, here.space, tmp_path)
+    release = Release(here.cluster, here.namespace, tmp_path)
 
     assert [] == [told(each) for each in release.asked() if is_refused(each)]
     have, need = granted(release), used(release.asked())
@@ -55,7 +55,7 @@ def is_refused(call: Json) -> bool:
 def lose_a_volume(database: Database) -> None:
     """Take a member's claim and pod away, and wait until another one votes in its place."""
     names = {each["metadata"]["name"] for each in database.pods()}
-    victim = f"{database.name}-{max(deploy.serial(name) for name in names)}"
+    victim = f"{database.name}-{max(deploy.member_id(name) for name in names)}"
     where = ("-n", database.namespace)
     database.cluster.kubectl("delete", "pvc", f"data-{victim}", *where, "--wait=false")
     database.cluster.kubectl("delete", "pod", victim, *where)
@@ -65,7 +65,7 @@ def lose_a_volume(database: Database) -> None:
         ready = deploy.condition(database.status(), "Ready") == "True"
         return ready and victim not in now and len(now) == len(names)
 
-    await_that(f"{victim} to be replaced", replaced, seconds_max=HANG_SECONDS)
+    wait_for(f"{victim} to be replaced", replaced, seconds_max=TIMEOUT_S)
 
 
 def quarantine_ends(database: Database) -> None:
@@ -75,18 +75,18 @@ def quarantine_ends(database: Database) -> None:
     mine = "fauna.dev/quarantined=true"
     path = f"/api/v1/namespaces/{database.namespace}/persistentvolumeclaims"
     found = partial(database.cluster.api.items, f"{path}?labelSelector={mine}")
-    await_that("two volumes put aside", lambda: len(found()) >= 2, seconds_max=HANG_SECONDS)
+    wait_for("two volumes put aside", lambda: len(found()) >= 2, seconds_max=TIMEOUT_S)
     kubectl("annotate", "pvc", "-l", mine, "fauna.dev/delete-after=1", "--overwrite", *where)
-    await_that("them to be deleted", lambda: not found(), seconds_max=HANG_SECONDS)
+    wait_for("them to be deleted", lambda: not found(), seconds_max=TIMEOUT_S)
 
 
-def backups_come_and_go(here: Backed) -> None:
+def backups_come_and_go(here: BackupEnv) -> None:
     """Back up in time and let the old one go; stop one in the middle; put one on a volume."""
     schedule = here.path("faunascheduledbackups", "minutely")
     spec = {"schedule": "* * * * *", "immediate": True, "retention": {"keepLast": 1}}
     here.schedule("minutely", spec)
     made = lambda: here.scheduled("minutely") or None  # noqa: E731
-    first = await_that("a backup", made, seconds_max=HANG_SECONDS)
+    first = wait_for("a backup", made, seconds_max=TIMEOUT_S)
     here.await_gone(first[0]["metadata"]["name"])
     here.cluster.api.merge(schedule, {"spec": {"suspend": True}})
 
@@ -96,7 +96,7 @@ def backups_come_and_go(here: Backed) -> None:
     delete(here, "stopped")
 
     volume = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    metadata = {"name": "nas", "namespace": here.space}
+    metadata = {"name": "nas", "namespace": here.namespace}
     kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
     here.cluster.apply({**kind, "metadata": metadata, "spec": volume})
     here.backup("filed", storage={"pvc": {"claimName": "nas"}})
@@ -104,12 +104,12 @@ def backups_come_and_go(here: Backed) -> None:
     delete(here, "filed")
 
 
-def delete(here: Backed, backup: str) -> None:
-    here.cluster.kubectl("delete", "faunabackup", backup, "-n", here.space, "--wait=false")
+def delete(here: BackupEnv, backup: str) -> None:
+    here.cluster.kubectl("delete", "faunabackup", backup, "-n", here.namespace, "--wait=false")
     here.await_gone(backup)
 
 
-def come_back(here: Backed) -> None:
+def come_back(here: BackupEnv) -> None:
     """Make another cluster of a backup."""
     here.backup("kept")
     here.await_phase("kept", "Completed")

@@ -20,7 +20,7 @@ def presented(
     capsys: pytest.CaptureFixture[str],
 ) -> Iterator[str]:
     """What is printed; the folder of the test stands for the checkout."""
-    monkeypatch.setenv("FAUNA_RUN", str(run_output.stand_in(tmp_path)))
+    monkeypatch.setenv("FAUNA_RUN", str(run_output.fake_checkout(tmp_path)))
     try:
         __main__.present(kubernetes)
         yield capsys.readouterr().out
@@ -40,4 +40,4 @@ def take_away(kubernetes: Cluster) -> None:
 
 def test_what_is_printed(presented: str, tmp_path: Path) -> None:
     """Airports are counted, the cluster is shown, and every printed command exits 0."""
-    run_output.assert_true(presented, tmp_path)
+    run_output.assert_output_is_correct(presented, tmp_path)

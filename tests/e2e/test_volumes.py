@@ -7,12 +7,12 @@ import pytest
 
 from devcluster import deploy
 from devcluster.api import Json
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
-HANG_SECONDS = 60.0
+TIMEOUT_S = 60.0
 
 
 def volumes_ready(database: Database) -> tuple[str, str]:
@@ -47,22 +47,22 @@ def test_a_volume_grows_where_its_class_allows_it(
     installed.create(deploy.manifest(installed.cluster, "single", name=installed.name))
     installed.await_ready()
     claims = f"/api/v1/namespaces/{installed.namespace}/persistentvolumeclaims"
-    assert ("AsAsked", "") == volumes_ready(installed)
+    assert ("SizeMatchesSpec", "") == volumes_ready(installed)
 
     grow(installed, "2Gi")
-    await_that(
+    wait_for(
         "the refusal",
         lambda: volumes_ready(installed)[0] == "ResizeRefused",
-        seconds_max=HANG_SECONDS,
+        seconds_max=TIMEOUT_S,
     )
     assert "must support resize" in volumes_ready(installed)[1]
 
     let_them_grow()
     grow(installed, "3Gi")
-    await_that(
+    wait_for(
         "the larger volume",
-        lambda: volumes_ready(installed)[0] == "AsAsked",
-        seconds_max=HANG_SECONDS,
+        lambda: volumes_ready(installed)[0] == "SizeMatchesSpec",
+        seconds_max=TIMEOUT_S,
     )
     claim = installed.cluster.api.get(f"{claims}/data-{installed.name}-1")
     assert "3Gi" == claim["status"]["capacity"]["storage"]

@@ -1,4 +1,6 @@
-"""What a member shows to a Prometheus, which has no certificate, is what docs/reference/metrics.md says."""
+"""What a member shows to a Prometheus, which has no certificate, is what
+docs/reference/metrics.md says.
+"""
 
 import re
 import ssl

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from fauna_operator.render import names
-from support.k8s.apiserver import Bare, bare_kubernetes, free_ports, process
-from support.k8s.fake_admin_api import FakeClusters, fake_clusters
-from support.k8s.fake_cluster import NAME, World, conditions, resource
-from support.k8s.fault_proxy import FaultyDoor, faulty_door
+from support.k8s.apiserver import ApiServer, free_ports, process, standalone_api_server
+from support.k8s.fake_admin_api import FakeAdminApi, fake_admin_api
+from support.k8s.fake_cluster import NAME, ClusterEnvironment, conditions, resource
+from support.k8s.fault_proxy import FaultProxy, fault_proxy
 
 pytestmark = pytest.mark.process
 
@@ -27,13 +27,15 @@ SPACE = "shop"
 PATH = f"/apis/fauna.dev/v1alpha1/namespaces/{SPACE}/faunaclusters"
 
 
-async def until(world: Callable[[], World | None], holds: Callable[[World], bool]) -> None:
+async def until(
+    world: Callable[[], ClusterEnvironment | None], holds: Callable[[ClusterEnvironment], bool]
+) -> None:
     async with asyncio.timeout(HANG_S):
         while (now := world()) is None or not holds(now):  # noqa: ASYNC110 they tell nobody
             await asyncio.sleep(0.2)
 
 
-def has_arrived(world: World, replicas: int) -> bool:
+def has_arrived(world: ClusterEnvironment, replicas: int) -> bool:
     """Tell whether everything is as asked, by the members and by the status."""
     found = world.objects[names.KIND, NAME]
     said = found.get("status", {})
@@ -49,7 +51,7 @@ def has_arrived(world: World, replicas: int) -> bool:
     )
 
 
-async def life(bare: Bare, fakes: FakeClusters) -> dict[str, Any]:
+async def life(bare: ApiServer, fakes: FakeAdminApi) -> dict[str, Any]:
     """Create a cluster of three, scale it to five and back; return what came of it."""
     script = asyncio.to_thread
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SPACE}}
@@ -58,8 +60,8 @@ async def life(bare: Bare, fakes: FakeClusters) -> dict[str, Any]:
     wanted["metadata"] = {"name": NAME, "namespace": SPACE}
     await script(bare.call, "POST", PATH, wanted)
 
-    def world() -> World | None:
-        found = fakes.worlds.get(SPACE)
+    def world() -> ClusterEnvironment | None:
+        found = fakes.environments.get(SPACE)
         return found if found and (names.KIND, NAME) in found.objects else None
 
     await until(world, lambda now: has_arrived(now, 3))
@@ -68,18 +70,18 @@ async def life(bare: Bare, fakes: FakeClusters) -> dict[str, Any]:
         question = f"{PATH}/{NAME}?fieldManager=person&force=true"
         await script(bare.call, "PATCH", question, wanted)
         await until(world, lambda now, asked=replicas: has_arrived(now, asked))  # type: ignore[misc]
-    made = fakes.worlds[SPACE]
-    return {"formed": made.formed, "open": made.open, "voters": len(made.voters)}
+    made = fakes.environments[SPACE]
+    return {"formed": made.bootstrap_count, "open": made.open, "voters": len(made.voters)}
 
 
 @pytest.mark.parametrize("seed", [1])
 def test_the_outcome_is_the_same(tmp_path: Path, seed: int) -> None:
     """Stale lists, lost events, 409, 429, 500 and silence change how long it takes, and no more."""
 
-    async def live(bare: Bare) -> tuple[dict[str, Any], FaultyDoor, list[str]]:
+    async def live(bare: ApiServer) -> tuple[dict[str, Any], FaultProxy, list[str]]:
         async with (
-            fake_clusters(bare.kubeconfig("script")) as fakes,
-            faulty_door(bare, seed) as (door, address),
+            fake_admin_api(bare.kubeconfig("script")) as fakes,
+            fault_proxy(bare, seed) as (door, address),
         ):
             (port,) = free_ports(1)
             command = [
@@ -89,11 +91,13 @@ def test_the_outcome_is_the_same(tmp_path: Path, seed: int) -> None:
             with process(command, tmp_path / "operator.log", PYTHONPATH=str(OPERATOR)) as running:
                 came = await life(bare, fakes)
                 assert running.poll() is None
-            return came, door, fakes.broken
+            return came, door, fakes.violations
 
-    with bare_kubernetes(tmp_path) as bare:
+    with standalone_api_server(tmp_path) as bare:
         came, door, broken = asyncio.run(live(bare))
 
     assert [] == broken
     assert {"formed": 1, "open": True, "voters": 3} == came
-    assert {"409", "429", "500", "500 but done", "old", "cut", "event lost"} <= set(door.happened)
+    assert {"409", "429", "500", "500 after write", "stale", "disconnect", "event lost"} <= set(
+        door.injected
+    )

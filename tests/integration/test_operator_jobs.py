@@ -10,10 +10,17 @@ import msgspec
 import pytest
 
 from fauna_operator import pki
-from fauna_operator.controllers.backup.model import FINALIZER, Backup, Record, Seen, Source, Store
-from fauna_operator.controllers.backup.observe import run_of
+from fauna_operator.controllers.backup.model import (
+    FINALIZER,
+    Backup,
+    Observation,
+    PersistRecord,
+    Record,
+    SourceCluster,
+)
+from fauna_operator.controllers.backup.observe import parse_job
 from fauna_operator.controllers.backup.plan import plan
-from fauna_operator.controllers.backup.render import backup_job, discard_job
+from fauna_operator.controllers.backup.render import backup_job, delete_job
 from fauna_operator.model.stores import BackupStore, VolumeStore
 from support.process.cluster import Cluster, run_program
 
@@ -23,10 +30,10 @@ NOW = 1_800_000_000.0
 
 
 @pytest.fixture
-def begun(three: Cluster) -> tuple[Backup, Source]:
+def begun(three: Cluster) -> tuple[Backup, SourceCluster]:
     """A backup of the three members that has begun, and what the operator saw of the cluster."""
-    source = Source("orders", three.cluster_id, 1, hosts=("stands for its members",))
-    backup = Backup.of(
+    source = SourceCluster("orders", three.cluster_id, 1, hosts=("stands for its members",))
+    backup = Backup.from_resource(
         {
             "metadata": {
                 "name": "first",
@@ -92,11 +99,11 @@ def ended(job: dict[str, Any], done: subprocess.CompletedProcess[str]) -> Any:
     }
     kind = "Failed" if done.returncode else "Complete"
     status = {"conditions": [{"type": kind, "status": "True"}]}
-    return run_of({**job, "metadata": metadata, "status": status}, [pod], UID)
+    return parse_job({**job, "metadata": metadata, "status": status}, [pod], UID)
 
 
 def test_a_jobs_words_make_a_backup_that_the_operator_believes(
-    three: Cluster, begun: tuple[Backup, Source], tmp_path: Path
+    three: Cluster, begun: tuple[Backup, SourceCluster], tmp_path: Path
 ) -> None:
     """Made with a leaf that may only read, verified as asked, and gone by the other words."""
     backup, source = begun
@@ -108,22 +115,22 @@ def test_a_jobs_words_make_a_backup_that_the_operator_believes(
 
     done = run(made, three, tmp_path, tls)
     assert 0 == done.returncode, done.stderr
-    [action] = plan(backup, Seen(cluster=source, run=ended(made, done)), NOW).actions
+    [action] = plan(backup, Observation(cluster=source, job=ended(made, done)), NOW).actions
 
-    assert isinstance(action, Store)
+    assert isinstance(action, PersistRecord)
     assert ("Completed", "Restore") == (action.record.phase, action.record.verified)
     assert action.record.snapshot_index > 0
     assert json.loads(done.stdout.splitlines()[-1])["state_hash"] == action.record.state_hash
     folder = tmp_path / "backups/orders" / three.cluster_id / backup.backup_id
     assert (folder / "manifest.json").exists()
 
-    gone = run(discard_job(backup), three, tmp_path, tls)
+    gone = run(delete_job(backup), three, tmp_path, tls)
     assert 0 == gone.returncode, gone.stderr
     assert not folder.exists() or not list(folder.iterdir())
 
 
 def test_a_job_that_cannot_reach_its_store_fails_in_its_own_words(
-    three: Cluster, begun: tuple[Backup, Source], tmp_path: Path
+    three: Cluster, begun: tuple[Backup, SourceCluster], tmp_path: Path
 ) -> None:
     """The operator shows reason and detail of the last line."""
     backup, source = begun
@@ -133,9 +140,9 @@ def test_a_job_that_cannot_reach_its_store_fails_in_its_own_words(
     made = backup_job(backup, source, 60)
 
     done = run(made, three, tmp_path, tls)
-    [action] = plan(backup, Seen(cluster=source, run=ended(made, done)), NOW).actions
+    [action] = plan(backup, Observation(cluster=source, job=ended(made, done)), NOW).actions
 
-    assert isinstance(action, Store)
+    assert isinstance(action, PersistRecord)
     assert "Failed" == action.record.phase
     said = json.loads(done.stderr.rstrip().rpartition("\n")[2])
     assert f"{said['reason']}: {said['detail']}" == action.record.error

@@ -16,12 +16,12 @@ import msgspec
 import pytest
 
 from fauna_operator.clients.admin_api import Address
-from fauna_operator.controllers.cluster.reconciler import Cluster as Operator
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import MemberResponse
 from fauna_operator.render import names
 from faunadb_sim.linearizable import check
-from support.k8s.fake_cluster import NAME, NAMESPACE, World, conditions, resource
+from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, conditions, resource
 from support.process.cluster import NO_ANSWER, Cluster, MemberProcess, cluster
 from support.process.load import load
 
@@ -30,7 +30,7 @@ MEMBERS = 9  # serials that a test may use up
 HANG_S = 240.0  # each process takes a second of a CPU to start
 
 
-class Machines(World):
+class Machines(ClusterEnvironment):
     """The model of Kubernetes, with real members behind its pods."""
 
     def __init__(self, members: Cluster, replicas: int) -> None:
@@ -42,14 +42,14 @@ class Machines(World):
         wanted["status"] = {**drawn, "bootstrapMemberID": 1, "nextMemberID": replicas + 1}
         self.put(wanted)
 
-    async def ask(self, address: Address) -> MemberResponse:
+    async def get_status(self, address: Address) -> MemberResponse:
         told = await asyncio.to_thread(self.members[address.member_id].status)
         if not told or address.member_id not in self.running:
             raise Unreachable("no answer")
         return msgspec.convert(told, MemberResponse)
 
-    async def tell(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
-        self._write(f"{path} {msgspec.json.encode(body).decode()}")
+    async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
+        self._begin_write(f"{path} {msgspec.json.encode(body).decode()}")
         member, sent = self.members[address.member_id], dict(body)
         if "name" in sent.get("member", {}):  # there is no DNS here
             sent["member"] = {**sent["member"], "name": self.place(sent["member"]["id"])}
@@ -70,7 +70,7 @@ class Machines(World):
     def alive(self) -> set[int]:
         return {s for s in (*self.voters, *self.learners) if s in self.running}
 
-    def kubelets(self) -> None:
+    def run_kubelets(self) -> None:
         """Bind claims; start, stop and start again what pods stand for; look at the truth."""
         self._bind()
         pods = {int(name.rpartition("-")[2]): name for name in self.pods()}
@@ -122,7 +122,7 @@ class Machines(World):
             if known:
                 self.voters = {peer["id"]: peer["nonce"] for peer in known["voters"]}
                 self.learners = {peer["id"]: "" for peer in known["learners"]}
-                self.highest = known["highest_member_id"]
+                self.highest_member_id = known["highest_member_id"]
 
     def leading(self) -> MemberProcess:
         return self.members.leader()
@@ -134,7 +134,7 @@ def operated(replicas: int = 3) -> Iterator[tuple[Machines, Callable[[], None]]]
     with cluster(MEMBERS, formed=False) as members, asyncio.Runner() as runner:
         members.end()
         world = Machines(members, replicas)
-        operator = Operator(world, world, (NAMESPACE, NAME))
+        operator = ClusterReconciler(world, world, (NAMESPACE, NAME))
 
         def settle() -> None:
             quiet, give_up_s = 0, time.monotonic() + HANG_S
@@ -142,8 +142,8 @@ def operated(replicas: int = 3) -> Iterator[tuple[Machines, Callable[[], None]]]
                 assert time.monotonic() < give_up_s, "\n".join(world.log[-20:])
                 before = len(world.log)
                 with contextlib.suppress(OperatorError):
-                    runner.run(operator.one_pass())
-                world.kubelets()
+                    runner.run(operator.reconcile())
+                world.run_kubelets()
                 quiet = quiet + 1 if len(world.log) == before else 0
 
         settle()
@@ -154,7 +154,7 @@ def ask(world: Machines, **spec: object) -> None:
     found = world.objects[names.KIND, NAME]
     found["spec"] |= spec
     found["metadata"]["generation"] += 1
-    world._bump(found)
+    world._bump_version(found)
 
 
 def test_scaled_under_load() -> None:

@@ -75,7 +75,7 @@ def test_real_members_are_judged_and_recovered(three: Cluster) -> None:
     identity = ClusterIdentity(three.cluster_id, 1, 1, 4, bootstrapped=True)
     three.leader().query('Collection.create({name: "Kept"})')
     refused = recover(seen(members, identity, request))
-    assert "leads a majority" in str(refused.actions[0])
+    assert "is the leader and has a quorum" in str(refused.actions[0])
 
     survivor, *lost = members
     for member in lost:

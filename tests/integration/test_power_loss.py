@@ -77,8 +77,8 @@ def test_storage_at_any_moment(tmp_path: Path, memory: Path, library: Path) -> N
         if crash.told.reported.last_index and number % (POINTS // LIVES) == 7:
             later.append(crash)
     for number, crash in enumerate(later, 1):
-        life = next_life(tmp_path / f"{number}", library, crash)
-        for again in crashes(life, chance, POINTS_EACH):
+        recording = next_life(tmp_path / f"{number}", library, crash)
+        for again in crashes(recording, chance, POINTS_EACH):
             survive(again, memory / "data")
 
     assert len(later) >= LIVES // 2
@@ -87,16 +87,16 @@ def test_storage_at_any_moment(tmp_path: Path, memory: Path, library: Path) -> N
 @pytest.mark.parametrize("what", ["files", "directories"])
 def test_the_proof_can_fail(tmp_path: Path, memory: Path, library: Path, what: str) -> None:
     """A program that would not sync its files, or its directories, is found out."""
-    life = first_life(tmp_path / "0", library)
-    folders = {event.inode for event in life.events if event.kind == "M"}
+    recording = first_life(tmp_path / "0", library)
+    folders = {event.inode for event in recording.events if event.kind == "M"}
     folders.add((tmp_path / "0" / "data").stat().st_ino)
     events = [
         event
-        for event in life.events
+        for event in recording.events
         if event.kind not in "BE" or (event.inode in folders) != (what == "directories")
     ]
     found = 0
-    for crash in crashes(msgspec.structs.replace(life, events=events), Random(SEED), 100):
+    for crash in crashes(msgspec.structs.replace(recording, events=events), Random(SEED), 100):
         try:
             survive(crash, memory / "data")
         except (AssertionError, Corrupt):
@@ -130,16 +130,16 @@ def recorded(folder: Path, library: Path, before: Before) -> Life:
     return Life(platter, list(read_events(recorder.log)), told, before)
 
 
-def crashes(life: Life, chance: Random, count: int) -> Iterator[Crash]:
+def crashes(recording: Life, chance: Random, count: int) -> Iterator[Crash]:
     """Yield so many crashes, spread evenly over all points of a life."""
-    platter, known, drawn = life.platter, life.before.told, 0
-    boot = life.before.boot
+    platter, known, drawn = recording.platter, recording.before.told, 0
+    boot = recording.before.boot
     next_boot = Boot(f"after {boot.boot_id}", boot.pod)
-    for number, event in enumerate(life.events, 1):
+    for number, event in enumerate(recording.events, 1):
         platter.take(event)
         if event.kind == "O":
-            known = life.told[event.marker]
-        while drawn < count * number // len(life.events):
+            known = recording.told[event.marker]
+        while drawn < count * number // len(recording.events):
             drawn += 1
             if chance.random() < PROCESS_ALONE:
                 yield Crash(known, platter.seen(), boot)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from mutation.mutant import Bug, copy_database, plant
+from mutation.model import Mutation, apply_mutation, copy_database
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
@@ -52,7 +52,9 @@ def later(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """Return the environment in which `faunadb` is the next version."""
     copy = copy_database(CHECKOUT, tmp_path_factory.mktemp("later"))
     for file, old, new in CHANGES:
-        plant(Bug(name="the next version", file=file, old=old, new=new, test=""), copy)
+        apply_mutation(
+            Mutation(name="the next version", file=file, old=old, new=new, test=""), copy
+        )
     return {"PYTHONPATH": f"{copy}:{os.environ.get('PYTHONPATH', '')}"}
 
 

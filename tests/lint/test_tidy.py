@@ -1,4 +1,7 @@
-"""Properties of the tree that no linter checks. See tidy.zig for the idea."""
+"""Checks of the source tree that no linter provides: size limits and banned calls.
+
+The idea comes from TigerBeetle's tidy.zig.
+"""
 
 import ast
 import re
@@ -13,8 +16,8 @@ FUNCTION_LINES_MAX = 70
 MODULE_LINES_MAX = 800
 TASK = r"(create_task|ensure_future)\b"
 BANNED = {
-    r"\bdatetime\.(now|utcnow)\(": "node.ports.Clock: time is an input",
-    r"\brandom\.random\(": "the seeded generator from node.ports",
+    r"\bdatetime\.(now|utcnow)\(": "the Clock in faunadb.ports, which the simulator controls",
+    r"\brandom\.random\(": "the seeded generator in faunadb.ports",
     rf"\basyncio\.{TASK}|loop(\(\))?\.{TASK}|from asyncio import .*\b{TASK}": (
         "asyncio.TaskGroup and its own create_task: no task outlives its owner"
     ),
@@ -28,8 +31,7 @@ def test_top_level_folders_are_not_packages() -> None:
 
 
 @pytest.mark.parametrize("path", SOURCES, ids=lambda p: str(p.relative_to(ROOT)))
-def test_source_file(path: Path) -> None:
-    """A module fits in the head, a function on the screen, and neither uses what is banned."""
+def test_module_is_within_size_limits_and_uses_no_banned_call(path: Path) -> None:
     text = path.read_text()
 
     assert text.count("\n") <= MODULE_LINES_MAX
@@ -49,14 +51,12 @@ def test_source_file(path: Path) -> None:
         "# FIXME",
     ],
 )
-def test_what_is_banned_is_seen(line: str) -> None:
-    """Each way around the ban is in the list."""
+def test_each_form_of_a_banned_call_is_detected(line: str) -> None:
     assert [line] == [found for found, _ in banned(line)]
 
 
 @pytest.mark.parametrize("line", ["group.create_task(run())", "self._group.create_task(run())"])
-def test_a_task_group_may_create_tasks(line: str) -> None:
-    """The remedy is not banned by its own name."""
+def test_task_group_may_create_tasks(line: str) -> None:
     assert [] == list(banned(line))
 
 

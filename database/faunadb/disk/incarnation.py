@@ -7,7 +7,7 @@ segment. A segment is renamed into place only after it is synced, so these entri
 atomically. If the process is killed at any step, the next start completes the change.
 
 The whole log is kept, including entries that were not known to be committed. See
-`raft.core.recovered_cluster`.
+`raft.core.force_new_cluster`.
 
 Note: entries that only the lost members had are gone, and the survivor cannot identify them.
 """

@@ -13,7 +13,7 @@ from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.failures import CommandFailed
 from kind_test_helpers.faults import Faults
-from support.e2e.markers import of_our_own
+from support.e2e.markers import local_provider_only
 
 pytestmark = pytest.mark.e2e
 
@@ -220,7 +220,7 @@ def test_full_volume_returns_enospc_until_space_is_freed(pair: Pair) -> None:
     pair.python("a", write)
 
 
-@of_our_own
+@local_provider_only
 def test_pvc_expands_while_in_use(pair: Pair) -> None:
     patch = {"spec": {"resources": {"requests": {"storage": "128Mi"}}}}
     pair.cluster.kubectl(*("patch", "pvc", "data-b", "-n", pair.namespace, "-p", json.dumps(patch)))

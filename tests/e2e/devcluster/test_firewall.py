@@ -6,9 +6,9 @@ import sys
 import pytest
 
 from devcluster.paths import PACKAGE
-from support.e2e.markers import of_our_own
+from support.e2e.markers import local_provider_only
 
-pytestmark = [pytest.mark.e2e, of_our_own]
+pytestmark = [pytest.mark.e2e, local_provider_only]
 
 # Runs in its own network namespace, so that the host's rules are not touched.
 SCENARIO = """

@@ -16,9 +16,9 @@ from devcluster.paths import PACKAGE
 from devcluster.providers.local import cluster as local
 from devcluster.providers.local.cluster import LocalCluster
 from devcluster.providers.local.ledger import Ledger
-from support.e2e.markers import of_our_own
+from support.e2e.markers import local_provider_only
 
-pytestmark = [pytest.mark.e2e, of_our_own]
+pytestmark = [pytest.mark.e2e, local_provider_only]
 
 HANG_SECONDS = 180.0
 STARTER = (

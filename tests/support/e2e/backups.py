@@ -1,7 +1,7 @@
-"""A FaunaCluster and a real S3 server for its backups.
+"""A FaunaCluster with a real S3 server for its backups.
 
-The server runs beside the cluster and keeps a folder, so that a test sees and damages objects.
-House rule: a wait says what the resource says of itself.
+The server runs on the test host and stores objects in a directory, so tests can inspect and corrupt
+them. If the wait for a backup phase times out, the exception includes the backup's status.
 """
 
 import base64
@@ -20,19 +20,19 @@ from typing import Any
 from devcluster import deploy
 from devcluster.api import Json, Refused
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import API_PATH, Database, condition, exists
 from support.s3 import S3Server, s3_server
 
-HANG_SECONDS = 600.0
-EVERY_SECONDS = 0.1
+TIMEOUT_S = 600.0
+POLL_INTERVAL_S = 0.1
 BUCKET = "fauna"
 SECRET = "s3"
 
 
 @dataclass(frozen=True)
-class Backed:
-    """A database, and where its backups lie."""
+class BackupEnv:
+    """A database and the S3 server that stores its backups."""
 
     database: Database
     server: S3Server
@@ -42,18 +42,18 @@ class Backed:
         return self.database.cluster
 
     @property
-    def space(self) -> str:
+    def namespace(self) -> str:
         return self.database.namespace
 
-    def fresh(self, stem: str) -> str:
-        """Return a name that nothing of this namespace has had."""
+    def unique_name(self, stem: str) -> str:
+        """Return `stem` with a random suffix."""
         return f"{stem}-{secrets.token_hex(3)}"
 
     def path(self, plural: str, name: str = "") -> str:
-        return f"{API_PATH}/namespaces/{self.space}/{plural}" + (f"/{name}" if name else "")
+        return f"{API_PATH}/namespaces/{self.namespace}/{plural}" + (f"/{name}" if name else "")
 
     def backup(self, name: str, **spec: Any) -> None:
-        """Ask for a backup, as a person does."""
+        """Create a FaunaBackup of the database."""
         self.cluster.api.create(
             self.path("faunabackups"),
             {
@@ -65,20 +65,20 @@ class Backed:
         )
 
     def schedule(self, name: str, spec: Json, **template: Any) -> None:
-        """Ask for backups in time, as a person does."""
-        wanted = {"clusterRef": {"name": self.database.name}, **template}
+        """Create a FaunaScheduledBackup. `template` holds extra fields of the backup spec."""
+        backup_spec = {"clusterRef": {"name": self.database.name}, **template}
         self.cluster.api.create(
             self.path("faunascheduledbackups"),
             {
                 "apiVersion": "fauna.dev/v1alpha1",
                 "kind": "FaunaScheduledBackup",
                 "metadata": {"name": name},
-                "spec": {**spec, "template": {"spec": wanted}},
+                "spec": {**spec, "template": {"spec": backup_spec}},
             },
         )
 
     def scheduled(self, schedule: str) -> list[Json]:
-        """The backups of a schedule, by time."""
+        """Return the FaunaBackups that a schedule created, oldest first."""
         selector = f"labelSelector=fauna.dev/schedule={schedule}"
         found = self.cluster.api.items(f"{self.path('faunabackups')}?{selector}")
         return sorted(found, key=lambda item: str(item["metadata"]["name"]))
@@ -87,55 +87,55 @@ class Backed:
         found: Json = self.cluster.api.get(self.path("faunabackups", name)).get("status", {})
         return found
 
-    def await_phase(self, name: str, *phases: str, every_s: float = EVERY_SECONDS) -> Json:
+    def await_phase(self, name: str, *phases: str, every_s: float = POLL_INTERVAL_S) -> Json:
         """Wait until a backup is in one of these phases; return its status."""
 
-        def there() -> Json | None:
+        def reached() -> Json | None:
             status = self.status(name)
             return status if status.get("phase") in phases else None
 
         try:
             what = f"FaunaBackup {name} to be {' or '.join(phases)}"
-            return await_that(what, there, seconds_max=HANG_SECONDS, every=every_s)
-        except Exception as late:
-            late.add_note(json.dumps(self.status(name)))
+            return wait_for(what, reached, seconds_max=TIMEOUT_S, every=every_s)
+        except Exception as error:
+            error.add_note(json.dumps(self.status(name)))
             raise
 
     def await_gone(self, name: str) -> None:
         path = self.path("faunabackups", name)
         what = f"FaunaBackup {name} to be gone"
         gone = lambda: not exists(self.cluster, path)  # noqa: E731
-        await_that(what, gone, seconds_max=HANG_SECONDS, every=EVERY_SECONDS)
+        wait_for(what, gone, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
 
     def folder(self, name: str) -> Path:
-        """Where the objects of a backup lie on this machine."""
+        """Return the local directory that holds a backup's objects."""
         status = self.status(name)
         return Path(self.server.data, BUCKET, status["clusterID"], status["backupID"])
 
     def objects(self, name: str) -> list[str]:
-        """The names of the objects of a backup; [] before it has begun."""
+        """Return the names of a backup's objects, or [] if it has not started."""
         if "backupID" not in self.status(name):
             return []
         folder = self.folder(name)
         return sorted(path.name for path in folder.glob("*")) if folder.exists() else []
 
     def archive(self, enabled: bool) -> None:
-        """Ask for the archive of the log, or for its end; wait until it is so."""
+        """Enable or disable log archiving and wait for the change to take effect."""
         spec = {"backup": {"archive": {"enabled": enabled}}}
         self.cluster.api.merge(self.database.path, {"spec": spec})
-        path = f"/apis/apps/v1/namespaces/{self.space}/deployments/{self.database.name}-archive"
+        path = f"/apis/apps/v1/namespaces/{self.namespace}/deployments/{self.database.name}-archive"
 
-        def there() -> bool:
-            said = condition(self.database.status(), "ArchiveHealthy")
-            return said == "True" if enabled else not said and not exists(self.cluster, path)
+        def applied() -> bool:
+            healthy = condition(self.database.status(), "ArchiveHealthy")
+            return healthy == "True" if enabled else not healthy and not exists(self.cluster, path)
 
         what = f"the archive to be {'healthy' if enabled else 'gone'}"
-        await_that(what, there, seconds_max=HANG_SECONDS, every=EVERY_SECONDS)
+        wait_for(what, applied, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
 
-    def archived(self) -> Json:
-        """What the archive says of itself; {} while nobody answers."""
+    def archive_status(self) -> Json:
+        """Return the archiver's /status response, or {} if no archiver pod responds."""
         labels = f"fauna.dev/cluster={self.database.name},fauna.dev/component=archive"
-        pods = f"/api/v1/namespaces/{self.space}/pods"
+        pods = f"/api/v1/namespaces/{self.namespace}/pods"
         for pod in self.cluster.api.items(f"{pods}?labelSelector={labels}"):
             with contextlib.suppress(Refused):
                 name = pod["metadata"]["name"]
@@ -144,47 +144,49 @@ class Backed:
         return {}
 
     def segments(self, incarnation: int) -> list[str]:
-        """The archived pieces of the log of an incarnation, by their first entry."""
+        """Return the names of an incarnation's archived log segments, in log order."""
         log = Path(self.server.data, BUCKET, self.database.status()["clusterID"], "log")
         return sorted(path.name for path in log.glob(f"{incarnation:010d}-*/*.zst"))
 
     def pods(self, backup: str) -> list[Json]:
         selector = f"labelSelector=fauna.dev/backup={backup}"
-        return self.cluster.api.items(f"/api/v1/namespaces/{self.space}/pods?{selector}")
+        return self.cluster.api.items(f"/api/v1/namespaces/{self.namespace}/pods?{selector}")
 
-    def cli(self, verb: str, name: str, *more: str) -> subprocess.CompletedProcess[str]:
-        """Run the command beside the cluster on a backup's data."""
+    def cli(self, verb: str, name: str, *options: str) -> subprocess.CompletedProcess[str]:
+        """Run `faunadb VERB` on the test host against the data of backup `name`."""
         status = self.status(name)
         return subprocess.run(
             [
                 *(sys.executable, "-m", "faunadb", verb, f"--store={self.server.url(BUCKET)}"),
-                *(f"--credentials-dir={self.server.credentials}", *more),
+                *(f"--credentials-dir={self.server.credentials}", *options),
                 *(f"--cluster-id={status['clusterID']}", f"--backup-id={status['backupID']}"),
             ],
             capture_output=True,
             text=True,
             check=False,
-            timeout=HANG_SECONDS,
+            timeout=TIMEOUT_S,
             env=os.environ,
         )
 
 
 @contextlib.contextmanager
-def backed(kubernetes: Cluster, namespace: str, folder: Path, **spec: Any) -> Iterator[Backed]:
-    """Give a namespace an operator, a database, and a store that its pods reach."""
+def backup_env(
+    kubernetes: Cluster, namespace: str, folder: Path, **spec: Any
+) -> Iterator[BackupEnv]:
+    """Install an operator, start an S3 server and create a ready database that backs up to it."""
     deploy.install_operator(kubernetes, namespace, replicas=1)
-    with store(kubernetes, namespace, folder) as server:
+    with backup_store(kubernetes, namespace, folder) as server:
         database = Database(kubernetes, namespace)
-        resource = deploy.manifest(kubernetes, backup={"storage": storage(server)}, **spec)
+        resource = deploy.manifest(kubernetes, backup={"storage": storage_spec(server)}, **spec)
         database.create(resource)
         database.await_ready()
-        yield Backed(database, server)
+        yield BackupEnv(database, server)
 
 
 @contextlib.contextmanager
-def store(kubernetes: Cluster, namespace: str, folder: Path) -> Iterator[S3Server]:
-    """Run a store that pods reach, and put its credentials into a namespace."""
-    with s3_server(folder, host=this_machine(kubernetes)) as server:
+def backup_store(kubernetes: Cluster, namespace: str, folder: Path) -> Iterator[S3Server]:
+    """Run an S3 server that pods can reach, and store its credentials in a Secret."""
+    with s3_server(folder, host=host_address(kubernetes)) as server:
         server.url(BUCKET)
         data = {
             path.name: base64.b64encode(path.read_bytes()).decode()
@@ -195,8 +197,8 @@ def store(kubernetes: Cluster, namespace: str, folder: Path) -> Iterator[S3Serve
         yield server
 
 
-def storage(server: S3Server) -> Json:
-    """Say in a resource where backups go."""
+def storage_spec(server: S3Server) -> Json:
+    """Return the `storage` field that directs backups to `server`."""
     return {
         "s3": {
             "bucket": BUCKET,
@@ -207,17 +209,17 @@ def storage(server: S3Server) -> Json:
     }
 
 
-def this_machine(kubernetes: Cluster) -> str:
-    """The address under which pods reach this machine."""
+def host_address(kubernetes: Cluster) -> str:
+    """Return the IP address at which pods reach the test host."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((kubernetes.node_address, 9))
         found: str = probe.getsockname()[0]
         return found
 
 
-def saved(here: Backed, stem: str) -> str:
+def take_retained_backup(env: BackupEnv, stem: str) -> str:
     """Take a backup whose data outlives its FaunaBackup, and return its name."""
-    name = here.fresh(stem)
-    here.backup(name, deletionPolicy="Retain")
-    assert "Completed" == here.await_phase(name, "Completed", "Failed")["phase"]
+    name = env.unique_name(stem)
+    env.backup(name, deletionPolicy="Retain")
+    assert "Completed" == env.await_phase(name, "Completed", "Failed")["phase"]
     return name

@@ -1,12 +1,12 @@
-"""Does a cluster have, byte for byte, the much that was once written into it?
+"""A bulk data set whose contents can be verified byte for byte.
 
-    fill(database)           110 MB, by several writers; what is there already stays
-    assert_whole(database)   every document is what it was
+    fill(database)                      write 110 MB, skipping existing documents
+    assert_documents_intact(database)   check the text of every document
 
-The text of a document follows from its number, so whoever reads it knows what it must be: later, in
-a cluster that was restored, or after another process wrote it. House rule: every scenario in which
-members come, go or come back has them. Memory holds 32 MiB of the log, so a member that joins is
-sent a snapshot.
+A document's text is derived from its number, so it can be verified in a restored cluster or by
+another process. Every scenario that adds, removes or replaces members should use this data set. At
+its default size it exceeds the 32 MiB of log that members keep in memory, so a new member receives
+a snapshot.
 """
 
 import base64
@@ -23,20 +23,20 @@ from fauna_client import Client, Contended, DeadlineExceeded, OutcomeUnknown, Un
 from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 
 MEGABYTES = 110
-TEXT_BYTES = 150_000  # of random letters, which do not shrink
-TOGETHER = 2  # in a transaction; more of them are computed by a process of its own
-LANES = 4
+TEXT_BYTES = 150_000  # random characters, which compress poorly
+BATCH_SIZE = 2  # documents per transaction; a larger one would run in a worker process
+THREADS = 4
 QUERY_TIMEOUT_S = 60.0
-HANG_S = 600.0
-_AGAIN_S = 0.1
+TIMEOUT_S = 600.0
+_RETRY_DELAY_S = 0.1
 
-_MAKE = 'if (Collection.byName("Load") == null) { Collection.create({ name: "Load" }) }'
+_CREATE = 'if (Collection.byName("Load") == null) { Collection.create({ name: "Load" }) }'
 _MISSING = "numbers.where(number => Load.byId(number) == null)"
 _WRITE = """
 documents.forEach(document => if (Load.byId(document.id) == null) { Load.create(document) })
 """
 _READ = "numbers.map(number => Load.byId(number)?.text)"
-_MAKE_SCRATCH = (
+_CREATE_SCRATCH = (
     'if (Collection.byName("Scratch") == null) { Collection.create({ name: "Scratch" }) }'
 )
 _OVERWRITE = """
@@ -47,37 +47,37 @@ else { document!.update({ text: text }).id }
 
 
 def fill(database: Database, megabytes: int = MEGABYTES) -> None:
-    """Write the first documents, so many megabytes of them, that are not there yet."""
-    began, written = time.monotonic(), 0
+    """Write the documents that are missing from the first `megabytes` of the data set."""
+    started, written = time.monotonic(), 0
 
     def write(numbers: tuple[int, ...]) -> int:
-        found = missing = _insist(client, _MISSING, numbers=numbers)
-        while missing:  # nobody knows what became of a write that was not answered
+        found = missing = _query_with_retries(client, _MISSING, numbers=numbers)
+        while missing:  # A write without a response may or may not have been applied.
             documents = [{"id": number, "text": text(number)} for number in missing]
-            with _weathering():
+            with _ignore_transient_errors():
                 client.query(_WRITE, documents=documents)
-            missing = _insist(client, _MISSING, numbers=numbers)
+            missing = _query_with_retries(client, _MISSING, numbers=numbers)
         return len(found)
 
-    with _client(database) as client, ThreadPoolExecutor(LANES) as lanes:
-        _insist(client, _MAKE)
-        written = sum(lanes.map(write, _parts(megabytes))) * TEXT_BYTES
-    took_s = time.monotonic() - began
+    with _client(database) as client, ThreadPoolExecutor(THREADS) as pool:
+        _query_with_retries(client, _CREATE)
+        written = sum(pool.map(write, _batches(megabytes))) * TEXT_BYTES
+    took_s = time.monotonic() - started
     print(f"\n{written / 1e6:.0f} MB written in {took_s:.1f} s: {written / 1e6 / took_s:.1f} MB/s")
 
 
-def assert_whole(database: Database, megabytes: int = MEGABYTES) -> None:
-    """Read the first documents, so many megabytes of them: each is what was written."""
-    began = time.monotonic()
+def assert_documents_intact(database: Database, megabytes: int = MEGABYTES) -> None:
+    """Check that every document in the first `megabytes` of the data set is unchanged."""
+    started = time.monotonic()
 
-    def other(numbers: tuple[int, ...]) -> list[int]:
-        texts = _insist(client, _READ, numbers=numbers)
+    def mismatches(numbers: tuple[int, ...]) -> list[int]:
+        texts = _query_with_retries(client, _READ, numbers=numbers)
         return [n for n, found in zip(numbers, texts, strict=True) if found != text(n)]
 
-    with _client(database) as client, ThreadPoolExecutor(LANES) as lanes:
-        wrong = [number for part in lanes.map(other, _parts(megabytes)) for number in part]
+    with _client(database) as client, ThreadPoolExecutor(THREADS) as pool:
+        wrong = [number for part in pool.map(mismatches, _batches(megabytes)) for number in part]
     assert not wrong, f"{len(wrong)} documents are lost or changed: {wrong[:10]}"
-    print(f"{megabytes} MB are what was written, read in {time.monotonic() - began:.1f} s")
+    print(f"{megabytes} MB verified in {time.monotonic() - started:.1f} s")
 
 
 def overflow_log(database: Database) -> None:
@@ -85,53 +85,53 @@ def overflow_log(database: Database) -> None:
 
     After that, a leader sends a snapshot to every new member. The data set stays small.
     """
-    writes_per_lane = LOG_MEMORY_BYTES * 9 // 8 // TEXT_BYTES // LANES + 1
+    writes_per_thread = LOG_MEMORY_BYTES * 9 // 8 // TEXT_BYTES // THREADS + 1
 
     def overwrite(number: int) -> None:
-        for version in range(writes_per_lane):
-            _insist(client, _OVERWRITE, number=number, text=text(version))
+        for version in range(writes_per_thread):
+            _query_with_retries(client, _OVERWRITE, number=number, text=text(version))
 
-    with _client(database) as client, ThreadPoolExecutor(LANES) as lanes:
-        _insist(client, _MAKE_SCRATCH)
-        list(lanes.map(overwrite, range(1, LANES + 1)))
+    with _client(database) as client, ThreadPoolExecutor(THREADS) as pool:
+        _query_with_retries(client, _CREATE_SCRATCH)
+        list(pool.map(overwrite, range(1, THREADS + 1)))
 
 
 def text(number: int) -> str:
-    """Return what the document of a number says."""
+    """Return the expected text of document `number`."""
     letters = random.Random(number).randbytes(TEXT_BYTES * 3 // 4)
     return base64.urlsafe_b64encode(letters).decode()
 
 
-def _parts(megabytes: int) -> Iterator[tuple[int, ...]]:
+def _batches(megabytes: int) -> Iterator[tuple[int, ...]]:
     numbers = iter(range(1, megabytes * 1_000_000 // TEXT_BYTES + 1))
-    return iter(lambda: tuple(itertools.islice(numbers, TOGETHER)), ())
+    return iter(lambda: tuple(itertools.islice(numbers, BATCH_SIZE)), ())
 
 
 def _client(database: Database) -> Client:
     client = Client(
-        endpoints=database.doors(),
+        endpoints=database.endpoints_via_nodes(),
         secret=database.secret(),
         connect_timeout=QUERY_TIMEOUT_S,
         query_timeout=QUERY_TIMEOUT_S,
     )
-    client.connect_timeout = 2.0  # a node may be off
+    client.connect_timeout = 2.0  # a node may be powered off
     return client
 
 
-def _insist(client: Client, query: str, **named: Any) -> list[Any]:
-    """Ask until there is an answer; the query may be run twice."""
-    give_up_s = time.monotonic() + HANG_S
+def _query_with_retries(client: Client, query: str, **arguments: Any) -> list[Any]:
+    """Retry an idempotent query until it succeeds."""
+    deadline_s = time.monotonic() + TIMEOUT_S
     while True:
-        with _weathering():
-            answer: list[Any] = client.query(query, **named)
-            return answer
-        assert time.monotonic() < give_up_s, f"no answer to {query!r}"
+        with _ignore_transient_errors():
+            result: list[Any] = client.query(query, **arguments)
+            return result
+        assert time.monotonic() < deadline_s, f"no response to {query!r}"
 
 
 @contextlib.contextmanager
-def _weathering() -> Iterator[None]:
-    """Let an election or a slow machine pass; the caller looks and asks again."""
+def _ignore_transient_errors() -> Iterator[None]:
+    """Suppress an error caused by an election or a slow host, and pause before the retry."""
     try:
         yield
     except (Contended, DeadlineExceeded, OutcomeUnknown, Unavailable):
-        time.sleep(_AGAIN_S)
+        time.sleep(_RETRY_DELAY_S)

@@ -1,11 +1,11 @@
-"""Which acknowledged writes are left when a cluster goes back in time?
+"""Writers that detect which acknowledged writes a restore or a recovery discarded.
 
     with Writers(database) as writers: ...
-    there = writers.there()
-    assert [True, False] == fates(writers.acknowledged, there)
+    present = writers.read_back()
+    assert [True, False] == presence_runs(writers.acknowledged, present)
 
-A history in which writes are lost on purpose is not linearizable, so it is judged by the order of
-the transaction times: up to one of them all is there, and after it nothing.
+A history that loses writes on purpose is not linearizable, so it is checked by transaction time
+instead. In the example, all writes up to some time are present and all later ones are missing.
 """
 
 import contextlib
@@ -16,14 +16,14 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Self
 
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import Database
-from support.e2e.restores import HANG_SECONDS
+from support.e2e.restores import TIMEOUT_S
 from support.e2e.sessions import ClientSession, NotApplied, Unknown
 
 WRITERS = 6
 _CLEAN = 'Collection.byName("Kept")?.delete()'
-_MAKE = """
+_CREATE = """
 Collection.create({ name: "Kept", indexes: { byNumber: { values: [{ field: "number" }] } } })
 """
 _WRITE = "Kept.create({ number: ${number} }).number"
@@ -32,46 +32,53 @@ CHUNK = 500
 
 
 class Writers:
-    """Clients that write numbers, and the transaction time of each that was acknowledged."""
+    """Client threads that write unique numbers.
+
+    `acknowledged` maps each acknowledged number to its transaction time in microseconds.
+    """
 
     def __init__(self, database: Database) -> None:
-        self._doors, self._secret = database.doors(), database.secret()
+        self._endpoints, self._secret = database.endpoints_via_nodes(), database.secret()
         self.acknowledged: dict[int, int] = {}
         self._numbers = itertools.count(1)
         self._stopped = threading.Event()
-        self._lanes = ThreadPoolExecutor(WRITERS)
-        self._writing: list[Future[None]] = []
+        self._pool = ThreadPoolExecutor(WRITERS)
+        self._futures: list[Future[None]] = []
 
     def __enter__(self) -> Self:
         with self._session() as session:
             session.run(_CLEAN)
-            session.run(_MAKE)
-        self._writing += [self._lanes.submit(self._write) for _ in range(WRITERS)]
+            session.run(_CREATE)
+        self._futures += [self._pool.submit(self._write) for _ in range(WRITERS)]
         return self
 
     def __exit__(self, *_: object) -> None:
         self._stopped.set()
-        for writer in self._writing:
-            writer.result(HANG_SECONDS)
+        for writer in self._futures:
+            writer.result(TIMEOUT_S)
 
     def run_until(self, *, writes: int) -> None:
-        """Wait until so many more writes than now were acknowledged."""
+        """Wait until `writes` more writes have been acknowledged."""
         goal = len(self.acknowledged) + writes
 
         def enough() -> bool:
-            assert not any(writer.done() for writer in self._writing), self._writing
+            assert not any(writer.done() for writer in self._futures), self._futures
             return len(self.acknowledged) >= goal
 
-        await_that(f"{writes} more writes", enough, seconds_max=HANG_SECONDS)
+        wait_for(f"{writes} more writes", enough, seconds_max=TIMEOUT_S)
 
-    def there(self, copy: Database | None = None) -> set[int]:
+    def read_back(self, copy: Database | None = None) -> set[int]:
         """Return the numbers that can be read now, from `copy` if it is given."""
         found: set[int] = set()
-        doors, secret = (copy.doors(), copy.secret()) if copy else (self._doors, self._secret)
-        with contextlib.closing(ClientSession(doors, secret)) as session:
+        endpoints, secret = (
+            (copy.endpoints_via_nodes(), copy.secret()) if copy else (self._endpoints, self._secret)
+        )
+        with contextlib.closing(ClientSession(endpoints, secret)) as session:
             for first in range(1, max(self.acknowledged) + 1, CHUNK):
-                ask = partial(answered, session, _RANGE, first=first, last=first + CHUNK - 1)
-                found.update(await_that("an answer", ask, seconds_max=HANG_SECONDS))
+                read_chunk = partial(
+                    try_query, session, _RANGE, first=first, last=first + CHUNK - 1
+                )
+                found.update(wait_for("a response", read_chunk, seconds_max=TIMEOUT_S))
         return found
 
     def _write(self) -> None:
@@ -85,11 +92,11 @@ class Writers:
                 self.acknowledged[number] = ts
 
     def _session(self) -> contextlib.closing[ClientSession]:
-        return contextlib.closing(ClientSession(self._doors, self._secret))
+        return contextlib.closing(ClientSession(self._endpoints, self._secret))
 
 
-def answered(session: ClientSession, text: str, **values: int) -> list[int] | None:
-    """Ask once; None when there was no answer."""
+def try_query(session: ClientSession, text: str, **values: int) -> list[int] | None:
+    """Run a query once. Return None if it was not applied or its outcome is unknown."""
     try:
         found: list[int] = session.run(text, **values)[0]
     except (NotApplied, Unknown):
@@ -97,11 +104,14 @@ def answered(session: ClientSession, text: str, **values: int) -> list[int] | No
     return found
 
 
-def fates(acknowledged: Mapping[int, int], there: Container[int]) -> list[bool]:
-    """Say in the order of the transactions whether writes are there, each change once.
+def presence_runs(acknowledged: Mapping[int, int], present: Container[int]) -> list[bool]:
+    """Return one flag per run of present (True) or missing (False) writes, in commit order.
 
-    >>> fates({1: 100, 2: 200, 3: 300, 4: 400}, {1, 2, 4})
+    >>> presence_runs({1: 100, 2: 200, 3: 300, 4: 400}, {1, 2, 4})
     [True, False, True]
     """
-    inorder = sorted(acknowledged, key=acknowledged.__getitem__)
-    return [fate for fate, _ in itertools.groupby(number in there for number in inorder)]
+    by_commit_time = sorted(acknowledged, key=acknowledged.__getitem__)
+    return [
+        is_present
+        for is_present, _ in itertools.groupby(number in present for number in by_commit_time)
+    ]

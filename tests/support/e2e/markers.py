@@ -1,10 +1,10 @@
-"""Which tests are about the clusters that this machine makes without Docker?"""
+"""A marker for tests that need the local (Docker-free) Kubernetes provider."""
 
 import pytest
 
 from devcluster.select_provider import Provider, provider
 
-of_our_own = pytest.mark.skipif(
+local_provider_only = pytest.mark.skipif(
     provider() is not Provider.LOCAL,
-    reason="another provider makes this machine's clusters: FAUNA_TEST_PROVIDER=local tests ours",
+    reason="requires the local Kubernetes provider: set FAUNA_TEST_PROVIDER=local",
 )

@@ -1,6 +1,7 @@
-"""What do the members of a FaunaCluster say, each asked from outside?
+"""Direct queries to the members of a FaunaCluster from outside Kubernetes.
 
-The resource's status may be some seconds old; a test that hurts "the leader" has to know better.
+The resource's status can be several seconds old. A test that injects a fault into the leader needs
+the current leader, so it queries the members.
 """
 
 from dataclasses import dataclass
@@ -11,18 +12,18 @@ import msgspec
 
 from devcluster.api import Json
 from devcluster.cluster import is_ready
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import Database, condition
-from fauna_client.endpoints import Cluster as Told
+from fauna_client.endpoints import Cluster as ClusterInfo
 
-ASK_SECONDS_MAX = 2.0
-HANG_SECONDS = 300.0
-EVERY_SECONDS = 0.1
+REQUEST_TIMEOUT_S = 2.0
+TIMEOUT_S = 300.0
+POLL_INTERVAL_S = 0.1
 
 
 @dataclass(frozen=True)
 class Members:
-    """The members of one database, by their NodePorts."""
+    """The members of one database, reached through their NodePorts."""
 
     database: Database
 
@@ -35,20 +36,22 @@ class Members:
         return self.database.endpoints()
 
     def leader(self) -> str:
-        """Wait until a majority names one leader; return the name of its pod."""
+        """Wait until a majority reports the same leader, and return the name of its pod."""
         majority = len(self.endpoints) // 2 + 1
 
-        def named() -> str | None:
+        def majority_leader() -> str | None:
             leaders = self._leaders()
-            most = max(leaders, key=leaders.count, default=0)
-            return self._pod(most) if most and leaders.count(most) >= majority else None
+            candidate = max(leaders, key=leaders.count, default=0)
+            return (
+                self._pod(candidate) if candidate and leaders.count(candidate) >= majority else None
+            )
 
-        return await_that("a leader", named, seconds_max=HANG_SECONDS, every=EVERY_SECONDS)
+        return wait_for("a leader", majority_leader, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
 
-    def await_whole(self) -> None:
-        """Wait until all pods are ready, all members name one leader, and the resource agrees."""
+    def await_healthy(self) -> None:
+        """Wait until all pods are ready and all members and the status report the same leader."""
 
-        def whole() -> bool:
+        def healthy() -> bool:
             pods = self.database.pods()
             if len(pods) < len(self.endpoints) or not all(map(is_ready, pods)):
                 return False
@@ -61,45 +64,45 @@ class Members:
                 and status.get("leader") == self._pod(leaders[0])
             )
 
-        await_that(
-            "all members to agree", whole, seconds_max=HANG_SECONDS, every=2.5 * EVERY_SECONDS
+        wait_for(
+            "all members to agree", healthy, seconds_max=TIMEOUT_S, every=2.5 * POLL_INTERVAL_S
         )
 
     def node(self, pod: str) -> str:
-        """The node of a pod."""
+        """Return the name of the node that runs `pod`."""
         [found] = [each for each in self.database.pods() if each["metadata"]["name"] == pod]
         return str(found["spec"]["nodeName"])
 
     def uids(self) -> dict[str, str]:
-        """The uid of every pod and claim, by name."""
-        space = f"/api/v1/namespaces/{self.database.namespace}"
+        """Return the UID of every pod and PVC, by name."""
+        prefix = f"/api/v1/namespaces/{self.database.namespace}"
         selector = f"labelSelector=fauna.dev/cluster={self.database.name}"
-        claims = self.database.cluster.api.items(f"{space}/persistentvolumeclaims?{selector}")
+        claims = self.database.cluster.api.items(f"{prefix}/persistentvolumeclaims?{selector}")
         found: list[Json] = [*self.database.pods(), *claims]
         return {each["metadata"]["name"]: each["metadata"]["uid"] for each in found}
 
     def restarts(self) -> dict[str, int]:
-        """How often the container of each pod was started again."""
+        """Return the container restart count of each pod, by name."""
         return {
             pod["metadata"]["name"]: pod["status"]["containerStatuses"][0]["restartCount"]
             for pod in self.database.pods()
         }
 
     def _leaders(self) -> list[int]:
-        """The id of the leader that each answering member names; 0 when it knows none."""
+        """Return the leader ID that each responding member reports, with 0 for no leader."""
         found = []
         for endpoint in self.endpoints:
             try:
-                answer = httpx.get(
+                response = httpx.get(
                     f"{endpoint}/cluster/1",
                     headers={"Authorization": f"Bearer {self.secret}"},
-                    timeout=ASK_SECONDS_MAX,
+                    timeout=REQUEST_TIMEOUT_S,
                     trust_env=False,
                 )
-                told = msgspec.json.decode(answer.content, type=Told)
+                info = msgspec.json.decode(response.content, type=ClusterInfo)
             except (httpx.HTTPError, msgspec.MsgspecError):
                 continue
-            found.append(next((member.id for member in told.members if member.leader), 0))
+            found.append(next((member.id for member in info.members if member.leader), 0))
         return found
 
     def _pod(self, member: int) -> str:

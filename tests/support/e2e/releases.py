@@ -1,7 +1,8 @@
-"""A Helm release of the chart on a real cluster, and what its operator asked the API server.
+"""A Helm release of the operator chart, with access to its metrics and audit events.
 
-House rule: everything goes through helm itself, as a person does it. The trap: other tests apply
-the CRDs with kubectl, so a release takes them over.
+Releases are managed with the helm executable, as a user would manage them.
+
+Note: other tests apply the CRDs with kubectl, so a release is installed with --take-ownership.
 """
 
 import contextlib
@@ -16,7 +17,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from devcluster.api import Json
 from devcluster.cluster import Cluster
-from devcluster.commands import await_that, run
+from devcluster.commands import run, wait_for
 from devcluster.failures import Unavailable
 from devcluster.paths import REPOSITORY
 from devcluster.tool_versions import HELM
@@ -24,8 +25,8 @@ from devcluster.tools import ensure
 
 CHART = REPOSITORY / "charts/fauna-operator"
 NAME = "fauna-operator"
-HANG_SECONDS = 300.0
-GLOBAL = (
+TIMEOUT_S = 300.0
+CLUSTER_SCOPED_KINDS = (
     *("validatingadmissionpolicybinding", "validatingadmissionpolicy"),
     *("clusterrolebinding", "clusterrole"),
 )
@@ -33,15 +34,15 @@ GLOBAL = (
 
 @dataclass(frozen=True)
 class Release:
-    """A release by its namespace; it watches that one."""
+    """A Helm release whose operator watches the release's own namespace."""
 
     cluster: Cluster
     namespace: str
-    folder: Path  # helm's own files
+    folder: Path  # for Helm's cache, configuration and data
 
     @property
     def environment(self) -> dict[str, str]:
-        """What helm and kubectl need to find the cluster."""
+        """The environment variables that point helm and kubectl at the cluster."""
         return {
             **os.environ,
             "KUBECONFIG": str(self.cluster.kubeconfig),
@@ -51,25 +52,25 @@ class Release:
         }
 
     def helm(self, *arguments: str) -> str:
-        words = (*arguments, "--namespace", self.namespace)
+        command = (*arguments, "--namespace", self.namespace)
         environment = self.environment
-        return run(ensure(HELM), *words, environment=environment, seconds_max=HANG_SECONDS)
+        return run(ensure(HELM), *command, environment=environment, seconds_max=TIMEOUT_S)
 
     def upgrade(self, *settings: str, chart: Path = CHART) -> str:
-        """Install or upgrade with the image of the present source; return what helm says."""
+        """Install or upgrade with the image built from this checkout, and return Helm's output."""
         repository, _, tag = self.cluster.images[NAME].rpartition(":")
-        chosen = [f"image.repository={repository}", f"image.tag={tag}", *settings]
+        values = [f"image.repository={repository}", f"image.tag={tag}", *settings]
         return self.helm(
             *("upgrade", "--install", NAME, str(chart), "--take-ownership"),
             *("--wait", "--timeout", "240s"),
-            *(word for each in chosen for word in ("--set", each)),
+            *(argument for each in values for argument in ("--set", each)),
         )
 
     def uninstall(self) -> str:
         return self.helm("uninstall", NAME, "--wait", "--timeout", "240s")
 
     def pods(self) -> list[str]:
-        """The operator's pods that are not on their way out."""
+        """Return the names of the operator pods that are not terminating."""
         selector = f"labelSelector=app.kubernetes.io/name={NAME}"
         found = self.cluster.api.items(f"/api/v1/namespaces/{self.namespace}/pods?{selector}")
         return [
@@ -79,34 +80,34 @@ class Release:
         ]
 
     def leader(self) -> str:
-        """The pod that holds the Lease; "" while nobody does."""
+        """Return the name of the pod that holds the Lease, or "" if it is not held."""
         path = f"/apis/coordination.k8s.io/v1/namespaces/{self.namespace}/leases/{NAME}"
         spec: Json = self.cluster.api.get(path)["spec"]
         return str(spec.get("holderIdentity", ""))
 
     def scrape(self, pod: str, port: str = "8080") -> dict[str, float]:
-        """The sums of a pod's samples by family, through the API server; 0.0 without samples."""
+        """Scrape a pod and return the sum of each metric family's samples (0 if it has none)."""
         scheme = "" if port == "8080" else "https:"
-        where = f"/api/v1/namespaces/{self.namespace}/pods/{scheme}{pod}:{port}/proxy/metrics"
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{scheme}{pod}:{port}/proxy/metrics"
         return {
             sample_name(family.name, family.type): sum(each.value for each in family.samples)
-            for family in text_string_to_metric_families(self.cluster.api.text(where))
+            for family in text_string_to_metric_families(self.cluster.api.text(path))
         }
 
-    def asked(self) -> list[Json]:
-        """What this release's account asked; from the audit log."""
+    def audit_events(self) -> list[Json]:
+        """Return the audit log entries of this release's service account."""
         logs = [*self.cluster.logs.glob("*/audit.log")] if self.cluster.logs else []
         if not logs:
-            raise Unavailable("This cluster writes no audit log: use the local one.")
+            raise Unavailable("This cluster has no audit log. Set FAUNA_TEST_PROVIDER=local.")
         account = f"system:serviceaccount:{self.namespace}:{NAME}"
         lines = (json.loads(line) for log in logs for line in log.read_text().splitlines())
         return [each for each in lines if each["user"]["username"] == account]
 
-    def forget(self) -> None:
-        """Take away what the release left: its objects without a namespace too."""
+    def clean_up(self) -> None:
+        """Uninstall the release and delete any cluster-scoped objects that remain."""
         with contextlib.suppress(Exception):
             self.uninstall()
-        for kind in GLOBAL:
+        for kind in CLUSTER_SCOPED_KINDS:
             found = self.cluster.kubectl("get", kind, "-o", "name").split()
             for name in found:
                 if name.rpartition("/")[2].startswith(f"{self.namespace}-{NAME}"):
@@ -114,32 +115,34 @@ class Release:
 
 
 def sample_name(family: str, kind: str) -> str:
-    """The name by which an expression asks for a family."""
+    """Return the name that PromQL uses for a metric family."""
     return f"{family}_total" if kind == "counter" and not family.endswith("_total") else family
 
 
 @contextlib.contextmanager
-def released(cluster: Cluster, namespace: str, folder: Path, *settings: str) -> Iterator[Release]:
-    """A release for the duration of a block."""
+def installed_release(
+    cluster: Cluster, namespace: str, folder: Path, *settings: str
+) -> Iterator[Release]:
+    """Install a release for the duration of the block."""
     release = Release(cluster, namespace, folder)
     try:
         release.upgrade(*settings)
         yield release
     finally:
-        release.forget()
+        release.clean_up()
 
 
 def await_leader(release: Release, other_than: str = "") -> str:
     """Wait until a pod that exists holds the Lease; return its name."""
 
-    def leads() -> str | None:
+    def current_leader() -> str | None:
         name = release.leader()
         return name if name and name != other_than and name in release.pods() else None
 
-    return await_that("a leading operator", leads, seconds_max=HANG_SECONDS)
+    return wait_for("a leading operator", current_leader, seconds_max=TIMEOUT_S)
 
 
-def await_figure(release: Release, pod: str, name: str, value: float) -> None:
-    """Wait until a figure of a pod's scrape has a value."""
-    asked = partial(release.scrape, pod)
-    await_that(f"{name} of {pod}", lambda: asked().get(name) == value, seconds_max=HANG_SECONDS)
+def await_metric(release: Release, pod: str, name: str, value: float) -> None:
+    """Wait until the metric `name` of `pod` equals `value`."""
+    scrape = partial(release.scrape, pod)
+    wait_for(f"{name} of {pod}", lambda: scrape().get(name) == value, seconds_max=TIMEOUT_S)

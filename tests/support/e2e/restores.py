@@ -1,6 +1,6 @@
-"""Ask for a FaunaRestore, as a person does, and see what it says of itself.
+"""Helpers that create FaunaRestores and wait on their status.
 
-House rule: a wait says what the resource says of itself.
+If a wait times out, the exception includes the restore's status.
 """
 
 import json
@@ -9,17 +9,17 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from devcluster.api import Json
-from devcluster.commands import await_that
+from devcluster.commands import wait_for
 from devcluster.deploy import API_PATH, Database
 from devcluster.progress import say
 
-HANG_SECONDS = 400.0
-EVERY_SECONDS = 0.1
+TIMEOUT_S = 400.0
+POLL_INTERVAL_S = 0.1
 
 
 @dataclass(frozen=True)
 class Restores:
-    """The FaunaRestores of the namespace of a database."""
+    """The FaunaRestores in a database's namespace."""
 
     database: Database
 
@@ -27,8 +27,8 @@ class Restores:
     def path(self) -> str:
         return f"{API_PATH}/namespaces/{self.database.namespace}/faunarestores"
 
-    def ask(self, name: str, source: Json, target: Json | None = None, **spec: Any) -> None:
-        """Create a FaunaRestore; in place and confirmed, unless the test says otherwise."""
+    def create(self, name: str, source: Json, target: Json | None = None, **spec: Any) -> None:
+        """Create a FaunaRestore. Without `target`, it is a confirmed in-place restore."""
         if target is None:
             target = {"inPlace": {"clusterName": self.database.name}}
             uid = self.database.resource()["metadata"]["uid"]
@@ -51,7 +51,7 @@ class Restores:
         """Wait until a restore is in one of these phases; return its status."""
         last = ""
 
-        def there() -> Json | None:
+        def reached() -> Json | None:
             nonlocal last
             status = self.status(name)
             line = f"{status.get('phase')}: {status.get('message')}"
@@ -62,26 +62,26 @@ class Restores:
 
         try:
             what = f"FaunaRestore {name} to be {' or '.join(phases)}"
-            return await_that(what, there, seconds_max=HANG_SECONDS, every=EVERY_SECONDS)
-        except Exception as late:
-            late.add_note(json.dumps(self.status(name)))
+            return wait_for(what, reached, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+        except Exception as error:
+            error.add_note(json.dumps(self.status(name)))
             raise
 
-    def await_message(self, name: str, words: str) -> Json:
-        """Wait until a restore says something that contains these words."""
+    def await_message(self, name: str, fragment: str) -> Json:
+        """Wait until `status.message` contains `fragment`, and return the status."""
 
-        def said() -> Json | None:
+        def matches() -> Json | None:
             status = self.status(name)
-            return status if words in status.get("message", "") else None
+            return status if fragment in status.get("message", "") else None
 
         try:
-            what = f"FaunaRestore {name} to say {words!r}"
-            return await_that(what, said, seconds_max=HANG_SECONDS, every=EVERY_SECONDS)
-        except Exception as late:
-            late.add_note(json.dumps(self.status(name)))
+            what = f"FaunaRestore {name} to report {fragment!r}"
+            return wait_for(what, matches, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+        except Exception as error:
+            error.add_note(json.dumps(self.status(name)))
             raise
 
 
-def say_time(micros: int) -> str:
+def format_target_time(micros: int) -> str:
     """Format a transaction time (microseconds since 1970) for `source.targetTime`."""
     return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=micros)).isoformat()

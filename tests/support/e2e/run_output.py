@@ -1,4 +1,4 @@
-"""Is it true what `make run` prints, and does what it tells a person to type work?"""
+"""Checks of the output of `make run`, including the commands that it suggests."""
 
 import subprocess
 from pathlib import Path
@@ -10,30 +10,30 @@ COMMAND_SECONDS_MAX = 200.0
 COMMANDS = 5
 
 
-def stand_in(folder: Path) -> Path:
-    """Let a folder stand for the checkout of whom types the commands; return its `.run`."""
+def fake_checkout(folder: Path) -> Path:
+    """Make `folder` usable in place of the checkout, and return its `.run` directory."""
     (folder / ".venv").symlink_to(REPOSITORY / ".venv")
     (folder / ".run").mkdir()
     return folder / ".run"
 
 
-def assert_true(printed: str, folder: Path) -> None:
-    """Airports are counted, the cluster is shown, and every printed command exits 0."""
-    assert "> Airport.all().count()\n3376\n" in printed
-    assert "'city': 'New York'" in printed
-    assert "s from apply to Ready" in printed
-    assert "faunacluster.fauna.dev/orders" in printed
-    assert 3 == sum(line.startswith("pod/orders-") for line in printed.splitlines())
-    commands = printed.partition(f"{TRY_NEXT}\n")[2].strip().splitlines()[:COMMANDS]
+def assert_output_is_correct(output: str, folder: Path) -> None:
+    """Check the query results and the resource listing, then run each suggested command."""
+    assert "> Airport.all().count()\n3376\n" in output
+    assert "'city': 'New York'" in output
+    assert "s from apply to Ready" in output
+    assert "faunacluster.fauna.dev/orders" in output
+    assert 3 == sum(line.startswith("pod/orders-") for line in output.splitlines())
+    commands = output.partition(f"{TRY_NEXT}\n")[2].strip().splitlines()[:COMMANDS]
 
-    answers = [typed(each, folder) for each in commands]
+    results = [run_shell(each, folder) for each in commands]
 
-    assert [0] * COMMANDS == [answer.returncode for answer in answers], answers
-    assert "3 209" == answers[1].stdout.strip()
+    assert [0] * COMMANDS == [result.returncode for result in results], results
+    assert "3 209" == results[1].stdout.strip()
 
 
-def typed(command: str, folder: Path) -> subprocess.CompletedProcess[str]:
-    """Run one line as a person would, in the folder."""
+def run_shell(command: str, folder: Path) -> subprocess.CompletedProcess[str]:
+    """Run one shell command in `folder`."""
     return subprocess.run(
         ["sh", "-c", command],
         cwd=folder,

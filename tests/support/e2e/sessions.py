@@ -1,7 +1,7 @@
-"""One way to ask for two clients: `fauna_client` and the official driver.
+"""A common interface to `fauna_client` and the official driver.
 
-What matters to a history is what an answer lets us know: a value, a refusal by the language, that
-nothing was applied, or nothing at all.
+A history checker needs to know the outcome of each query. Both sessions reduce it to four cases: a
+value, an FQL error (`Refused`), a failure that had no effect (`NotApplied`), or `Unknown`.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ CONNECT_TIMEOUT_S = 60.0
 
 
 class Refused(Exception):
-    """The language said no, with a code; nothing was applied."""
+    """The query failed with the FQL error `code` and had no effect."""
 
     def __init__(self, code: str) -> None:
         super().__init__(code)
@@ -36,23 +36,26 @@ class Refused(Exception):
 
 
 class NotApplied(Exception):
-    """It surely had no effect."""
+    """The query failed and is known to have had no effect."""
 
 
 class Unknown(Exception):
-    """Nobody knows."""
+    """The query may or may not have been applied."""
 
 
 class Session(Protocol):
     def run(self, text: str, **values: Any) -> tuple[Any, int]:
-        """Return value and transaction time of a query with `${holes}`; raises the three above."""
+        """Run a query with `${name}` placeholders and return (value, transaction time).
+
+        Raises `Refused`, `NotApplied` or `Unknown`.
+        """
         ...
 
     def close(self) -> None: ...
 
 
 class ClientSession:
-    """`fauna_client`, which finds the members and fails over by itself."""
+    """A session over `fauna_client`, which discovers members and fails over by itself."""
 
     def __init__(self, endpoints: Sequence[str], secret: str) -> None:
         self._client = fauna_client.Client(
@@ -85,11 +88,11 @@ class ClientSession:
 
 
 class DriverSession:
-    """The official driver on one endpoint after the other, as an application would do it."""
+    """A session over the official driver that moves to the next endpoint after a failure."""
 
     def __init__(self, endpoints: Sequence[str], secret: str, first: int = 0) -> None:
         timeout = httpx.Timeout(QUERY_TIMEOUT_S + 1, connect=2.0)
-        self._https = [httpx.Client(timeout=timeout, trust_env=False) for _ in endpoints]
+        self._http_clients = [httpx.Client(timeout=timeout, trust_env=False) for _ in endpoints]
         self._drivers = [
             Driver(
                 endpoint=endpoint,
@@ -98,34 +101,37 @@ class DriverSession:
                 query_timeout=timedelta(seconds=QUERY_TIMEOUT_S),
                 max_attempts=1,
             )
-            for endpoint, http in zip(endpoints, self._https, strict=True)
+            for endpoint, http in zip(endpoints, self._http_clients, strict=True)
         ]
-        self._turn = first
+        self._current = first
 
     def run(self, text: str, **values: Any) -> tuple[Any, int]:
-        driver = self._drivers[self._turn % len(self._drivers)]
+        driver = self._drivers[self._current % len(self._drivers)]
         try:
-            answer: QuerySuccess = driver.query(driver_fql(text, **values))
+            response: QuerySuccess = driver.query(driver_fql(text, **values))
         except (ThrottlingError, ContendedTransactionError, QueryTimeoutError) as error:
-            self._turn += 1
-            late = error.status_code == 503  # the driver has one error for 440 and 503
-            raise (Unknown if late else NotApplied)(str(error)) from error
+            self._current += 1
+            outcome_unknown = error.status_code == 503  # QueryTimeoutError covers 440 and 503
+            raise (Unknown if outcome_unknown else NotApplied)(str(error)) from error
         except ServiceError as error:
             if error.status_code == 400:
                 raise Refused(error.code) from error
-            self._turn += 1
+            self._current += 1
             raise Unknown(str(error)) from error
         except (FaunaException, httpx.HTTPError, ValueError) as error:
-            self._turn += 1
-            raise (NotApplied if _never_left(error) else Unknown)(str(error)) from error
-        return answer.data, answer.txn_ts or 0
+            self._current += 1
+            raise (NotApplied if _is_connect_error(error) else Unknown)(str(error)) from error
+        return response.data, response.txn_ts or 0
 
     def close(self) -> None:
-        for http in self._https:
+        for http in self._http_clients:
             http.close()
 
 
-def _never_left(error: BaseException) -> bool:
-    """Say whether there was no connection; many such would be hard to judge as unknown ones."""
-    never = httpx.ConnectError | httpx.ConnectTimeout
-    return isinstance(error, never) or isinstance(error.__cause__, never)
+def _is_connect_error(error: BaseException) -> bool:
+    """Return whether the request failed before a connection was established.
+
+    Such a request had no effect. Treating many of them as unknown would slow down the checker.
+    """
+    connect_errors = httpx.ConnectError | httpx.ConnectTimeout
+    return isinstance(error, connect_errors) or isinstance(error.__cause__, connect_errors)

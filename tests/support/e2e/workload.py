@@ -1,4 +1,4 @@
-"""Clients that write and read all the time while a test breaks things, and the judge of it.
+"""A concurrent client workload whose history is checked for linearizability.
 
     with Workload(endpoints) as workload:
         with workload.fault("kill -9 of the leader"):
@@ -7,12 +7,13 @@
     workload.assert_linearizable()
     print(workload.report())
 
-Half of the threads use `fauna_client`, half the official driver. Registers are read, written,
-compared and set; seats are booked once (a unique constraint); money moves between accounts, which
-is judged by the order of the transaction times. Works on any endpoints: processes, NodePorts.
+Half of the threads use `fauna_client` and half use the official driver. They read, write and
+compare-and-set registers, book seats under a unique constraint, and transfer money between
+accounts. Transfers are checked in transaction time order. The endpoints can be local processes or
+NodePorts.
 
-Trap: a run that wrote little, or in which nothing was under way at the fault, proves nothing; it
-fails.
+Note: the check fails if too few writes were acknowledged or if no write was in flight when a fault
+began, because such a run proves nothing.
 """
 
 import contextlib
@@ -33,10 +34,10 @@ from faunadb_sim.linearizable import Bank, check, check_order
 from support.e2e.sessions import ClientSession, DriverSession, NotApplied, Refused, Session, Unknown
 
 ACKNOWLEDGED_MIN = 1000
-HANG_S = 300.0
+TIMEOUT_S = 300.0
 BALANCE = 100
-_AFTER_FAILURE_S = 0.02
-_WINDOW_S = 60.0  # how long after a fault a pause is put down to it
+_RETRY_DELAY_S = 0.02
+_WINDOW_S = 60.0  # a gap in writes that starts within this time is attributed to the fault
 _READ = "Register.byId(${id})!.value"
 _WRITE = "Register.byId(${id})!.update({ value: ${value} }).value"
 _CAS = """
@@ -47,11 +48,11 @@ if (register.value == ${old}) { register.update({ value: ${value} })
 _BOOK = "Booking.create({ seat: ${seat}, value: ${value} }).value"
 _BOOKED = "Booking.bySeat(${seat}).first()?.value"
 _TRANSFER = """
-let giver = Account.byId(${giver})!
-let taker = Account.byId(${taker})!
-if (giver.balance >= ${amount}) {
-  giver.update({ balance: giver.balance - ${amount} })
-  taker.update({ balance: taker.balance + ${amount} })
+let sender = Account.byId(${sender})!
+let recipient = Account.byId(${recipient})!
+if (sender.balance >= ${amount}) {
+  sender.update({ balance: sender.balance - ${amount} })
+  recipient.update({ balance: recipient.balance + ${amount} })
   Transfer.create({ number: ${number} })
   true
 } else { false }
@@ -60,12 +61,12 @@ _CLEAN = """
 ["Register", "Account", "Booking", "Transfer"].forEach(name => Collection.byName(name)?.delete())
 """
 _BALANCES = "${ids}.map(id => Account.byId(id)!.balance)"
-_FATE = "Transfer.byNumber(${number}).first()?.ts"
+_TRANSFER_TIME = "Transfer.byNumber(${number}).first()?.ts"
 _WRITES: frozenset[Kind] = frozenset({"write", "cas", "insert", "transfer"})
 
 
 class Fault(msgspec.Struct):
-    """Something that was done to the cluster, in nanoseconds of the history's clock."""
+    """An injected fault. The times are `time.monotonic_ns()` values, as in the history."""
 
     name: str
     began: int
@@ -73,10 +74,10 @@ class Fault(msgspec.Struct):
 
 
 class Workload:
-    """Threads that ask, from `start` to `stop`, and what they were told.
+    """Client threads that run from `start` to `stop`, and the history that they record.
 
-    `clients` threads, every second one with the official driver. `registers` and `accounts` are
-    few, so that clients meet.
+    Odd-numbered threads use the official driver. There are few registers and accounts, so that
+    clients conflict.
     """
 
     def __init__(
@@ -98,11 +99,11 @@ class Workload:
         self._pending_writes: dict[str, int] = {}  # start time by client name
         self._numbers = itertools.count(1)  # no value is written twice
         self._stopped = threading.Event()
-        self._problems: list[BaseException] = []
+        self._errors: list[BaseException] = []
         self._threads: list[threading.Thread] = []
 
     def start(self) -> None:
-        """Make the collections anew, and begin to write and read."""
+        """Recreate the collections and start the client threads."""
         with contextlib.closing(self._session(0)) as session:
             self._set_up(session)
         for number in range(self._clients):
@@ -113,15 +114,15 @@ class Workload:
             thread.start()
 
     def stop(self) -> None:
-        """Let every client finish, then read everything once more."""
+        """Stop the clients, then add a final read of all data to the history."""
         self._stopped.set()
         for thread in self._threads:
-            thread.join(HANG_S)
+            thread.join(TIMEOUT_S)
             assert not thread.is_alive(), f"{thread.name} hangs"
         self._threads.clear()
         with contextlib.closing(self._session(0)) as session:
             self._read_everything(session)
-        assert not self._problems, self._problems
+        assert not self._errors, self._errors
 
     @contextlib.contextmanager
     def fault(self, name: str) -> Iterator[Fault]:
@@ -133,31 +134,31 @@ class Workload:
             fault.began = time.monotonic_ns()
             return any(start < fault.began for start in self._pending_writes.copy().values())
 
-        self._await(write_is_pending, f"a write in flight before {name}", HANG_S)
+        self._await(write_is_pending, f"a write in flight before {name}", TIMEOUT_S)
         self.faults.append(fault)
         yield fault
         fault.ended = time.monotonic_ns()
 
-    def run_until(self, *, writes: int, hang_s: float = HANG_S) -> None:
-        """Wait until so many more writes than now were acknowledged."""
+    def run_until(self, *, writes: int, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until `writes` more writes have been acknowledged."""
         goal = self.acknowledged() + writes
-        self._await(lambda: self.acknowledged() >= goal, f"{writes} more writes", hang_s)
+        self._await(lambda: self.acknowledged() >= goal, f"{writes} more writes", timeout_s)
 
-    def await_recovery(self, fault: Fault, hang_s: float = HANG_S) -> float:
-        """Wait for a write that began after the fault; return `silence_s`."""
+    def await_recovery(self, fault: Fault, timeout_s: float = TIMEOUT_S) -> float:
+        """Wait for a write that began after the fault; return `write_gap_s`."""
 
         def recovered() -> bool:
             return any(_is_write(o) and o.start > fault.ended for o in reversed(self.history))
 
-        self._await(recovered, f"a write after {fault.name}", hang_s)
-        return self.silence_s(fault)
+        self._await(recovered, f"a write after {fault.name}", timeout_s)
+        return self.write_gap_s(fault)
 
     def acknowledged(self) -> int:
         """Return how many writes were acknowledged."""
         return sum(map(_is_write, self.history))
 
-    def silence_s(self, fault: Fault) -> float:
-        """Return the longest time without an acknowledged write that the fault brought."""
+    def write_gap_s(self, fault: Fault) -> float:
+        """Return the longest interval without an acknowledged write that is due to `fault`."""
         ends = sorted(o.end for o in self.history if _is_write(o))
         until = min(
             [fault.began + int(_WINDOW_S * 1e9)]
@@ -168,51 +169,51 @@ class Workload:
             default=float("inf"),
         )
 
-    def pause_s(self) -> float:
+    def longest_write_gap_s(self) -> float:
         """Return the longest time without an acknowledged write."""
         ends = sorted(o.end for o in self.history if _is_write(o))
         return max(((b - a) / 1e9 for a, b in itertools.pairwise(ends)), default=float("inf"))
 
     def writes_per_s(self, began: int, ended: int) -> float:
-        """Return how many writes a second were acknowledged between two times of the history."""
+        """Return the rate of acknowledged writes between two `time.monotonic_ns()` values."""
         return sum(began < o.end <= ended for o in self.history if _is_write(o)) / (
             (ended - began) / 1e9
         )
 
-    def failed_for_the_client(self) -> list[str]:
-        """Return what failed although `fauna_client` tried again: every second thread has it."""
-        mine = {f"client-{number}" for number in range(0, self._clients, 2)}
+    def client_failures(self) -> list[str]:
+        """Return the operations that failed in `fauna_client` threads despite its retries."""
+        names = {f"client-{number}" for number in range(0, self._clients, 2)}
         return [
             f"{o.kind} {o.outcome}"
             for o in self.history
-            if o.outcome is not Outcome.OK and o.client in mine
+            if o.outcome is not Outcome.OK and o.client in names
         ]
 
     def in_flight(self, fault: Fault) -> int:
-        """Return how many writes were under way when the fault began."""
+        """Return how many writes were in flight when the fault began."""
         return sum(o.kind in _WRITES and o.start < fault.began < o.end for o in self.history)
 
     def assert_linearizable(self, acknowledged_min: int = ACKNOWLEDGED_MIN) -> None:
-        """Judge the history; call `stop` before."""
+        """Check the history. Call `stop` first."""
         assert acknowledged_min <= self.acknowledged(), self.report()
         for fault in self.faults:
-            assert self.in_flight(fault) > 0, f"nothing was written at the fault: {fault.name}"
+            assert self.in_flight(fault) > 0, f"no write was in flight at fault: {fault.name}"
         bank = [o for o in self.history if o.key == "bank"]
         found = check(o for o in self.history if o.key != "bank")
         found = found or check_order(bank, Bank([BALANCE] * len(self._accounts)))
         assert found is None, f"not linearizable: {found}"
 
     def report(self) -> str:
-        """Return figures: operations by outcome, and the pause after each fault."""
+        """Return a summary: operations by outcome, and the gap in writes after each fault."""
         counts = {o.value: sum(p.outcome is o for p in self.history) for o in Outcome}
         lines = [
             f"{len(self.history)} operations {counts}, {self.acknowledged()} writes",
-            f"at most {self.pause_s():.2f} s without a write",
-            f"{len(self.failed_for_the_client())} failed for fauna_client",
+            f"at most {self.longest_write_gap_s():.2f} s without a write",
+            f"{len(self.client_failures())} failed for fauna_client",
         ]
         lines += [
-            f"{fault.name}: {self.silence_s(fault):.2f} s without a write, "
-            f"{self.in_flight(fault)} under way"
+            f"{fault.name}: {self.write_gap_s(fault):.2f} s without a write, "
+            f"{self.in_flight(fault)} in flight"
             for fault in self.faults
         ]
         return "\n".join(lines)
@@ -234,11 +235,11 @@ class Workload:
     ) -> None:
         self.stop()
 
-    # ---------------------------------------------------------------- what is asked
+    # ---------------------------------------------------------------- operations
 
     def _set_up(self, session: Session) -> None:
-        self._insist(session, _CLEAN)
-        self._insist(
+        self._query_with_retries(session, _CLEAN)
+        self._query_with_retries(
             session,
             """
             ["Register", "Account"].forEach(name => {
@@ -258,7 +259,7 @@ class Workload:
             ("Register", self._registers, "value: null"),
             ("Account", self._accounts, f"balance: {BALANCE}"),
         ):
-            self._insist(
+            self._query_with_retries(
                 session,
                 f"${{ids}}.forEach(id => if ({collection}.byId(id) == null) "
                 f"{{ {collection}.create({{ id: id, {field} }}) }})",
@@ -266,86 +267,90 @@ class Workload:
             )
 
     def _work(self, number: int) -> None:
-        chance = random.Random(self._seed * 1000 + number)
+        rng = random.Random(self._seed * 1000 + number)
         try:
             with contextlib.closing(self._session(number)) as session:
-                asker = _Asker(session, f"client-{number}", self.history, self._pending_writes)
+                client = _RecordingClient(
+                    session, f"client-{number}", self.history, self._pending_writes
+                )
                 while not self._stopped.is_set():
-                    if not self._ask(asker, chance):
-                        self._stopped.wait(_AFTER_FAILURE_S)
-        except BaseException as problem:  # noqa: BLE001 - told in `stop`
-            self._problems.append(problem)
+                    if not self._run_random_operation(client, rng):
+                        self._stopped.wait(_RETRY_DELAY_S)
+        except BaseException as error:  # noqa: BLE001 - reported by `stop`
+            self._errors.append(error)
 
-    def _ask(self, asker: "_Asker", chance: random.Random) -> bool:
+    def _run_random_operation(self, client: "_RecordingClient", rng: random.Random) -> bool:
         value = next(self._numbers)
-        register, what = chance.choice(self._registers), chance.random()
+        register, roll = rng.choice(self._registers), rng.random()
         key = f"register-{register}"
-        if what < 0.25:
-            return asker.ask(key, "read", None, _READ, id=register)
-        if what < 0.45:
-            return asker.ask(key, "write", value, _WRITE, id=register, value=value)
-        if what < 0.65:
-            old = asker.seen.get(key)
-            return asker.ask(key, "cas", [old, value], _CAS, id=register, old=old, value=value)
-        if what < 0.80:
-            seat = value - value % 3  # up to three clients want the same one
+        if roll < 0.25:
+            return client.run(key, "read", None, _READ, id=register)
+        if roll < 0.45:
+            return client.run(key, "write", value, _WRITE, id=register, value=value)
+        if roll < 0.65:
+            old = client.last_values.get(key)
+            return client.run(key, "cas", [old, value], _CAS, id=register, old=old, value=value)
+        if roll < 0.80:
+            seat = value - value % 3  # up to three clients compete for a seat
             seat_key = f"seat-{seat}"
-            return asker.ask(seat_key, "insert", value, _BOOK, seat=seat, value=value)
-        if what < 0.9:
-            return asker.ask("bank", "read", None, _BALANCES, ids=self._accounts)
-        return self._transfer(asker, chance, value)
+            return client.run(seat_key, "insert", value, _BOOK, seat=seat, value=value)
+        if roll < 0.9:
+            return client.run("bank", "read", None, _BALANCES, ids=self._accounts)
+        return self._transfer(client, rng, value)
 
-    def _transfer(self, asker: "_Asker", chance: random.Random, number: int) -> bool:
-        giver, taker = chance.sample(range(len(self._accounts)), 2)
-        amount = chance.randrange(1, BALANCE)
-        return asker.ask(
+    def _transfer(self, client: "_RecordingClient", rng: random.Random, number: int) -> bool:
+        sender, recipient = rng.sample(range(len(self._accounts)), 2)
+        amount = rng.randrange(1, BALANCE)
+        return client.run(
             "bank",
             "transfer",
-            [giver, taker, amount],
+            [sender, recipient, amount],
             _TRANSFER,
             number=number,
-            giver=self._accounts[giver],
-            taker=self._accounts[taker],
+            sender=self._accounts[sender],
+            recipient=self._accounts[recipient],
             amount=amount,
         )
 
     def _read_everything(self, session: Session) -> None:
-        """Read all registers and seats, and what became of transfers without an answer."""
-        asker = _Asker(session, "last", self.history, self._pending_writes)
+        """Read all registers, seats and balances, and resolve transfers with unknown outcomes."""
+        client = _RecordingClient(session, "last", self.history, self._pending_writes)
         for register in self._registers:
             key = f"register-{register}"
-            self._insisting(partial(asker.ask, key, "read", None, _READ, id=register))
+            self._retry(partial(client.run, key, "read", None, _READ, id=register))
         for key in sorted({o.key for o in self.history if o.kind == "insert"}):
             seat = int(key.removeprefix("seat-"))
-            self._insisting(partial(asker.ask, key, "read", None, _BOOKED, seat=seat))
-        for at, operation in enumerate(self.history):
+            self._retry(partial(client.run, key, "read", None, _BOOKED, seat=seat))
+        for index, operation in enumerate(self.history):
             if operation.kind == "transfer" and operation.outcome is Outcome.UNKNOWN:
-                made = self._insist(session, _FATE, number=operation.ts)
-                ts = 0 if made is None else round(made.timestamp() * 1e6)
-                self.history[at] = msgspec.structs.replace(operation, ts=ts)
-        self._insisting(partial(asker.ask, "bank", "read", None, _BALANCES, ids=self._accounts))
+                committed_at = self._query_with_retries(
+                    session, _TRANSFER_TIME, number=operation.ts
+                )
+                ts = 0 if committed_at is None else round(committed_at.timestamp() * 1e6)
+                self.history[index] = msgspec.structs.replace(operation, ts=ts)
+        self._retry(partial(client.run, "bank", "read", None, _BALANCES, ids=self._accounts))
 
-    def _insist(self, session: Session, text: str, **values: Any) -> Any:
-        """Run a query that may be repeated until it is answered; return its value."""
-        answers: list[Any] = []
+    def _query_with_retries(self, session: Session, text: str, **values: Any) -> Any:
+        """Retry an idempotent query until it succeeds, and return its value."""
+        results: list[Any] = []
 
         def once() -> bool:
             with contextlib.suppress(NotApplied, Unknown):
-                answers.append(session.run(text, **values)[0])
-            return bool(answers)
+                results.append(session.run(text, **values)[0])
+            return bool(results)
 
-        self._insisting(once)
-        return answers[0]
+        self._retry(once)
+        return results[0]
 
-    def _insisting(self, act: Callable[[], bool]) -> None:
-        self._await(act, "an answer", HANG_S)
+    def _retry(self, attempt: Callable[[], bool]) -> None:
+        self._await(attempt, "a response", TIMEOUT_S)
 
-    def _await(self, condition: Callable[[], bool], what: str, hang_s: float) -> None:
-        deadline = time.monotonic() + hang_s
+    def _await(self, condition: Callable[[], bool], what: str, timeout_s: float) -> None:
+        deadline = time.monotonic() + timeout_s
         while not condition():
-            assert not self._problems, self._problems
-            assert time.monotonic() < deadline, f"waited {hang_s} s for {what}: {self.report()}"
-            time.sleep(_AFTER_FAILURE_S)
+            assert not self._errors, self._errors
+            assert time.monotonic() < deadline, f"waited {timeout_s} s for {what}: {self.report()}"
+            time.sleep(_RETRY_DELAY_S)
 
     def _session(self, number: int) -> Session:
         if number % 2:
@@ -353,20 +358,21 @@ class Workload:
         return ClientSession(self._endpoints, self._secret)
 
 
-class _Asker:
-    """One client: asks, and writes down what it was told."""
+class _RecordingClient:
+    """A client that appends each of its operations to the history."""
 
     def __init__(
         self, session: Session, name: str, history: list[Operation], pending_writes: dict[str, int]
     ) -> None:
         self._session, self._name, self._history = session, name, history
         self._pending_writes = pending_writes
-        self.seen: dict[str, Any] = {}  # what each register was, the last time
+        self.last_values: dict[str, Any] = {}  # the latest value observed for each key
 
-    def ask(self, key: str, kind: Kind, argument: Any, text: str, **values: Any) -> bool:
-        """Run a query and append its operation; return whether it was answered."""
+    def run(self, key: str, kind: Kind, argument: Any, text: str, **values: Any) -> bool:
+        """Run a query and record it. Return whether it produced a result."""
         outcome, result = Outcome.OK, None
-        ts: int = values.get("number", 0)  # of an unknown transfer: how to find its fate
+        # If the outcome of a transfer is unknown, `ts` keeps its number for a later lookup.
+        ts: int = values.get("number", 0)
         start = time.monotonic_ns()
         if kind in _WRITES:
             self._pending_writes[self._name] = start
@@ -396,15 +402,15 @@ class _Asker:
 
     def _remember(self, key: str, kind: Kind, argument: Any, result: Any) -> None:
         if kind == "read" and key != "bank":
-            self.seen[key] = result
+            self.last_values[key] = result
         elif kind == "write":
-            self.seen[key] = argument
+            self.last_values[key] = argument
         elif kind == "cas" and result:
-            self.seen[key] = argument[1]
+            self.last_values[key] = argument[1]
 
 
 def _is_write(operation: Operation) -> bool:
-    """An acknowledged change; a cas that found something else is none."""
+    """Return whether the operation is an acknowledged change. A failed compare-and-set is not."""
     if operation.outcome is not Outcome.OK:
         return False
     return operation.kind == "write" or (operation.kind in _WRITES and operation.result is True)

@@ -161,7 +161,7 @@ def opened(folder: Path, job: dict[str, str]) -> Found:
             None,
             boot=Boot(job["boot_id"], job["pod"]),
             describe=describe,
-            draw=os.urandom,
+            random_bytes=os.urandom,
             pause=lambda: None,
         )
         if directory is None:

@@ -18,15 +18,15 @@ from faunadb.disk.boot_id import Boot
 from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.raft.events import Write
-from support.disk.lifetime import far_ahead, life
-from support.disk.member import Logged, StoredMember, entry
+from support.disk.lifetime import prepare_leader, run_workload
+from support.disk.member import LogModel, StoredMember, entry
 
 
 class Told(msgspec.Struct, frozen=True):
     """What was reported, and what may be there besides."""
 
-    reported: Logged = Logged()
-    pending: tuple[Logged, ...] = ()
+    reported: LogModel = LogModel()
+    pending: tuple[LogModel, ...] = ()
 
 
 class Before(msgspec.Struct, frozen=True):
@@ -47,19 +47,19 @@ class RecordedMember(StoredMember):
         self.told: list[Told] = []
         self._out = os.open(os.devnull, os.O_WRONLY)
 
-    def noted(self) -> None:
+    def on_model_changed(self) -> None:
         self.told.append(Told(self.reported, self.pending))
         os.write(self._out, b"PROOF-%08d" % (len(self.told) - 1))
 
     def write_and_die(self) -> None:
         """End between a write and its sync: the next start reads what is not durable."""
-        extended = Logged(
+        extended = LogModel(
             self.reported.start,
             (*self.reported.ids, entry(self.reported.last_index + 1).id),
             self.reported.hard_state,
         )
         self.pending = (extended,)
-        self.noted()
+        self.on_model_changed()
         entries = (entry(extended.last_index),)
         self.opened.wal.write([Write(self.token(), None, None, entries)])
         self.crash()
@@ -74,7 +74,7 @@ def live(folder: Path, member: RecordedMember) -> None:
         Random(99),
         member_id=2,
     )
-    life(member, far_ahead(leader))
+    run_workload(member, prepare_leader(leader))
     go_on(member)
 
 

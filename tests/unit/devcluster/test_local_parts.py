@@ -64,7 +64,7 @@ def test_a_relay_delays_both_ways_and_keeps_the_order() -> None:
         far = await asyncio.start_server(echo, "127.0.0.1", 0)
         host, port = far.sockets[0].getsockname()
         relay = Relay(0.1, (host, port))
-        near = await asyncio.start_server(relay.hand_on, "127.0.0.1", 0)
+        near = await asyncio.start_server(relay.forward, "127.0.0.1", 0)
         async with far, near, asyncio.timeout(60):
             began = time.monotonic()
             reader, writer = await asyncio.open_connection(*near.sockets[0].getsockname())
@@ -88,7 +88,7 @@ def test_relay_closes_the_connection_if_the_target_is_unreachable() -> None:
         host, port = closed.sockets[0].getsockname()
         closed.close()
         relay = Relay(0.0, (host, port))
-        near = await asyncio.start_server(relay.hand_on, "127.0.0.1", 0)
+        near = await asyncio.start_server(relay.forward, "127.0.0.1", 0)
         async with near, asyncio.timeout(60):
             reader, writer = await asyncio.open_connection(*near.sockets[0].getsockname())
             try:
