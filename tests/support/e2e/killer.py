@@ -117,8 +117,8 @@ class OperatorKiller:
     def report(self) -> str:
         """Return a summary of the kills and the writes."""
         counts = Counter("/".join((w.method, *w.path.split("/")[-2:])) for w in self.writes)
-        return f"{self.kills} kills in {len(self.exit_codes)} runs, {len(self.writes)} writes:
-        {counts}"
+        runs = len(self.exit_codes)
+        return f"{self.kills} kills in {runs} runs, {len(self.writes)} writes: {counts}"
 
 
 def normalized(body: Json) -> Json:
