@@ -7,7 +7,7 @@ name may not resolve outside Kubernetes.
 Endpoints with low latency come first. Those with similar latency are ordered randomly to spread the
 load of many clients. A failed endpoint comes last until it responds again.
 
-All threads of a client share one directory, whose lock is held only briefly.
+All threads of a client share one `EndpointDirectory`, whose lock is held only briefly.
 """
 
 import random

@@ -1,7 +1,6 @@
 """The exceptions of the development cluster tools.
 
-Each message is one sentence that gives the remedy. A failed command's output follows on separate
-lines.
+An `Unavailable` message gives the remedy. `CommandFailed` reports the command and its output.
 """
 
 

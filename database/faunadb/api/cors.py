@@ -1,7 +1,8 @@
 """Cross-origin resource sharing (CORS) for browser clients.
 
 Every origin is allowed. That is safe because access depends only on the secret, which a browser
-never adds automatically. Responses echo the request's origin and allow the same headers as Fauna.
+never adds automatically. Responses echo the request's origin and allow Fauna's headers and any
+others that a preflight requests.
 """
 
 import msgspec

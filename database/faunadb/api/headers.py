@@ -26,7 +26,7 @@ _TAG_TOKEN = re.compile(r"[A-Za-z0-9_]+", re.ASCII)
 _REQUEST_ID = re.compile(r"(\d{1,16})-([0-9a-f]{32})", re.ASCII)
 
 
-_FIXED = (
+_CACHEABLE_HEADERS = (
     "x-linearized",
     "x-performance-hints",
     "x-format",
@@ -53,7 +53,7 @@ class Options(msgspec.Struct, frozen=True):
 
 def read_options(headers: Mapping[str, str]) -> Options:
     """Parse headers with lower-case names. Raises `InvalidRequest` for the first invalid one."""
-    fixed = _read_fixed(*map(headers.get, _FIXED))
+    fixed = _parse_cacheable(*map(headers.get, _CACHEABLE_HEADERS))
     last_txn_ts, request = headers.get("x-last-txn-ts"), headers.get("x-fauna-request-id")
     if last_txn_ts is None and request is None:
         return fixed
@@ -78,9 +78,13 @@ def read_feed_options(headers: Mapping[str, str]) -> Options:
 
 
 @lru_cache(1024)
-def _read_fixed(*values: str | None) -> Options:
+def _parse_cacheable(*values: str | None) -> Options:
     """Parse the headers that a client usually repeats with every query. The result is cached."""
-    headers = {name: value for name, value in zip(_FIXED, values, strict=True) if value is not None}
+    headers = {
+        name: value
+        for name, value in zip(_CACHEABLE_HEADERS, values, strict=True)
+        if value is not None
+    }
     _boolean(headers, "x-linearized")
     return Options(
         format=_format(headers.get("x-format")),
@@ -157,8 +161,8 @@ def _attempt(headers: Mapping[str, str]) -> int:
     """Parse `x-fauna-request-attempt`, an extension to Fauna. Values above 1 mark a retry.
 
     A request with an ID but without this header might be a retry and is treated as one. Its
-    response is then logged even if it writes nothing, so that the earlier attempt can no longer
-    take effect (safety rule 5, docs/internals/safety.md).
+    response is then committed to the Raft log even if it writes nothing, so that the earlier
+    attempt can no longer take effect (safety rule 5, docs/internals/safety.md).
     """
     value = headers.get("x-fauna-request-attempt", "2" if "x-fauna-request-id" in headers else "1")
     if not value.isascii() or not value.isdigit() or not 1 <= int(value[:9]) <= ATTEMPT_MAX:

@@ -105,9 +105,11 @@ class Routes:
         else:
             self._handlers[path](request, respond)
 
-    def _route_by_prefix(self, path: str, options: str, request: Request, respond: Respond) -> None:
+    def _route_by_prefix(
+        self, path: str, query_string: str, request: Request, respond: Respond
+    ) -> None:
         if path.startswith(SCHEMA_PREFIX) or path == SCHEMA_PREFIX.rstrip("/"):
-            self._schema(request, path, options, respond)
+            self._schema(request, path, query_string, respond)
         elif path.startswith(_UNSUPPORTED_PREFIXES):
             self._unsupported(path, request, respond)
         else:
@@ -121,16 +123,16 @@ class Routes:
             request.headers.get("authorization")
         )
 
-    def _schema(self, request: Request, path: str, options: str, respond: Respond) -> None:
+    def _schema(self, request: Request, path: str, query_string: str, respond: Respond) -> None:
         try:
             caller = self._caller(request)
             schema_request = parse_schema_request(
-                request.method, path, options, request.headers, request.body
+                request.method, path, query_string, request.headers, request.body
             )
         except (FaunaError, SchemaRequestError) as error:
             respond(schema_error_response(error))
             return
-        query, colors = Query(b"", caller=caller, schema=schema_request), wants_colors(options)
+        query, colors = Query(b"", caller=caller, schema=schema_request), wants_colors(query_string)
 
         def reply(outcome: Outcome) -> None:
             respond(schema_response(schema_request, outcome, colors=colors))

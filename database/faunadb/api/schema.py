@@ -4,7 +4,7 @@
     POST update, validate, diff, staged/commit, staged/abandon
     GET, POST, DELETE items/{collections, functions, roles, access_providers}[/{name}]
 
-The root database has a schema like any other, so staging works there too. Errors from these
+All endpoints, including those for staged schemas, also work on the root database. Errors from these
 endpoints have a message but no code.
 
 Note: in a multipart body, the file name is taken from each part's *field name*.

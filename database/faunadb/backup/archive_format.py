@@ -4,9 +4,9 @@
         {first:020d}-{last:020d}-{sha256}.zst    a segment of consecutive committed entries
         gap-{from:020d}-{to:020d}.json           entries that were lost before being archived
 
-Each incarnation has its own folder, because its history may diverge from the previous one. Segments
-may overlap if two archivers ran at once. That is harmless, because committed entries are identical
-on all members.
+A restore or a quorum recovery starts a new incarnation, and each has its own folder, because its
+history may diverge from the previous one. Segments may overlap if two archivers ran at once. That
+is harmless, because committed entries are identical on all members.
 
 This module does not access the object store.
 

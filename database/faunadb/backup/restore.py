@@ -13,8 +13,8 @@ writes disabled. See safety rules 25 and 26 in docs/internals/safety.md.
 
 Invariants: all I/O goes through `Files` and `Engines`. IDs, randomness and the time are passed in.
 
-Note: each attempt generates a new nonce. Only the nonce of the attempt that writes IDENTITY is ever
-used.
+Note: each attempt generates a new nonce (the random ID of a data directory). Only the nonce of the
+attempt that writes IDENTITY is ever used.
 """
 
 from collections.abc import Callable, Iterable
@@ -140,7 +140,7 @@ class Restorer:
                 f"the directory already belongs to member {identity.member_id} of cluster"
                 f" {identity.cluster_id.hex()}, incarnation {identity.incarnation}"
             )
-        self._end()
+        self._remove_restoring_marker()
         return result
 
     def run(
@@ -158,28 +158,28 @@ class Restorer:
             incarnation=self._options.incarnation,
             incarnation_salt=self._random_bytes(ID_BYTES),
         )
-        record, snapshot = self._make_snapshot(identity, manifest, base, replay)
+        metadata, snapshot = self._make_snapshot(identity, manifest, base, replay)
         state_hash = self._compute_state_hash(snapshot)
-        if state_hash != record.state_hash:
+        if state_hash != metadata.state_hash:
             raise Corrupt(
                 "backup",
                 f"the restored state has hash {state_hash.hex()},"
-                f" expected {record.state_hash.hex()}",
+                f" expected {metadata.state_hash.hex()}",
             )
-        self._begin_log(identity, snapshot.id)
+        self._create_wal(identity, snapshot.id)
         result = RestoreResult(
             options=self._options,
             nonce=identity.nonce,
             term=snapshot.id.term,
             index=snapshot.id.index,
-            txn_ts=record.last_ts,
-            ceiling=record.ceiling,
+            txn_ts=metadata.last_ts,
+            ceiling=metadata.ceiling,
             state_hash=state_hash.hex(),
-            expected_state_hash=record.state_hash.hex(),
+            expected_state_hash=metadata.state_hash.hex(),
         )
         replace_atomically(self._files, "", RESTORED, encode_marker(_MAGIC_RESULT, result))
         write_identity(self._files, identity, self._created_us)
-        self._end()
+        self._remove_restoring_marker()
         return result
 
     # ------------------------------------------------------------ steps
@@ -215,31 +215,31 @@ class Restorer:
             _load(engine, manifest, base)
             if replay is not None:
                 replay(engine)
-            record = self._configure(engine, identity)
+            metadata = self._configure(engine, identity)
             snapshot = snapshots.take(engine)
         finally:
             engine.close()
         assert snapshot is not None, "the first snapshot of a configured state is never skipped"
         self._files.remove(_BUILDING)
-        return record, snapshot
+        return metadata, snapshot
 
     def _configure(self, engine: Engine, identity: Identity) -> StateMetadata:
         """Make this member the only voter and disable client writes."""
         with engine.read() as reader:
-            record = describe_state(reader)
+            metadata = describe_state(reader)
         peer = Peer(identity.member_id, self._options.name, identity.nonce)
         single_voter = Configuration(voters=(peer,), highest_member_id=identity.member_id)
-        record = msgspec.structs.replace(
-            record,
+        metadata = msgspec.structs.replace(
+            metadata,
             configuration=encode_configuration(single_voter),
-            configuration_id=record.applied,
-            ceiling=max(record.ceiling, record.last_ts, self._options.min_timestamp_us),
+            configuration_id=metadata.applied,
+            ceiling=max(metadata.ceiling, metadata.last_ts, self._options.min_timestamp_us),
             open_for_clients=False,
             leases=(),
         )
         with engine.write() as writer:
-            writer.put_many([metadata_pair(record)])
-        return record
+            writer.put_many([metadata_pair(metadata)])
+        return metadata
 
     def _compute_state_hash(self, snapshot: Snapshot) -> bytes:
         state_hash = StateHash()
@@ -247,7 +247,7 @@ class Restorer:
             state_hash.add(pairs)
         return state_hash.digest()
 
-    def _begin_log(self, identity: Identity, at: EntryId) -> None:
+    def _create_wal(self, identity: Identity, at: EntryId) -> None:
         """Create a WAL that records the installation of the snapshot at entry `at`."""
         self._files.make_directory(DIRECTORY)
         self._files.fsync_directory("")
@@ -261,7 +261,7 @@ class Restorer:
         finally:
             wal.close()
 
-    def _end(self) -> None:
+    def _remove_restoring_marker(self) -> None:
         if RESTORING in self._files.list(""):
             self._files.remove(RESTORING)
             self._files.fsync_directory("")
@@ -289,7 +289,7 @@ def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> Non
     for pairs in base:
         with engine.write() as writer:
             writer.put_many(pairs)
-    record = StateMetadata(
+    metadata = StateMetadata(
         applied=(manifest.term, manifest.index),
         last_ts=manifest.last_ts,
         ceiling=manifest.ceiling,
@@ -297,16 +297,18 @@ def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> Non
         feature_level=manifest.feature_level,
     )
     with engine.write() as writer:
-        writer.put_many([metadata_pair(record)])
+        writer.put_many([metadata_pair(metadata)])
 
 
 def _describe(reader: Reader) -> Description:
-    record = describe_state(reader)
-    term, index = record.applied
+    metadata = describe_state(reader)
+    term, index = metadata.applied
     return Description(
         applied=EntryId(Term(term), Index(index)),
-        configuration=decode_configuration(record.configuration) if record.configuration else None,
+        configuration=decode_configuration(metadata.configuration)
+        if metadata.configuration
+        else None,
         configuration_id=EntryId(
-            Term(record.configuration_id[0]), Index(record.configuration_id[1])
+            Term(metadata.configuration_id[0]), Index(metadata.configuration_id[1])
         ),
     )

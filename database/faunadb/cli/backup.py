@@ -47,21 +47,21 @@ CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 def run_backup(options: dict[str, Any]) -> None:
     """Run `faunadb backup` and exit."""
 
-    def work(means: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> dict[str, Any]:
         source = MemberSnapshotSource(
             members=tuple(part for part in options["members"].split(",") if part.strip()),
             tls_dir=options["tls_dir"],
             cluster_id=options["cluster_id"],
             prefer=options["prefer"],
         )
-        order = BackupOptions(
+        backup_options = BackupOptions(
             cluster_id=options["cluster_id"],
             backup_id=options["backup_id"],
             verify=options["verify"],
             scratch_dir=options["scratch_dir"],
             source=source,
         )
-        return make_backup(order, means)
+        return make_backup(backup_options, context)
 
     _run("backup", options, work)
 
@@ -69,10 +69,10 @@ def run_backup(options: dict[str, Any]) -> None:
 def run_verify(options: dict[str, Any]) -> None:
     """Run `faunadb verify` and exit."""
 
-    def work(means: BackupContext) -> dict[str, Any]:
-        manifest = _require_manifest(means.objects, options["cluster_id"], options["backup_id"])
+    def work(context: BackupContext) -> dict[str, Any]:
+        manifest = _require_manifest(context.objects, options["cluster_id"], options["backup_id"])
         mode: Verify = "restore" if options["restore"] else "checksum"
-        verify_backup(manifest, mode, options["scratch_dir"], means)
+        verify_backup(manifest, mode, options["scratch_dir"], context)
         return backup_result(manifest, mode)
 
     _run("verify", options, work)
@@ -81,9 +81,9 @@ def run_verify(options: dict[str, Any]) -> None:
 def run_delete_backup(options: dict[str, Any]) -> None:
     """Run `faunadb delete-backup` and exit."""
 
-    def work(means: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> dict[str, Any]:
         cluster_id, backup_id = options["cluster_id"], options["backup_id"]
-        removed = verify.discard(means.objects, cluster_id, backup_id)
+        removed = verify.discard(context.objects, cluster_id, backup_id)
         return {"cluster_id": cluster_id, "backup_id": backup_id, "objects_removed": removed}
 
     _run("delete-backup", options, work)
@@ -93,10 +93,10 @@ def run_restore(options: dict[str, Any]) -> None:
     """Run `faunadb restore` and exit."""
     options["target"] = _parse_target(options)
 
-    def work(means: BackupContext) -> dict[str, Any]:
+    def work(context: BackupContext) -> dict[str, Any]:
         if options["dry_run"]:
-            return _dry_run(means, options)
-        return _restore_result(_restore(means, options))
+            return _dry_run(context, options)
+        return _restore_result(_restore(context, options))
 
     _run("restore", options, work)
 
@@ -111,9 +111,9 @@ def _parse_target(options: dict[str, Any]) -> replay.Target:
         fail(USAGE, "usage", str(error))
 
 
-def _restore(means: BackupContext, options: dict[str, Any]) -> RestoreResult:
+def _restore(context: BackupContext, options: dict[str, Any]) -> RestoreResult:
     options["data_dir"].mkdir(parents=True, exist_ok=True)
-    order = RestoreOptions(
+    restore_options = RestoreOptions(
         from_cluster_id=options["from_cluster_id"],
         backup_id=options["backup_id"],
         cluster_id=bytes.fromhex(options["cluster_id"]),
@@ -125,40 +125,42 @@ def _restore(means: BackupContext, options: dict[str, Any]) -> RestoreResult:
     )
     files = DirectoryFiles(options["data_dir"])
     try:
-        restoring = Restorer(
+        restorer = Restorer(
             files,
             LmdbEngines(files.root),
-            order,
-            random_bytes=means.random_bytes,
+            restore_options,
+            random_bytes=context.random_bytes,
             created_us=time.time_ns() // 1000,
             pause=lambda: time.sleep(SYNC_PAUSE_S),
         )
-        if restored := restoring.find_completed():
-            means.progress.stage(
+        if restored := restorer.find_completed():
+            context.progress.stage(
                 "restore_exists", message="this restore has already completed in the data directory"
             )
             return restored
-        manifest = _require_manifest(means.objects, order.from_cluster_id, order.backup_id)
-        plan = replay.make_plan(means.objects, manifest, options["target"])
-        base = verify.base_pairs(means.objects, manifest, means.progress)
-        return restoring.run(
-            manifest, base, lambda kv: replay.apply(plan, means.objects, kv, means.progress)
+        manifest = _require_manifest(
+            context.objects, restore_options.from_cluster_id, restore_options.backup_id
+        )
+        plan = replay.make_plan(context.objects, manifest, options["target"])
+        base = verify.base_pairs(context.objects, manifest, context.progress)
+        return restorer.run(
+            manifest, base, lambda kv: replay.apply(plan, context.objects, kv, context.progress)
         )
     finally:
         files.close()
 
 
-def _dry_run(means: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
+def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     """Return the point that a restore would reach, ignoring the data directory. Raises
     `Corrupt`.
     """
-    manifest = _require_manifest(means.objects, options["from_cluster_id"], options["backup_id"])
-    if part := verify.missing_part(means.objects, manifest):
+    manifest = _require_manifest(context.objects, options["from_cluster_id"], options["backup_id"])
+    if part := verify.missing_part(context.objects, manifest):
         raise Corrupt(
             "backup", f"part {part.name} is missing or is not {part.stored_bytes} bytes long"
         )
-    plan = replay.make_plan(means.objects, manifest, options["target"])
-    point = replay.predict_end(plan, means.objects, means.progress)
+    plan = replay.make_plan(context.objects, manifest, options["target"])
+    point = replay.predict_end(plan, context.objects, context.progress)
     return {
         "dry_run": True,
         "cluster_id": options["cluster_id"],

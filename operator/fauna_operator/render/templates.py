@@ -1,4 +1,5 @@
-"""The ConfigMap `{cluster}-template`, which stores the last good and the failed pod template.
+"""The ConfigMap `{cluster}-template`, which records the last good pod template and the hash of a
+failed one.
 
 It is owned by the FaunaCluster, so a recreated cluster starts without a history.
 

@@ -1,4 +1,4 @@
-"""An HTTP/1.1 client connection, parsed with httptools.
+"""The server side of an HTTP/1.1 connection, parsed with httptools.
 
 Pipelined requests wait in `_queue` and are handled sequentially, so each sees the effects of the
 previous one. Protocol errors are queued as ready-made responses to keep their order.

@@ -1,4 +1,5 @@
-"""An HTTP/2 client connection, in cleartext or over TLS, implemented with the h2 library.
+"""The server side of an HTTP/2 connection, in cleartext or over TLS, implemented with the h2
+library.
 
 Responses produced in one iteration of the event loop are sent in a single write. Response bodies
 wait in `_unsent` until the client's flow-control window allows them.

@@ -1,9 +1,8 @@
 """Request and response bodies of the admin API.
 
-The field names are the JSON keys documented in `docs/reference/admin-api.md`. `MemberAdmin`
-creates these
-values and `api/admin.py` encodes them, so neither depends on the other. 16-byte IDs are written as
-32 lowercase hex digits.
+The field names are the JSON keys documented in `docs/reference/admin-api.md`. `MemberAdmin` creates
+these values and `api/admin.py` encodes them, so neither depends on the other. 16-byte IDs are
+written as 32 lowercase hex digits.
 
 Note: `ClusterReport.configuration` and `ClusterReport.members` describe only the committed
 configuration, read after a ReadIndex round (safety rule 24 in `docs/internals/safety.md`). They are

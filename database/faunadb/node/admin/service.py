@@ -1,9 +1,9 @@
 """The admin operations of a member: status, bootstrap, membership and leadership transfer.
 
 The HTTP interface is documented in `docs/reference/admin-api.md`. Status reports show only the
-committed
-configuration, read after a ReadIndex round (safety rule 24 in `docs/internals/safety.md`). The Raft
-core performs the compare-and-set of a membership change, and this module translates its result.
+committed configuration, read after a ReadIndex round (safety rule 24 in
+`docs/internals/safety.md`). The Raft core performs the compare-and-set of a membership change, and
+this module translates its result.
 
 Note: a process with an empty data directory has no `Member` until it is bootstrapped or added to a
 cluster. `MemberAdmin.node` is None until then.

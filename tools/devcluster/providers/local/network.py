@@ -1,8 +1,8 @@
 """The host network of a local cluster: one bridge, and routes to each node's pods.
 
-The host forwards no packets, so none of its settings change. Its iptables are modified only if they
-filter bridged traffic, and then only by adding one chain. No rule is flushed and no policy is
-changed.
+The host forwards no packets, so no sysctl is changed. Its iptables are modified only if they filter
+bridged traffic, and then only by adding one chain and a FORWARD rule that jumps to it. No rule is
+flushed and no policy is changed.
 
 Note: listing iptables rules can create empty tables, so check the bridge sysctl first.
 """

@@ -23,7 +23,7 @@ class Identity:
 
     name: str
     subject: str
-    valid_for: tuple[str, ...]
+    subject_alt_names: tuple[str, ...]
 
 
 def identities(layout: Layout) -> tuple[Identity, ...]:
@@ -68,13 +68,13 @@ def kubeconfig(layout: Layout, name: str) -> str:
     """Return a self-contained kubeconfig for the certificate `name`."""
     folder = layout.folder / "pki"
 
-    def inside(file: str) -> str:
+    def read_base64(file: str) -> str:
         return base64.b64encode((folder / file).read_bytes()).decode()
 
-    server = {"server": layout.api, "certificate-authority-data": inside("ca.crt")}
+    server = {"server": layout.api, "certificate-authority-data": read_base64("ca.crt")}
     user = {
-        "client-certificate-data": inside(f"{name}.crt"),
-        "client-key-data": inside(f"{name}.key"),
+        "client-certificate-data": read_base64(f"{name}.crt"),
+        "client-key-data": read_base64(f"{name}.key"),
     }
     return json.dumps(
         {
@@ -95,7 +95,7 @@ def _issue(identity: Identity, folder: Path) -> None:
     name = identity.name
     extensions = folder / f"{name}.ext"
     extensions.write_text(
-        f"subjectAltName={','.join(identity.valid_for)}\nextendedKeyUsage=serverAuth,clientAuth\n"
+        f"subjectAltName={','.join(identity.subject_alt_names)}\nextendedKeyUsage=serverAuth,clientAuth\n"
     )
     _openssl(
         *("req", *KEY, "-keyout", f"{name}.key", "-out", f"{name}.csr"),

@@ -2,7 +2,7 @@
 
 Each reconcile makes at most one change, conditional on the configuration that it observed. Voters
 are handled before read replicas. At most one learner at a time is being prepared for promotion. The
-other learners are read replicas, which never vote.
+other learners are read replicas, which do not vote.
 
 Invariants:
 - A lost voter is not removed before its replacement is ready. The replacement joins as a learner
