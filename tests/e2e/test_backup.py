@@ -1,4 +1,4 @@
-"""Backups of a running cluster by Jobs: made, killed, damaged, deleted, and made again by time."""
+"""Backup Jobs on a running cluster: creation, retries, corruption, deletion and schedules."""
 
 import itertools
 import statistics
@@ -23,13 +23,13 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 NAMESPACE = "backups"
 MEGABYTES = 140  # three parts
 ROUNDS = 5
-ALONE_SECONDS = 30.0
-NODE_PROCESSORS = 0.25  # four of them are at work, beside clients, store, and control plane
+BASELINE_S = 30.0
+NODE_CPUS = 0.25  # four busy nodes share the host with clients, S3 and control plane
 
 
 @pytest.fixture(scope="module")
-def here(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupEnv]:
-    """Three members with documents, an operator, and a store; for all tests of this file."""
+def env(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupEnv]:
+    """A three-member cluster with data, an operator and an S3 server, shared by this module."""
     kubernetes.make_namespace(NAMESPACE)
     with backup_env(kubernetes, NAMESPACE, tmp_path_factory.mktemp("s3")) as found:
         fill(found.database, MEGABYTES)
@@ -37,148 +37,147 @@ def here(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Itera
         kubernetes.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
-def seconds(status: dict[str, str]) -> float:
+def duration_s(status: dict[str, str]) -> float:
     first, last = (datetime.fromisoformat(status[key]) for key in ("startedAt", "completedAt"))
     return (last - first).total_seconds()
 
 
-def test_a_backup_is_made_restored_and_counted(here: BackupEnv) -> None:
-    """A Job makes it from a follower and restores it into scratch; no member gets credentials."""
-    name = here.unique_name("counted")
-    here.backup(name, verify="Restore")
-    status = here.await_phase(name, "Completed", "Failed")
+def test_backup_is_taken_verified_and_reported(env: BackupEnv) -> None:
+    """The Job reads from a follower, and no member pod mounts the S3 credentials."""
+    name = env.unique_name("counted")
+    env.backup(name, verify="Restore")
+    status = env.await_phase(name, "Completed", "Failed")
 
     assert "Completed" == status["phase"], status
     assert ("Restore", 1) == (status["verified"], status["attempts"])
     assert status["parts"] >= 2
-    assert status["parts"] + 1 == len(here.objects(name))
-    leader = here.database.status()["leader"]
+    assert status["parts"] + 1 == len(env.objects(name))
+    leader = env.database.status()["leader"]
     assert not status["member"].startswith(f"{leader}.")
-    told = here.cluster.kubectl("get", "faunabackup", name, "-n", NAMESPACE, "--no-headers").split()
-    assert [name, "orders", "Completed", "Completed", status["size"]] == told[:5]
-    assert "Restore" in told
-    print(f"\n{told}")
-    print(f"{status['size']} in {status['parts']} parts, {seconds(status):.0f} s with Restore")
+    row = env.cluster.kubectl("get", "faunabackup", name, "-n", NAMESPACE, "--no-headers").split()
+    assert [name, "orders", "Completed", "Completed", status["size"]] == row[:5]
+    assert "Restore" in row
+    print(f"\n{row}")
+    print(f"{status['size']} in {status['parts']} parts, {duration_s(status):.0f} s with Restore")
     mounted = {
         volume["secret"]["secretName"]
-        for pod in here.database.pods()
+        for pod in env.database.pods()
         for volume in pod["spec"]["volumes"]
         if "secret" in volume
     }
     assert "s3" not in mounted
 
-    def summed_up() -> bool:
-        known = here.database.status().get("backup", {})
-        said = (known.get("lastSuccessfulName"), known.get("lastVerifiedTime"))
-        return said == (name, status["verifiedAt"])
+    def summarized() -> bool:
+        summary = env.database.status().get("backup", {})
+        reported = (summary.get("lastSuccessfulName"), summary.get("lastVerifiedTime"))
+        return reported == (name, status["verifiedAt"])
 
     what = "status.backup of the cluster"
-    wait_for(what, summed_up, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+    wait_for(what, summarized, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
 
 
 @pytest.mark.parametrize("mib_s", [0, 4])
-def test_clients_go_on_beside_a_backup(here: BackupEnv, mib_s: int) -> None:
-    """Writes are acknowledged all along; how many a second by the leader, is told.
+def test_writes_continue_during_backup(env: BackupEnv, mib_s: int) -> None:
+    """The test also prints the leader's write throughput with and without a backup.
 
-    Nodes have processors of their own, as they are no machines of their own: else the Job would
-    take from the members what on another machine it could not.
+    Each node gets a CPU limit because all nodes share one host. Otherwise the Job would take CPU
+    from the members, which it could not do from a separate machine.
     """
-    nodes = [item["metadata"]["name"] for item in here.cluster.api.items("/api/v1/nodes")]
-    leader = here.database.status()["leader"]
-    members = [pod["metadata"]["name"] for pod in here.database.pods()]
-    door = here.database.endpoints()[members.index(leader)]
+    nodes = [item["metadata"]["name"] for item in env.cluster.api.items("/api/v1/nodes")]
+    leader = env.database.status()["leader"]
+    members = [pod["metadata"]["name"] for pod in env.database.pods()]
+    endpoint = env.database.endpoints()[members.index(leader)]
     with (
-        under_load(here.database, "backup", megabytes=MEGABYTES, endpoints=[door]) as workload,
-        Faults.of(here.cluster).limited(*nodes, cpus=NODE_PROCESSORS),
+        under_load(env.database, "backup", megabytes=MEGABYTES, endpoints=[endpoint]) as workload,
+        Faults.of(env.cluster).limited(*nodes, cpus=NODE_CPUS),
     ):
-        alone, beside = [written_alone(workload)], list[float]()
+        baseline, during_backup = [baseline_writes_per_s(workload)], list[float]()
         for _ in range(ROUNDS):
-            name = here.unique_name("beside")
-            here.backup(name, bandwidthMiBPerSecond=mib_s)
-            here.await_phase(name, "Running", "Verifying", "Completed")
-            began = time.monotonic_ns()
-            ended = here.await_phase(name, "Completed", "Failed", every_s=1.0)  # asking costs too
+            name = env.unique_name("beside")
+            env.backup(name, bandwidthMiBPerSecond=mib_s)
+            env.await_phase(name, "Running", "Verifying", "Completed")
+            started = time.monotonic_ns()
+            # Poll slowly, because polling also uses CPU.
+            ended = env.await_phase(name, "Completed", "Failed", every_s=1.0)
             assert "Completed" == ended["phase"]
-            beside.append(workload.writes_per_s(began, time.monotonic_ns()))
-            print(f"{seconds(ended):.0f} s")
-            alone.append(written_alone(workload))
-    assert min(beside) > 0
-    assert leader == here.database.status()["leader"]
-    around = map(statistics.mean, itertools.pairwise(alone))
-    ratios = [each / usual for each, usual in zip(beside, around, strict=True)]
-    print(f"writes/s alone {rounded(alone)}, beside a backup {rounded(beside)}")
+            during_backup.append(workload.writes_per_s(started, time.monotonic_ns()))
+            print(f"{duration_s(ended):.0f} s")
+            baseline.append(baseline_writes_per_s(workload))
+    assert min(during_backup) > 0
+    assert leader == env.database.status()["leader"]
+    baselines = map(statistics.mean, itertools.pairwise(baseline))
+    ratios = [each / expected for each, expected in zip(during_backup, baselines, strict=True)]
+    print(f"writes/s idle {rounded(baseline)}, during backup {rounded(during_backup)}")
     print(f"{mib_s} MiB/s: ratios {rounded(ratios)}, median {statistics.median(ratios):.2f}")
 
 
-def written_alone(workload: Workload) -> float:
-    """Writes a second for a while in which nothing else is asked for."""
-    began = time.monotonic_ns()
-    time.sleep(ALONE_SECONDS)
-    return workload.writes_per_s(began, time.monotonic_ns())
+def baseline_writes_per_s(workload: Workload) -> float:
+    """Measure the write throughput while no backup is running."""
+    started = time.monotonic_ns()
+    time.sleep(BASELINE_S)
+    return workload.writes_per_s(started, time.monotonic_ns())
 
 
-def rounded(figures: list[float]) -> list[float]:
-    return [round(each, 2) for each in figures]
+def rounded(values: list[float]) -> list[float]:
+    return [round(each, 2) for each in values]
 
 
-@pytest.mark.parametrize("way", ["kill -9", "deleted"])
-def test_a_job_killed_in_the_middle_is_never_completed(here: BackupEnv, way: str) -> None:
-    """After its first part the pod dies, the operator too: the next try makes the whole backup."""
-    name = here.unique_name(f"killed-{way[0]}")
-    here.backup(name, bandwidthMiBPerSecond=20)
-    begun = lambda: here.objects(name) or None  # noqa: E731
-    wait_for("a part", begun, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
-    assert "manifest.json" not in here.objects(name)
-    [pod] = here.pods(name)
-    if way == "kill -9":
-        Faults.of(here.cluster).kill(NAMESPACE, pod["metadata"]["name"])
+@pytest.mark.parametrize("fault", ["kill -9", "deleted"])
+def test_interrupted_backup_completes_on_retry(env: BackupEnv, fault: str) -> None:
+    """The Job's pod and the operator are killed after the first part is written."""
+    name = env.unique_name(f"killed-{fault[0]}")
+    env.backup(name, bandwidthMiBPerSecond=20)
+    first_parts = lambda: env.objects(name) or None  # noqa: E731
+    wait_for("a part", first_parts, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+    assert "manifest.json" not in env.objects(name)
+    [pod] = env.pods(name)
+    if fault == "kill -9":
+        Faults.of(env.cluster).kill(NAMESPACE, pod["metadata"]["name"])
     else:
-        Faults.of(here.cluster).delete(NAMESPACE, pod["metadata"]["name"])
+        Faults.of(env.cluster).delete(NAMESPACE, pod["metadata"]["name"])
     selector = ("-l", "app.kubernetes.io/name=fauna-operator", "--wait=false")
-    here.cluster.kubectl("delete", "pod", "-n", NAMESPACE, *selector)
+    env.cluster.kubectl("delete", "pod", "-n", NAMESPACE, *selector)
 
-    def ended() -> str | None:
-        phase, whole = here.status(name)["phase"], "manifest.json" in here.objects(name)
-        assert phase != "Completed" or whole
+    def final_phase() -> str | None:
+        phase, has_manifest = env.status(name)["phase"], "manifest.json" in env.objects(name)
+        assert phase != "Completed" or has_manifest
         return phase if phase in ("Completed", "Failed") else None
 
-    phase = wait_for("the next try", ended, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+    phase = wait_for("the retry", final_phase, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
 
-    status = here.status(name)
+    status = env.status(name)
     assert "Completed" == phase, status
     assert 2 == status["attempts"]
-    assert 0 == here.cli("verify", name).returncode
-    print(f"\n{way}: completed at try {status['attempts']} after {seconds(status):.0f} s")
+    assert 0 == env.cli("verify", name).returncode
+    print(f"\n{fault}: completed on attempt {status['attempts']} after {duration_s(status):.0f} s")
 
 
-def test_one_flipped_byte_is_found_and_named(here: BackupEnv) -> None:
-    """A part that is not as it was written is named, with exit code 78."""
-    name = here.unique_name("damaged")
-    here.backup(name)
-    assert "Completed" == here.await_phase(name, "Completed", "Failed")["phase"]
-    part = sorted(here.folder(name).glob("data-*"))[1]
+def test_verify_reports_corrupt_part(env: BackupEnv) -> None:
+    name = env.unique_name("damaged")
+    env.backup(name)
+    assert "Completed" == env.await_phase(name, "Completed", "Failed")["phase"]
+    part = sorted(env.folder(name).glob("data-*"))[1]
     block = bytearray(part.read_bytes())
     block[len(block) // 2] ^= 1
     part.write_bytes(block)
 
-    found = here.cli("verify", name)
+    found = env.cli("verify", name)
 
     assert 78 == found.returncode
     assert part.name in found.stderr
     print(f"\n{found.stderr.strip().splitlines()[-1]}")
 
 
-def test_the_data_go_with_the_resource(here: BackupEnv) -> None:
-    """Delete takes the objects along, Retain leaves them."""
+def test_deletion_policy_controls_backup_data(env: BackupEnv) -> None:
     for name, policy in (("going", "Delete"), ("staying", "Retain")):
-        here.backup(name, deletionPolicy=policy, verify="None")
+        env.backup(name, deletionPolicy=policy, verify="None")
     folders = {}
     for name in ("going", "staying"):
-        assert "Completed" == here.await_phase(name, "Completed", "Failed")["phase"]
-        folders[name] = here.folder(name)
+        assert "Completed" == env.await_phase(name, "Completed", "Failed")["phase"]
+        folders[name] = env.folder(name)
         assert (folders[name] / "manifest.json").exists()
-        here.cluster.kubectl("delete", "faunabackup", name, "-n", NAMESPACE, "--wait=false")
-        here.await_gone(name)
+        env.cluster.kubectl("delete", "faunabackup", name, "-n", NAMESPACE, "--wait=false")
+        env.await_gone(name)
 
     assert [False, True] == [
         (folders[name] / "manifest.json").exists() for name in ("going", "staying")
@@ -186,93 +185,91 @@ def test_the_data_go_with_the_resource(here: BackupEnv) -> None:
     assert not list(folders["going"].glob("*"))
 
 
-def test_a_store_that_refuses_fails_the_backup_and_nothing_else(here: BackupEnv) -> None:
-    """Wrong credentials: Failed with the store's words; the cluster does not notice."""
-    name = here.unique_name("refused")
-    here.cluster.kubectl(
+def test_wrong_s3_credentials_fail_only_the_backup(env: BackupEnv) -> None:
+    name = env.unique_name("refused")
+    env.cluster.kubectl(
         *("create", "secret", "generic", name, "-n", NAMESPACE),
         *("--from-literal=access-key-id=nobody", "--from-literal=secret-access-key=nothing"),
     )
     storage = {
         "bucket": BUCKET,
-        "endpoint": here.server.endpoint,
+        "endpoint": env.server.endpoint,
         "forcePathStyle": True,
         "credentials": {"secretName": name},
     }
-    before = {pod["metadata"]["uid"] for pod in here.database.pods()}
+    before = {pod["metadata"]["uid"] for pod in env.database.pods()}
 
-    here.backup(name, storage={"s3": storage}, backoffLimit=0)
-    status = here.await_phase(name, "Completed", "Failed")
+    env.backup(name, storage={"s3": storage}, backoffLimit=0)
+    status = env.await_phase(name, "Completed", "Failed")
 
     assert "Failed" == status["phase"]
-    assert before == {pod["metadata"]["uid"] for pod in here.database.pods()}
+    assert before == {pod["metadata"]["uid"] for pod in env.database.pods()}
     print(f"\n{status['error']}")
 
 
-def test_a_volume_as_store(here: BackupEnv) -> None:
-    """A backup on a volume is made, verified and deleted like one in a bucket."""
+def test_backup_to_pvc_completes_and_can_be_deleted(env: BackupEnv) -> None:
     claim = {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {"name": "nas", "namespace": NAMESPACE},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }
-    here.cluster.apply(claim)
-    here.backup("filed", storage={"pvc": {"claimName": "nas", "subPath": "orders"}})
-    status = here.await_phase("filed", "Completed", "Failed")
+    env.cluster.apply(claim)
+    env.backup("filed", storage={"pvc": {"claimName": "nas", "subPath": "orders"}})
+    status = env.await_phase("filed", "Completed", "Failed")
 
     assert "Completed" == status["phase"], status
     assert f"pvc://nas/orders/{status['clusterID']}/{status['backupID']}" == status["uri"]
-    print(f"\non a volume: {status['size']} in {seconds(status):.0f} s")
-    here.cluster.kubectl("delete", "faunabackup", "filed", "-n", NAMESPACE, "--wait=false")
-    here.await_gone("filed")
+    print(f"\non a volume: {status['size']} in {duration_s(status):.0f} s")
+    env.cluster.kubectl("delete", "faunabackup", "filed", "-n", NAMESPACE, "--wait=false")
+    env.await_gone("filed")
 
 
-def test_backups_come_in_time_and_old_ones_go(here: BackupEnv) -> None:
-    """One at once and one a minute; two are kept, with their data; suspended, none comes."""
+def test_schedule_creates_backups_and_applies_retention(env: BackupEnv) -> None:
+    """Only the last two backups and their data are kept. Suspending stops the schedule."""
     spec = {"schedule": "* * * * *", "immediate": True, "retention": {"keepLast": 2}}
-    here.schedule("minutely", spec)
+    env.schedule("minutely", spec)
     seen = dict[str, str]()
 
     def enough() -> bool:
-        found = here.scheduled("minutely")
+        found = env.scheduled("minutely")
         seen.update({item["metadata"]["name"]: item["metadata"]["uid"] for item in found})
         done = [item for item in found if item.get("status", {}).get("phase") == "Completed"]
         return len(seen) >= 4 and len(done) == len(found) == 2
 
     wait_for("four backups", enough, seconds_max=2 * TIMEOUT_S, every=POLL_INTERVAL_S)
-    path = here.path("faunascheduledbackups", "minutely")
-    here.cluster.api.merge(path, {"spec": {"suspend": True}})
+    path = env.path("faunascheduledbackups", "minutely")
+    env.cluster.api.merge(path, {"spec": {"suspend": True}})
 
-    def rested() -> bool:
-        status = here.cluster.api.get(path)["status"]
+    def idle() -> bool:
+        status = env.cluster.api.get(path)["status"]
         return "nextScheduleTime" not in status and not status["active"]
 
-    wait_for("the schedule to rest", rested, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
-    status = here.cluster.api.get(path)["status"]
-    left = [item["metadata"]["name"] for item in here.scheduled("minutely")]
-    print(f"\n{sorted(seen)}; left {left}; missed {status['missedRuns']}")
-    root = here.folder(left[-1]).parent
-    whole = {manifest.parent.name for manifest in root.glob("minutely-*/manifest.json")}
-    assert {here.status(name)["backupID"] for name in left} == whole
+    wait_for("the schedule to stop", idle, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
+    status = env.cluster.api.get(path)["status"]
+    retained = [item["metadata"]["name"] for item in env.scheduled("minutely")]
+    print(f"\n{sorted(seen)}; left {retained}; missed {status['missedRuns']}")
+    root = env.folder(retained[-1]).parent
+    stored = {manifest.parent.name for manifest in root.glob("minutely-*/manifest.json")}
+    assert {env.status(name)["backupID"] for name in retained} == stored
 
 
-def test_the_log_is_archived_as_it_comes(here: BackupEnv) -> None:
-    """One pod stores committed entries; its readiness is a condition; off, it goes."""
-    here.archive(enabled=True)
-    incarnation = here.database.status()["incarnation"]
-    before = set(here.segments(incarnation))
-    with Writers(here.database):
-        stored = lambda: set(here.segments(incarnation)) - before or None  # noqa: E731
+def test_archiver_stores_new_log_segments(env: BackupEnv) -> None:
+    """Disabling archiving removes the Deployment and the ArchiveHealthy condition."""
+    env.archive(enabled=True)
+    incarnation = env.database.status()["incarnation"]
+    before = set(env.segments(incarnation))
+    with Writers(env.database):
+        stored = lambda: set(env.segments(incarnation)) - before or None  # noqa: E731
         segments = wait_for("a segment", stored, seconds_max=TIMEOUT_S, every=POLL_INTERVAL_S)
     print(f"\n{sorted(segments)}")
-    here.archive(enabled=False)
+    env.archive(enabled=False)
 
 
-def test_a_namespace_with_its_operator_and_backups_goes(
+def test_backup_finalizer_does_not_block_namespace_deletion(
     kubernetes: Cluster, namespace: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """Deleting everything at once is not held by a backup that asks for its data's deletion."""
+    """The operator runs in the deleted namespace. The backup data is retained."""
     with backup_env(kubernetes, namespace, tmp_path_factory.mktemp("gone"), replicas=1) as found:
         found.backup("last")
         assert "Completed" == found.await_phase("last", "Completed", "Failed")["phase"]

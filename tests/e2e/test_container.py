@@ -1,4 +1,4 @@
-"""What `docs/tutorials/single-node.md` gives to `docker run` works in a container."""
+"""The `docker run` arguments in `docs/tutorials/single-node.md`, run in a pod."""
 
 import shlex
 
@@ -13,20 +13,20 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 NAME = "alone"
 
 
-def told() -> tuple[str, ...]:
-    """The words after the name of the image."""
+def documented_arguments() -> tuple[str, ...]:
+    """Return the tutorial's arguments that follow the image name."""
     page = (REPOSITORY / "docs/tutorials/single-node.md").read_text().replace("\\\n", "")
     [line] = [line for line in page.splitlines() if line.startswith("docker run ")]
-    words = shlex.split(line)
-    return tuple(words[words.index("dev") :])
+    arguments = shlex.split(line)
+    return tuple(arguments[arguments.index("dev") :])
 
 
-def test_one_member_in_a_container(kubernetes: Cluster, namespace: str) -> None:
-    """The image's own user may write where the page keeps the data, and others reach it."""
+def test_single_member_container_becomes_ready(kubernetes: Cluster, namespace: str) -> None:
+    """The image's user can write to the data directory, and the port is reachable."""
     container: Json = {
         "name": "faunadb",
         "image": kubernetes.images["faunadb"],
-        "args": told(),
+        "args": documented_arguments(),
         "readinessProbe": {"httpGet": {"path": "/ping", "port": 8443}, "periodSeconds": 1},
         "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
     }

@@ -1,4 +1,4 @@
-"""HTTPS for clients on a real cluster: turned on under a database that has data."""
+"""Enabling client TLS on a cluster that already has data."""
 
 import os
 import re
@@ -24,8 +24,8 @@ FLAG = "--client-tls-dir"
 
 
 @contextmanager
-def typed(database: Database, folder: Path) -> Iterator[str]:
-    """Run the commands of the page; yield what they print while the port is still forwarded."""
+def run_guide_commands(database: Database, folder: Path) -> Iterator[str]:
+    """Run the TLS guide's commands and yield their first line while port-forward is running."""
     (commands,) = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
     (folder / "kubectl").symlink_to(database.cluster.kubectl_program)
     kubeconfig = folder / "kubeconfig"
@@ -35,8 +35,15 @@ def typed(database: Database, folder: Path) -> Iterator[str]:
         "PATH": f"{folder}:{os.environ['PATH']}",
         "KUBECONFIG": str(kubeconfig),
     }
-    here = ("kubectl", "config", "set-context", "--current", "--namespace", database.namespace)
-    subprocess.run(here, env=environment, check=True, capture_output=True)
+    set_namespace = (
+        "kubectl",
+        "config",
+        "set-context",
+        "--current",
+        "--namespace",
+        database.namespace,
+    )
+    subprocess.run(set_namespace, env=environment, check=True, capture_output=True)
     shell = subprocess.Popen(
         ["bash", "-ec", f"{commands}\necho; wait"],
         cwd=folder,
@@ -53,8 +60,9 @@ def typed(database: Database, folder: Path) -> Iterator[str]:
             os.killpg(shell.pid, signal.SIGTERM)
 
 
-def test_clients_are_encrypted_from_then_on(installed: Database, tmp_path: Path) -> None:
-    """What was written before is read over https; the members are found by their own names."""
+def test_existing_data_is_served_over_https_after_enabling_tls(
+    installed: Database, tmp_path: Path
+) -> None:
     strategy = {"minReadySeconds": 1}
     installed.create(deploy.manifest(installed.cluster, updateStrategy=strategy))
     installed.await_ready()
@@ -66,13 +74,13 @@ def test_clients_are_encrypted_from_then_on(installed: Database, tmp_path: Path)
 
     def all_encrypted() -> bool:
         pods = [pod["spec"]["containers"][0]["args"] for pod in installed.pods()]
-        return len(pods) == 3 and all(any(FLAG in word for word in args) for args in pods)
+        return len(pods) == 3 and all(any(FLAG in argument for argument in args) for args in pods)
 
-    wait_for("all members to speak TLS", all_encrypted, seconds_max=TIMEOUT_S)
+    wait_for("all members to use TLS", all_encrypted, seconds_max=TIMEOUT_S)
     installed.await_ready()
 
-    with typed(installed, tmp_path) as said:
-        assert said.strip()
+    with run_guide_commands(installed, tmp_path) as output:
+        assert output.strip()
         url = "https://localhost:8443"
         with Client(url, secret=installed.secret(), ca_file=str(tmp_path / "ca.crt")) as client:
             assert 1 == client.query("Kept.all().count()")

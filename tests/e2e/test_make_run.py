@@ -1,4 +1,4 @@
-"""`make run` and `make down`, typed on a machine without a cluster."""
+"""`make run` and `make down` on a machine that has no cluster."""
 
 import os
 import subprocess
@@ -20,14 +20,14 @@ TIMEOUT_S = 1200.0
 
 
 @dataclass(frozen=True)
-class Person:
-    """Somebody who types `make`; a folder of the test stands for the checkout."""
+class Checkout:
+    """Runs `make` with the `.run` directory redirected into `folder`."""
 
     folder: Path
 
-    def makes(self, target: str) -> str:
-        """Run a target to its end; return its standard output, print the longest silence."""
-        began = heard = time.monotonic()
+    def make(self, target: str) -> str:
+        """Run a target and return its output. Print the longest interval without output."""
+        started = last_output = time.monotonic()
         silence, lines = 0.0, []
         with subprocess.Popen(
             ["make", "--no-print-directory", target],
@@ -36,36 +36,35 @@ class Person:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-        ) as making:
-            limit = threading.Timer(TIMEOUT_S, making.kill)
-            limit.start()
-            assert making.stdout is not None
-            for line in making.stdout:
-                silence = max(silence, time.monotonic() - heard)
-                heard = time.monotonic()
+        ) as process:
+            watchdog = threading.Timer(TIMEOUT_S, process.kill)
+            watchdog.start()
+            assert process.stdout is not None
+            for line in process.stdout:
+                silence = max(silence, time.monotonic() - last_output)
+                last_output = time.monotonic()
                 lines.append(line)
-            limit.cancel()
-        assert making.returncode == 0, "".join(lines)
-        took = time.monotonic() - began
+            watchdog.cancel()
+        assert process.returncode == 0, "".join(lines)
+        took = time.monotonic() - started
         print(f"\nmake {target}: {took:.1f} s, never silent for more than {silence:.1f} s")
         return "".join(lines)
 
 
 @pytest.fixture
-def person(tmp_path: Path) -> Iterator[Person]:
+def checkout(tmp_path: Path) -> Iterator[Checkout]:
     run_output.fake_checkout(tmp_path)
-    found = Person(tmp_path)
+    found = Checkout(tmp_path)
     yield found
-    found.makes("down")
+    found.make("down")
 
 
-def test_from_nothing_and_back(person: Person) -> None:
-    """What is shown is true, what is told to be typed works, and nothing is left of it."""
+def test_make_run_works_and_make_down_leaves_nothing(checkout: Checkout) -> None:
     before = traces()
 
-    shown = person.makes("run")
-    print(*(line for line in shown.splitlines() if "apply to Ready" in line))
-    run_output.assert_output_is_correct(shown, person.folder)
-    person.makes("down")
+    output = checkout.make("run")
+    print(*(line for line in output.splitlines() if "apply to Ready" in line))
+    run_output.assert_output_is_correct(output, checkout.folder)
+    checkout.make("down")
 
     assert_same(before)

@@ -1,8 +1,10 @@
-"""An operator that dies right after each write that it makes, whatever it is at.
+"""Cluster operations with an operator that is killed after every API write.
 
-Members, volumes, Jobs and the store are real; `killer` says how it dies. All tests use one cluster,
-in any order: each leaves three members and the same documents. The trap: between two tests there is
-no operator at all.
+The members, volumes, Jobs and S3 server are real. `support.e2e.killer` kills the operator. The
+tests share one cluster and can run in any order, because each leaves three members and the same
+documents.
+
+Note: no operator is running between tests.
 """
 
 from collections import Counter
@@ -33,43 +35,45 @@ HEALING = {"maxReplacementsPerHour": 10}
 
 
 @dataclass(frozen=True)
-class Doomed:
-    """A database whose operator dies at each write."""
+class CrashingOperator:
+    """A database and its operator, which is killed at each write."""
 
-    backup_env: BackupEnv
+    env: BackupEnv
     killer: OperatorKiller
     kubeconfig: Path
 
     @property
     def database(self) -> Database:
-        return self.backup_env.database
+        return self.env.database
 
     @property
     def topology(self) -> Topology:
         return Topology(self.database)
 
     def until(self, what: str, predicate: Callable[[], object]) -> Counter[str]:
-        """Have one operator after the other until something holds; count what they newly made."""
-        deaths, lives, writes = (
-            self.killer.deaths,
-            len(self.killer.ends),
+        """Restart the operator until `predicate` is true. Count created objects by resource."""
+        kills, runs, writes = (
+            self.killer.kills,
+            len(self.killer.exit_codes),
             len(self.killer.writes),
         )
         self.killer.until(self.kubeconfig, NAMESPACE, what, predicate)
         print(
-            f"\n{what}: {self.killer.deaths - deaths} deaths, "
-            f"{len(self.killer.ends) - lives} lives, {len(self.killer.writes) - writes} writes"
+            f"\n{what}: {self.killer.kills - kills} kills, "
+            f"{len(self.killer.exit_codes) - runs} runs, {len(self.killer.writes) - writes} writes"
         )
-        made = [write.created for write in self.killer.writes[writes:] if write.created]
-        return Counter(path.split("/")[-2] for path in made)
+        created = [write.created for write in self.killer.writes[writes:] if write.created]
+        return Counter(path.split("/")[-2] for path in created)
 
-    def settle(self, count: int) -> Counter[str]:
+    def await_stable(self, count: int) -> Counter[str]:
         return self.until(f"{count} members", lambda: self.topology.stable_status(count))
 
 
 @pytest.fixture(scope="module")
-def doomed(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Doomed]:
-    """Three members with documents and a store."""
+def crashing(
+    kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[CrashingOperator]:
+    """A three-member cluster with data and an S3 server."""
     folder = tmp_path_factory.mktemp("killed")
     kubernetes.make_namespace(NAMESPACE)
     kubernetes.kubectl("apply", "--server-side", "-f", str(REPOSITORY / "crds"))
@@ -81,7 +85,7 @@ def doomed(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Ite
     )
     with (
         backup_store(kubernetes, NAMESPACE, folder / "s3") as server,
-        Gate(kubernetes.api, killer.told).open(kubeconfig),
+        Gate(kubernetes.api, killer.on_write).open(kubeconfig),
     ):
         backup = {"storage": storage_spec(server)}
         database.create(
@@ -89,108 +93,116 @@ def doomed(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Ite
                 kubernetes, updateStrategy=FAST_UPDATES, selfHealing=HEALING, backup=backup
             )
         )
-        found = Doomed(BackupEnv(database, server), killer, kubeconfig)
-        found.settle(3)
+        found = CrashingOperator(BackupEnv(database, server), killer, kubeconfig)
+        found.await_stable(3)
         fill(database)
         yield found
     kubernetes.kubectl("delete", "namespace", NAMESPACE, "--wait=false")
 
 
-def test_scale(doomed: Doomed) -> None:
-    """Two members come and two go, each serial once; no write is lost meanwhile."""
-    with under_load(doomed.database, "killed-scale"):
-        highest = doomed.topology.status()["nextMemberID"]
-        doomed.topology.scale(5)
-        made = doomed.settle(5)
-        assert [2, 2] == [made["pods"], made["persistentvolumeclaims"]]
-        joined = {member for member in doomed.topology.voters() if member_id(member) >= highest}
+def test_scaling_survives_operator_kills(crashing: CrashingOperator) -> None:
+    """Exactly two members are created and two are removed, and no write is lost."""
+    with under_load(crashing.database, "killed-scale"):
+        first_new_id = crashing.topology.status()["nextMemberID"]
+        crashing.topology.scale(5)
+        created = crashing.await_stable(5)
+        assert [2, 2] == [created["pods"], created["persistentvolumeclaims"]]
+        joined = {
+            member for member in crashing.topology.voters() if member_id(member) >= first_new_id
+        }
         assert 2 == len(joined)
-        doomed.topology.scale(3)
-        made = doomed.settle(3)
-        assert [0, 0] == [made["pods"], made["persistentvolumeclaims"]]
+        crashing.topology.scale(3)
+        created = crashing.await_stable(3)
+        assert [0, 0] == [created["pods"], created["persistentvolumeclaims"]]
 
 
-def test_replace(doomed: Doomed) -> None:
-    """A member whose claim is deleted gets one successor."""
-    topology = doomed.topology
+def test_replacement_survives_operator_kills(crashing: CrashingOperator) -> None:
+    """A member whose PVC is deleted gets exactly one replacement."""
+    topology = crashing.topology
     before = topology.voters()
     victim = min(before.keys() - {topology.status()["leader"]})
-    with under_load(doomed.database, "killed-replace"):
+    with under_load(crashing.database, "killed-replace"):
         where = ("-n", NAMESPACE, f"pvc/data-{victim}")
-        doomed.database.cluster.kubectl("delete", *where, "--wait=false")
-        made = doomed.until(
+        crashing.database.cluster.kubectl("delete", *where, "--wait=false")
+        created = crashing.until(
             "a successor", lambda: topology.stable_status(3) and victim not in topology.voters()
         )
-    assert [1, 1] == [made["pods"], made["persistentvolumeclaims"]]
+    assert [1, 1] == [created["pods"], created["persistentvolumeclaims"]]
     assert {victim} == before.keys() - topology.voters().keys()
 
 
-def test_rollout(doomed: Doomed) -> None:
-    """Every pod is made again once, on the volume that it had; no client sees a failed write."""
-    topology = doomed.topology
+def test_rollout_survives_operator_kills(crashing: CrashingOperator) -> None:
+    """Each pod is recreated once on its existing volume, and no request fails."""
+    topology = crashing.topology
     volumes = topology.voters()
-    before = uids(doomed.database.pods())
-    with under_load(doomed.database, "killed-rollout") as workload:
+    before = uids(crashing.database.pods())
+    with under_load(crashing.database, "killed-rollout") as workload:
         topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
-        made = doomed.until(
+        created = crashing.until(
             "other pods",
-            lambda: topology.stable_status(3) and not before & uids(doomed.database.pods()),
+            lambda: topology.stable_status(3) and not before & uids(crashing.database.pods()),
         )
     assert [] == workload.client_failures()
-    assert [3, 0] == [made["pods"], made["persistentvolumeclaims"]]
+    assert [3, 0] == [created["pods"], created["persistentvolumeclaims"]]
     assert volumes == topology.voters()
 
 
-def test_backup_and_restore(doomed: Doomed) -> None:
-    """One backup, one trial of it, and the same state again in place."""
-    backup_env, restores = doomed.backup_env, Restores(doomed.database)
-    before, saving, back = (
-        doomed.topology.status(),
-        backup_env.unique_name("saved"),
-        backup_env.unique_name("back"),
+def test_backup_and_restore_survive_operator_kills(crashing: CrashingOperator) -> None:
+    """One Job takes and verifies the backup, and an in-place restore reproduces its state."""
+    env, restores = crashing.env, Restores(crashing.database)
+    before, backup_name, restore_name = (
+        crashing.topology.status(),
+        env.unique_name("saved"),
+        env.unique_name("back"),
     )
-    backup_env.backup(saving, verify="Restore", deletionPolicy="Retain")
-    made = doomed.until("the backup", lambda: ended(backup_env.status(saving)))
-    known = backup_env.status(saving)
-    assert ("Completed", "Restore", 1) == (known["phase"], known["verified"], known["attempts"])
-    assert 1 == made["jobs"]
+    env.backup(backup_name, verify="Restore", deletionPolicy="Retain")
+    created = crashing.until("the backup", lambda: is_finished(env.status(backup_name)))
+    backup_status = env.status(backup_name)
+    assert ("Completed", "Restore", 1) == (
+        backup_status["phase"],
+        backup_status["verified"],
+        backup_status["attempts"],
+    )
+    assert 1 == created["jobs"]
 
-    restores.ask(back, {"backupName": saving})
-    doomed.until("the restore", lambda: ended(restores.status(back)))
-    told = restores.status(back)
-    assert ("Completed", known["stateHash"]) == (told["phase"], told["stateHash"]), told
-    doomed.settle(3)
-    after = doomed.topology.status()
+    restores.create(restore_name, {"backupName": backup_name})
+    crashing.until("the restore", lambda: is_finished(restores.status(restore_name)))
+    status = restores.status(restore_name)
+    assert ("Completed", backup_status["stateHash"]) == (status["phase"], status["stateHash"]), (
+        status
+    )
+    crashing.await_stable(3)
+    after = crashing.topology.status()
     assert before["clusterID"] == after["clusterID"]
     assert before["incarnation"] + 1 == after["incarnation"]
-    assert_documents_intact(doomed.database)
+    assert_documents_intact(crashing.database)
 
 
-def test_recovery(doomed: Doomed) -> None:
-    """Two of three volumes are gone for ever: one member goes on, and two grow from it."""
-    database, restores, back = (
-        doomed.database,
-        Restores(doomed.database),
-        doomed.backup_env.unique_name("on"),
+def test_recovery_survives_operator_kills(crashing: CrashingOperator) -> None:
+    """After two of three volumes are lost, the cluster is rebuilt from the survivor."""
+    database, restores, restore_name = (
+        crashing.database,
+        Restores(crashing.database),
+        crashing.env.unique_name("on"),
     )
-    before, leader = doomed.topology.status(), doomed.topology.status()["leader"]
-    survivor, *lost = sorted(doomed.topology.voters(), key=lambda name: name == leader)
+    before, leader = crashing.topology.status(), crashing.topology.status()["leader"]
+    survivor, *lost = sorted(crashing.topology.voters(), key=lambda name: name == leader)
     for member in lost:
         database.cluster.kubectl("delete", "-n", NAMESPACE, f"pvc/data-{member}", "--wait=false")
         Faults.of(database.cluster).destroy_volume(NAMESPACE, f"data-{member}")
         Faults.of(database.cluster).delete(NAMESPACE, member, force=True)
 
-    restores.ask(back, {"survivingMember": {"auto": True}})
-    doomed.until("the recovery", lambda: ended(restores.status(back)))
+    restores.create(restore_name, {"survivingMember": {"auto": True}})
+    crashing.until("the recovery", lambda: is_finished(restores.status(restore_name)))
 
-    told = restores.status(back)
-    assert ("Completed", survivor) == (told["phase"], told["survivor"]), told
-    doomed.settle(3)
-    assert before["incarnation"] + 1 == doomed.topology.status()["incarnation"]
+    status = restores.status(restore_name)
+    assert ("Completed", survivor) == (status["phase"], status["survivor"]), status
+    crashing.await_stable(3)
+    assert before["incarnation"] + 1 == crashing.topology.status()["incarnation"]
     assert_documents_intact(database)
 
 
-def ended(status: Json) -> bool:
+def is_finished(status: Json) -> bool:
     return status.get("phase") in ("Completed", "Failed")
 
 

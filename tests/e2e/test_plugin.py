@@ -1,4 +1,4 @@
-"""`kubectl fauna` on a real cluster: the commands of its page, from the page's own text."""
+"""The `kubectl fauna` plugin on a real cluster, including the commands in its guide."""
 
 import os
 import re
@@ -29,8 +29,8 @@ exec {python} -m fauna_plugin "$@"
 """
 
 
-class Person:
-    """Somebody at a terminal, with kubectl and its plugin on the PATH."""
+class Terminal:
+    """A shell environment with kubectl and the plugin on the PATH."""
 
     def __init__(self, members: Members, folder: Path) -> None:
         self.database = members.database
@@ -46,55 +46,53 @@ class Person:
             "PYTHONPATH": str(REPOSITORY / "operator"),
         }
 
-    def leads(self, member: str) -> bool:
+    def is_leader(self, member: str) -> bool:
         return bool(self.database.status().get("leader") == member)
 
-    def types(self, line: str) -> tuple[int, str]:
-        """Run a line of the page, in the namespace of the members; return code and output."""
-        mine = line.replace("-n shop", f"-n {self.database.namespace}")
-        done = subprocess.run(
-            ["sh", "-c", mine],
+    def run(self, line: str) -> tuple[int, str]:
+        """Run a command in the test cluster's namespace and return (exit code, output)."""
+        command = line.replace("-n shop", f"-n {self.database.namespace}")
+        result = subprocess.run(
+            ["sh", "-c", command],
             env=self._environment,
             capture_output=True,
             text=True,
             timeout=TIMEOUT_S,
             check=False,
         )
-        print(f"$ {mine}\n{done.stdout}{done.stderr}")
-        return done.returncode, done.stdout + done.stderr
+        print(f"$ {command}\n{result.stdout}{result.stderr}")
+        return result.returncode, result.stdout + result.stderr
 
 
 @pytest.fixture
-def person(members: Members, tmp_path: Path) -> Person:
-    return Person(members, tmp_path)
+def terminal(members: Members, tmp_path: Path) -> Terminal:
+    return Terminal(members, tmp_path)
 
 
 @pytest.mark.parametrize(
     "line", [c for c in COMMANDS if "transfer-leader" not in c], ids=lambda c: c[-30:]
 )
-def test_a_command_of_the_page(person: Person, line: str) -> None:
-    """It ends with 0 and says something."""
-    code, said = person.types(line)
-    assert (0, True) == (code, bool(said.strip()))
+def test_documented_command_succeeds(terminal: Terminal, line: str) -> None:
+    code, output = terminal.run(line)
+    assert (0, True) == (code, bool(output.strip()))
 
 
-def test_the_answers_are_the_clusters(person: Person) -> None:
-    """Status names all members, the shell evaluates, a mistyped name is kubectl's sentence."""
-    status = person.database.status()
-    code, said = person.types("kubectl fauna -n shop status orders")
+def test_status_and_shell_reflect_the_cluster(terminal: Terminal) -> None:
+    """An unknown cluster name produces kubectl's own error message."""
+    status = terminal.database.status()
+    code, output = terminal.run("kubectl fauna -n shop status orders")
     assert 0 == code
-    assert all(each["name"] in said for each in status["members"])
-    assert (0, "2\n") == person.types("kubectl fauna -n shop shell orders -c '1 + 1'")
-    code, said = person.types("kubectl fauna -n shop status nobody")
-    assert (1, True) == (code, 'faunaclusters.fauna.dev "nobody" not found' in said)
+    assert all(each["name"] in output for each in status["members"])
+    assert (0, "2\n") == terminal.run("kubectl fauna -n shop shell orders -c '1 + 1'")
+    code, output = terminal.run("kubectl fauna -n shop status nobody")
+    assert (1, True) == (code, 'faunaclusters.fauna.dev "nobody" not found' in output)
 
 
-def test_the_leader_moves(person: Person) -> None:
-    """Whoever is promoted leads; the resource soon says so."""
-    before = person.database.status()["leader"]
-    voters = [m["name"] for m in person.database.status()["members"] if m["name"] != before]
+def test_transfer_leader_changes_the_leader(terminal: Terminal) -> None:
+    before = terminal.database.status()["leader"]
+    voters = [m["name"] for m in terminal.database.status()["members"] if m["name"] != before]
     for member in (voters[0], before):
-        code, said = person.types(f"kubectl fauna -n shop transfer-leader orders {member}")
-        assert (0, True) == (code, f"{member} is the leader" in said)
-        leads = partial(person.leads, member)
-        wait_for(f"{member} to lead", leads, seconds_max=TIMEOUT_S)
+        code, output = terminal.run(f"kubectl fauna -n shop transfer-leader orders {member}")
+        assert (0, True) == (code, f"{member} is the leader" in output)
+        is_leader = partial(terminal.is_leader, member)
+        wait_for(f"{member} to lead", is_leader, seconds_max=TIMEOUT_S)

@@ -1,7 +1,7 @@
-"""The rights of the chart's roles, compared with what the operator asked a real API server.
+"""The chart's RBAC rules, compared with the operator's requests in a real audit log.
 
-The audit log holds a whole life of everything that an operator does, and of this operator alone:
-what other tests asked proves nothing about it, and is not there when this one runs by itself.
+The test exercises every operator feature itself and reads only its own operator's audit events, so
+the result does not depend on which other tests ran.
 """
 
 from collections.abc import Iterator
@@ -22,38 +22,38 @@ from support.e2e.restores import Restores
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
-MEGABYTES = 8  # at 1 MiB/s a backup lasts for long enough to be stopped
+MEGABYTES = 8  # at 1 MiB/s, the backup runs long enough to be cancelled
 
 
 @pytest.fixture
-def here(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[BackupEnv]:
+def env(kubernetes: Cluster, namespace: str, tmp_path: Path) -> Iterator[BackupEnv]:
     with backup_env(kubernetes, namespace, tmp_path / "s3") as found:
         yield found
 
 
-def test_the_rights_are_those_that_are_used(here: BackupEnv, tmp_path: Path) -> None:
-    """Over a life with a lost volume, backups and a restore: none is refused, none is unused."""
-    lose_a_volume(here.database)
-    quarantine_ends(here.database)
-    here.archive(enabled=True)
-    here.archive(enabled=False)
-    backups_come_and_go(here)
-    come_back(here)
-    release = Release(here.cluster, here.namespace, tmp_path)
+def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Path) -> None:
+    """No request is forbidden, and no permission is unused."""
+    lose_a_volume(env.database)
+    expire_quarantine(env.database)
+    env.archive(enabled=True)
+    env.archive(enabled=False)
+    exercise_backups(env)
+    restore_to_new_cluster(env)
+    release = Release(env.cluster, env.namespace, tmp_path)
 
-    assert [] == [told(each) for each in release.asked() if is_refused(each)]
-    have, need = granted(release), used(release.asked())
+    assert [] == [describe_call(each) for each in release.audit_events() if is_forbidden(each)]
+    have, need = granted(release), used(release.audit_events())
     assert (set(), set()) == (need - have, have - need)
 
 
-def is_refused(call: Json) -> bool:
-    """Tell whether a right was missing; a namespace that goes away answers 403 as well."""
+def is_forbidden(call: Json) -> bool:
+    """Return whether RBAC denied the call. A terminating namespace also causes a 403."""
     decision = "authorization.k8s.io/decision"
     return bool(call.get("annotations", {}).get(decision) == "forbid")
 
 
 def lose_a_volume(database: Database) -> None:
-    """Take a member's claim and pod away, and wait until another one votes in its place."""
+    """Delete a member's PVC and pod, and wait until the member is replaced."""
     names = {each["metadata"]["name"] for each in database.pods()}
     victim = f"{database.name}-{max(deploy.member_id(name) for name in names)}"
     where = ("-n", database.namespace)
@@ -68,65 +68,66 @@ def lose_a_volume(database: Database) -> None:
     wait_for(f"{victim} to be replaced", replaced, seconds_max=TIMEOUT_S)
 
 
-def quarantine_ends(database: Database) -> None:
-    """Scale down by two, then let the quarantine of what is left over end now."""
+def expire_quarantine(database: Database) -> None:
+    """Scale down by two members, then expire the quarantine of their volumes."""
     where, kubectl = ("-n", database.namespace), database.cluster.kubectl
     kubectl("scale", "faunacluster", database.name, "--replicas=1", *where)
-    mine = "fauna.dev/quarantined=true"
+    selector = "fauna.dev/quarantined=true"
     path = f"/api/v1/namespaces/{database.namespace}/persistentvolumeclaims"
-    found = partial(database.cluster.api.items, f"{path}?labelSelector={mine}")
-    wait_for("two volumes put aside", lambda: len(found()) >= 2, seconds_max=TIMEOUT_S)
-    kubectl("annotate", "pvc", "-l", mine, "fauna.dev/delete-after=1", "--overwrite", *where)
+    found = partial(database.cluster.api.items, f"{path}?labelSelector={selector}")
+    wait_for("two quarantined volumes", lambda: len(found()) >= 2, seconds_max=TIMEOUT_S)
+    kubectl("annotate", "pvc", "-l", selector, "fauna.dev/delete-after=1", "--overwrite", *where)
     wait_for("them to be deleted", lambda: not found(), seconds_max=TIMEOUT_S)
 
 
-def backups_come_and_go(here: BackupEnv) -> None:
-    """Back up in time and let the old one go; stop one in the middle; put one on a volume."""
-    schedule = here.path("faunascheduledbackups", "minutely")
+def exercise_backups(env: BackupEnv) -> None:
+    """Run a schedule with retention, cancel a running backup, and back up to a PVC."""
+    schedule = env.path("faunascheduledbackups", "minutely")
     spec = {"schedule": "* * * * *", "immediate": True, "retention": {"keepLast": 1}}
-    here.schedule("minutely", spec)
-    made = lambda: here.scheduled("minutely") or None  # noqa: E731
-    first = wait_for("a backup", made, seconds_max=TIMEOUT_S)
-    here.await_gone(first[0]["metadata"]["name"])
-    here.cluster.api.merge(schedule, {"spec": {"suspend": True}})
+    env.schedule("minutely", spec)
+    backups = lambda: env.scheduled("minutely") or None  # noqa: E731
+    first = wait_for("a backup", backups, seconds_max=TIMEOUT_S)
+    env.await_gone(first[0]["metadata"]["name"])
+    env.cluster.api.merge(schedule, {"spec": {"suspend": True}})
 
-    fill(here.database, MEGABYTES)
-    here.backup("stopped", bandwidthMiBPerSecond=1)
-    here.await_phase("stopped", "Running")
-    delete(here, "stopped")
+    fill(env.database, MEGABYTES)
+    env.backup("stopped", bandwidthMiBPerSecond=1)
+    env.await_phase("stopped", "Running")
+    delete(env, "stopped")
 
     volume = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    metadata = {"name": "nas", "namespace": here.namespace}
+    metadata = {"name": "nas", "namespace": env.namespace}
     kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    here.cluster.apply({**kind, "metadata": metadata, "spec": volume})
-    here.backup("filed", storage={"pvc": {"claimName": "nas"}})
-    here.await_phase("filed", "Completed")
-    delete(here, "filed")
+    env.cluster.apply({**kind, "metadata": metadata, "spec": volume})
+    env.backup("filed", storage={"pvc": {"claimName": "nas"}})
+    env.await_phase("filed", "Completed")
+    delete(env, "filed")
 
 
-def delete(here: BackupEnv, backup: str) -> None:
-    here.cluster.kubectl("delete", "faunabackup", backup, "-n", here.namespace, "--wait=false")
-    here.await_gone(backup)
+def delete(env: BackupEnv, backup: str) -> None:
+    env.cluster.kubectl("delete", "faunabackup", backup, "-n", env.namespace, "--wait=false")
+    env.await_gone(backup)
 
 
-def come_back(here: BackupEnv) -> None:
-    """Make another cluster of a backup."""
-    here.backup("kept")
-    here.await_phase("kept", "Completed")
-    restores, spec = Restores(here.database), deploy.manifest(here.cluster, replicas=1)["spec"]
-    restores.ask("copy", {"backupName": "kept"}, {"newCluster": {"name": "copy", "spec": spec}})
+def restore_to_new_cluster(env: BackupEnv) -> None:
+    env.backup("kept")
+    env.await_phase("kept", "Completed")
+    restores, spec = Restores(env.database), deploy.manifest(env.cluster, replicas=1)["spec"]
+    restores.create("copy", {"backupName": "kept"}, {"newCluster": {"name": "copy", "spec": spec}})
     restores.await_phase("copy", "Completed")
 
 
-Right = tuple[str, str, str]  # group, resource or resource/subresource, verb
+Permission = tuple[str, str, str]  # group, resource or resource/subresource, verb
 
 
-def granted(release: Release) -> set[Right]:
-    """Every right of the release's roles, one by one."""
-    base, mine = "/apis/rbac.authorization.k8s.io/v1", release.namespace
-    roles = release.cluster.api.items(f"{base}/namespaces/{mine}/roles")
-    wide = release.cluster.api.items(f"{base}/clusterroles")
-    roles += [each for each in wide if each["metadata"]["name"].startswith(f"{mine}-{NAME}")]
+def granted(release: Release) -> set[Permission]:
+    """Return every permission that the release's roles grant."""
+    base, namespace = "/apis/rbac.authorization.k8s.io/v1", release.namespace
+    roles = release.cluster.api.items(f"{base}/namespaces/{namespace}/roles")
+    cluster_roles = release.cluster.api.items(f"{base}/clusterroles")
+    roles += [
+        each for each in cluster_roles if each["metadata"]["name"].startswith(f"{namespace}-{NAME}")
+    ]
     return {
         (group, resource, verb)
         for role in roles
@@ -137,20 +138,20 @@ def granted(release: Release) -> set[Right]:
     }
 
 
-def used(calls: list[Json]) -> set[Right]:
-    """Every right that a call needed; an apply that made its object needed `create` too."""
+def used(calls: list[Json]) -> set[Permission]:
+    """Return the permissions that the calls needed. An apply that creates also needs `create`."""
     found = set()
     for each in calls:
         reference = each.get("objectRef", {})
         if "resource" not in reference:
-            continue  # discovery: every account may
+            continue  # API discovery is open to every account
         parts = [reference["resource"], reference.get("subresource", "")]
-        right = (reference.get("apiGroup", ""), "/".join(part for part in parts if part))
-        found.add((*right, each["verb"]))
+        permission = (reference.get("apiGroup", ""), "/".join(part for part in parts if part))
+        found.add((*permission, each["verb"]))
         if each["verb"] == "patch" and each["responseStatus"].get("code") == 201:
-            found.add((*right, "create"))
+            found.add((*permission, "create"))
     return found
 
 
-def told(call: Json) -> str:
+def describe_call(call: Json) -> str:
     return f"{call['verb']} {call['requestURI']}: {call['responseStatus'].get('message', '')}"

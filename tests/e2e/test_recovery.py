@@ -1,4 +1,4 @@
-"""A majority is lost for ever, under load: one survivor, a new incarnation, three members again."""
+"""Recovery from the permanent loss of a majority, starting from one surviving member."""
 
 import contextlib
 import time
@@ -21,21 +21,21 @@ AUTO = {"survivingMember": {"auto": True}}
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
-def taint(database: Database, node: str, *, away: bool = False) -> None:
-    minus = "-" if away else ""
-    value = "" if away else "=nodeshutdown"
+def taint(database: Database, node: str, *, remove: bool = False) -> None:
+    minus = "-" if remove else ""
+    value = "" if remove else "=nodeshutdown"
     database.cluster.kubectl("taint", "node", node, f"{OUT_OF_SERVICE}{value}:NoExecute{minus}")
 
 
-def bare(pod: Json) -> Json:
-    """A pod as somebody would create it again."""
+def recreatable(pod: Json) -> Json:
+    """Return a manifest that creates the pod again."""
     metadata = {key: pod["metadata"][key] for key in ("name", "labels", "annotations")}
     spec = {key: value for key, value in pod["spec"].items() if key != "nodeName"}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
-def test_two_of_three_are_lost(installed: Database) -> None:
-    """One volume is destroyed, one node is off: the third goes on, and three grow from it."""
+def test_cluster_recovers_from_one_survivor(installed: Database) -> None:
+    """One volume is destroyed and one node is powered off. The old member cannot rejoin."""
     cluster, namespace = installed.cluster, installed.namespace
     installed.create(deploy.manifest(cluster, updateStrategy=FAST_UPDATES))
     installed.await_ready()
@@ -43,49 +43,49 @@ def test_two_of_three_are_lost(installed: Database) -> None:
     fill(installed)
     nodes = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in installed.pods()}
     leader = topology.await_stable(3)["leader"]
-    off, survivor = sorted(nodes.keys() - {leader})
-    former = next(pod for pod in installed.pods() if pod["metadata"]["name"] == off)
+    offline, survivor = sorted(nodes.keys() - {leader})
+    old_pod = next(pod for pod in installed.pods() if pod["metadata"]["name"] == offline)
 
     with contextlib.ExitStack() as active_faults, Writers(installed) as writers:
         writers.run_until(writes=500)
-        active_faults.enter_context(Faults.of(cluster).powered_off(nodes[off]))
+        active_faults.enter_context(Faults.of(cluster).powered_off(nodes[offline]))
         Faults.of(cluster).destroy_volume(namespace, f"data-{leader}")
         where = ("-n", namespace, f"pvc/data-{leader}")
         cluster.kubectl("delete", *where, "--wait=false")
         Faults.of(cluster).delete(namespace, leader, force=True)
-        began = time.monotonic()
-        restores.ask("again", AUTO)
-        waiting = restores.await_message("again", f"members [{off.rpartition('-')[2]}] do not")
+        started = time.monotonic()
+        restores.create("again", AUTO)
+        waiting = restores.await_message("again", f"members [{offline.rpartition('-')[2]}] do not")
         assert "Accepted" == waiting["phase"]
         assert 1 == topology.status()["incarnation"]
-        old = dict(writers.acknowledged)
+        before_recovery = dict(writers.acknowledged)
 
-        taint(installed, nodes[off])
-        told = restores.await_phase("again", "Completed", "Failed")
-        assert "Completed" == told["phase"], told
-        print(f"\n{time.monotonic() - began:.0f} s from the request to three voters; {told}")
-        assert (survivor, 2) == (told["survivor"], told["newIncarnation"])
+        taint(installed, nodes[offline])
+        status = restores.await_phase("again", "Completed", "Failed")
+        assert "Completed" == status["phase"], status
+        print(f"\n{time.monotonic() - started:.0f} s from the request to three voters; {status}")
+        assert (survivor, 2) == (status["survivor"], status["newIncarnation"])
         writers.run_until(writes=50)
-    taint(installed, nodes[off], away=True)
+    taint(installed, nodes[offline], remove=True)
 
     topology.await_stable(3)
     assert survivor in topology.voters()
     quarantined_pvcs = {claim["metadata"]["name"] for claim in topology.claims(quarantined=True)}
-    assert f"data-{off}" in quarantined_pvcs
-    there = writers.there()
-    assert presence_runs(old, there) in ([True], [True, False])
-    assert writers.acknowledged.keys() - old.keys() <= there
-    lost = old.keys() - there
+    assert f"data-{offline}" in quarantined_pvcs
+    present = writers.read_back()
+    assert presence_runs(before_recovery, present) in ([True], [True, False])
+    assert writers.acknowledged.keys() - before_recovery.keys() <= present
+    lost = before_recovery.keys() - present
     print(f"{len(lost)} of {len(writers.acknowledged)} acknowledged writes are lost")
     assert_documents_intact(installed)
 
     with under_load(installed, "former") as workload:
-        with workload.fault(f"{off} comes back"):
-            cluster.api.create(f"/api/v1/namespaces/{namespace}/pods", bare(former))
+        with workload.fault(f"{offline} comes back"):
+            cluster.api.create(f"/api/v1/namespaces/{namespace}/pods", recreatable(old_pod))
         workload.run_until(writes=200)
         wait_for(
-            f"{off} to be gone",
-            lambda: off not in [pod["metadata"]["name"] for pod in installed.pods()],
+            f"{offline} to be gone",
+            lambda: offline not in [pod["metadata"]["name"] for pod in installed.pods()],
             seconds_max=TIMEOUT_S,
         )
         workload.run_until(writes=200)
@@ -93,20 +93,20 @@ def test_two_of_three_are_lost(installed: Database) -> None:
     topology.await_stable(3)
 
 
-def test_a_living_majority_is_never_given_up(installed: Database) -> None:
-    """While a leader answers, a recovery is refused and nobody is stopped; so is a wrong uid."""
+def test_recovery_is_refused_while_quorum_exists(installed: Database) -> None:
+    """A wrong cluster UID is also refused, and no pod is stopped in either case."""
     installed.create(deploy.manifest(installed.cluster, updateStrategy=FAST_UPDATES))
     installed.await_ready()
     restores, topology = Restores(installed), Topology(installed)
     before = {pod["metadata"]["uid"] for pod in installed.pods()}
 
-    restores.ask("again", AUTO)
-    told = restores.await_phase("again", "Completed", "Failed")
-    assert "Failed" == told["phase"]
-    assert "is the leader and has a quorum" in told["message"]
+    restores.create("again", AUTO)
+    status = restores.await_phase("again", "Completed", "Failed")
+    assert "Failed" == status["phase"]
+    assert "is the leader and has a quorum" in status["message"]
 
-    restores.ask("other", AUTO, confirm={"clusterUID": "somebody", "acceptDataLoss": True})
-    told = restores.await_phase("other", "Completed", "Failed")
-    assert ("Failed", True) == (told["phase"], "clusterUID" in told["message"])
+    restores.create("other", AUTO, confirm={"clusterUID": "somebody", "acceptDataLoss": True})
+    status = restores.await_phase("other", "Completed", "Failed")
+    assert ("Failed", True) == (status["phase"], "clusterUID" in status["message"])
     assert before == {pod["metadata"]["uid"] for pod in installed.pods()}
     assert 1 == topology.status()["incarnation"]

@@ -1,4 +1,4 @@
-"""Volumes and nodes are lost, under load: what is lost is replaced, and nothing else."""
+"""Member replacement under load after the loss of a volume or a node."""
 
 import contextlib
 import time
@@ -45,7 +45,8 @@ def lose_volume(topology: Topology, member: str) -> None:
     claim = api.get(f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/data-{member}")
     path = f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}"
     api.delete(path)
-    api.merge(path, {"metadata": {"finalizers": None}})  # before, they would be put there again
+    # After the delete, because a controller would otherwise restore the finalizers.
+    api.merge(path, {"metadata": {"finalizers": None}})
 
 
 def lose_log(topology: Topology, member: str) -> None:
@@ -54,7 +55,7 @@ def lose_log(topology: Topology, member: str) -> None:
     faults.kill(namespace, member)
 
 
-WAYS: dict[str, Callable[[Topology, str], None]] = {
+VOLUME_FAULTS: dict[str, Callable[[Topology, str], None]] = {
     "claim deleted": delete_claim,
     "volume lost": lose_volume,
     "directory emptied": empty_directory,
@@ -62,11 +63,11 @@ WAYS: dict[str, Callable[[Topology, str], None]] = {
 }
 
 
-def test_every_way_of_losing_a_volume(topology: Topology) -> None:
-    """Each leads to a new serial, swapped in by one change; also when it is the leader's."""
+def test_member_is_replaced_after_each_kind_of_volume_loss(topology: Topology) -> None:
+    """Each loss, including the leader's, results in exactly one new member."""
     with under_load(topology.database, "replace") as workload:
-        for way, lose in WAYS.items():
-            assert_replaced(topology, workload, follower(topology), way, lose)
+        for fault_name, inject in VOLUME_FAULTS.items():
+            assert_replaced(topology, workload, follower(topology), fault_name, inject)
         assert_replaced(
             topology, workload, topology.status()["leader"], "leader's claim deleted", delete_claim
         )
@@ -79,17 +80,22 @@ def node_of(topology: Topology, member: str) -> str:
 
 
 def follower_without_operator(topology: Topology) -> str:
-    """A follower where the operator is not: there is one here, and its pod stays for 300 s."""
+    """Return a follower that does not share a node with the operator.
+
+    The operator has one replica here, and its pod would stay on a failed node for 300 s.
+    """
     database = topology.database
     path = f"/api/v1/namespaces/{database.namespace}/pods"
     selector = "labelSelector=app.kubernetes.io/name=fauna-operator"
-    taken = {pod["spec"]["nodeName"] for pod in database.cluster.api.items(f"{path}?{selector}")}
+    operator_nodes = {
+        pod["spec"]["nodeName"] for pod in database.cluster.api.items(f"{path}?{selector}")
+    }
     followers = set(topology.voters()) - {topology.status()["leader"]}
-    return min(name for name in followers if node_of(topology, name) not in taken)
+    return min(name for name in followers if node_of(topology, name) not in operator_nodes)
 
 
-def test_a_node_that_is_gone_and_one_that_is_cut_off(topology: Topology) -> None:
-    """With its node object gone, and on request when only unreachable, a member is replaced."""
+def test_member_on_deleted_or_unreachable_node_is_replaced(topology: Topology) -> None:
+    """Replacement on an unreachable node requires `selfHealing.unreachableAfter`."""
     faults = Faults.of(topology.database.cluster)
     with (
         under_load(topology.database, "nodes") as workload,
@@ -105,11 +111,11 @@ def test_a_node_that_is_gone_and_one_that_is_cut_off(topology: Topology) -> None
         assert_replaced(topology, workload, victim, "node gone", power_off)
 
         victim = follower_without_operator(topology)
-        cut = node_of(topology, victim)
+        isolated = node_of(topology, victim)
 
         def cut_off(_: Topology, __: str) -> None:
             topology.edit(selfHealing={**HEALING, "unreachableAfter": "20s"})
-            active_faults.enter_context(faults.cut_off(cut))
+            active_faults.enter_context(faults.cut_off(isolated))
 
         assert_replaced(topology, workload, victim, "node cut off", cut_off)
     wait_for(
@@ -123,25 +129,24 @@ def ready(node: dict[str, object]) -> bool:
     return condition(node["status"], "Ready") == "True"  # type: ignore[arg-type]
 
 
-def test_a_quorum_that_is_cut_under_ready_pods(topology: Topology) -> None:
-    """Pods stay Ready; Available says False within 30 s, and True again afterwards."""
+def test_available_condition_reports_quorum_loss_while_pods_are_ready(topology: Topology) -> None:
     cluster = topology.database.cluster
     nodes = {node_of(topology, name) for name in topology.voters()}
     pods = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in topology.database.pods()}
     with contextlib.ExitStack() as active_faults:
         for node in nodes:
             active_faults.enter_context(Faults.of(cluster).closed(node, PEER_PORT))
-        began = time.monotonic()
+        started = time.monotonic()
         topology.await_true(
             "Available=False", lambda: condition(topology.status(), "Available") == "False"
         )
-        print(f"\nAvailable=False after {time.monotonic() - began:.1f} s")
+        print(f"\nAvailable=False after {time.monotonic() - started:.1f} s")
         assert 3 == topology.status()["readyReplicas"]
-    began = time.monotonic()
+    started = time.monotonic()
     topology.await_true(
         "Available=True", lambda: condition(topology.status(), "Available") == "True"
     )
-    print(f"Available=True after {time.monotonic() - began:.1f} s")
+    print(f"Available=True after {time.monotonic() - started:.1f} s")
     topology.await_stable(3)
     assert pods == {p["metadata"]["name"]: p["metadata"]["uid"] for p in topology.database.pods()}
     assert ["QuorumLost", "QuorumRestored"] == [r for r in topology.events() if "Quorum" in r]
@@ -162,8 +167,8 @@ def drain(topology: Topology, node: str, *, seconds: int) -> None:
     topology.database.cluster.kubectl("drain", node, *flags, seconds_max=seconds + 60)
 
 
-def test_nodes_are_drained(topology: Topology) -> None:
-    """Five members on six nodes: two may be drained at once, a third waits; nobody is replaced."""
+def test_disruption_budget_limits_node_drains(topology: Topology) -> None:
+    """With five members, two nodes can be drained but not a third. No member is replaced."""
     topology.scale(5)
     topology.await_stable(5)
     voters = topology.voters()

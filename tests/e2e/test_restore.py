@@ -1,4 +1,4 @@
-"""Backups come back: in place, to a moment, and into a new cluster after all was deleted."""
+"""Restores with a large data set: dry run, in place, point in time, and to a new cluster."""
 
 import threading
 import time
@@ -24,12 +24,12 @@ pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
 NAMESPACE = "restores"
 MEGABYTES = 140
-MORE = 30  # written between a backup and the moment to go back to
+EXTRA_MEGABYTES = 30  # written between the backup and the target time
 
 
 @pytest.fixture(scope="module")
-def here(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupEnv]:
-    """Three members with documents, an operator, and a store; for all tests of this file."""
+def env(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupEnv]:
+    """A three-member cluster with data, an operator and an S3 server, shared by this module."""
     kubernetes.make_namespace(NAMESPACE)
     with backup_env(kubernetes, NAMESPACE, tmp_path_factory.mktemp("s3")) as found:
         fill(found.database, MEGABYTES)
@@ -38,41 +38,42 @@ def here(kubernetes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Itera
 
 
 @pytest.fixture(scope="module")
-def first(here: BackupEnv) -> str:
-    """The name of a backup of these documents."""
-    return take_retained_backup(here, "first")
+def first_backup(env: BackupEnv) -> str:
+    """The name of a backup of the initial data."""
+    return take_retained_backup(env, "first")
 
 
-def ask(database: Database, text: str) -> object:
+def query(database: Database, text: str) -> object:
     with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
         return client.query(text)
 
 
-def claims(here: BackupEnv) -> set[str]:
+def claims(env: BackupEnv) -> set[str]:
     path = f"/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims"
-    return {claim["metadata"]["uid"] for claim in here.cluster.api.items(path)}
+    return {claim["metadata"]["uid"] for claim in env.cluster.api.items(path)}
 
 
-def test_a_dry_run_says_what_would_be_lost(here: BackupEnv, first: str) -> None:
-    """It reads the backup, counts what came after it, and changes nothing."""
-    ask(here.database, 'if (Collection.byName("Later") == null) Collection.create({name: "Later"})')
-    ask(here.database, "Set.sequence(0, 50).forEach(n => Later.create({n: n}))")
-    restores, pods = Restores(here.database), here.database.pods()
-    index = here.status(first)["snapshotIndex"]
+def test_dry_run_validates_backup_and_changes_nothing(env: BackupEnv, first_backup: str) -> None:
+    query(
+        env.database, 'if (Collection.byName("Later") == null) Collection.create({name: "Later"})'
+    )
+    query(env.database, "Set.sequence(0, 50).forEach(n => Later.create({n: n}))")
+    restores, pods = Restores(env.database), env.database.pods()
+    index = env.status(first_backup)["snapshotIndex"]
 
-    name = here.unique_name("try")
-    restores.ask(name, {"backupName": first}, dryRun=True)
-    told = restores.await_phase(name, "Completed", "Failed")
+    name = env.unique_name("try")
+    restores.create(name, {"backupName": first_backup}, dryRun=True)
+    status = restores.await_phase(name, "Completed", "Failed")
 
-    assert ("Completed", index) == (told["phase"], told["restoredIndex"]), told
-    print(f"\n{told['message']}")
+    assert ("Completed", index) == (status["phase"], status["restoredIndex"]), status
+    print(f"\n{status['message']}")
     assert [p["metadata"]["uid"] for p in pods] == [
-        p["metadata"]["uid"] for p in here.database.pods()
+        p["metadata"]["uid"] for p in env.database.pods()
     ]
 
 
 @pytest.mark.parametrize(
-    ("spec", "words"),
+    ("spec", "message"),
     [
         ({"confirm": {}}, "in-place restore requires confirm.clusterUID"),
         ({"source": {}}, "source must set exactly one"),
@@ -83,11 +84,10 @@ def test_a_dry_run_says_what_would_be_lost(here: BackupEnv, first: str) -> None:
         ),
     ],
 )
-def test_a_request_that_says_too_little_is_refused(here: BackupEnv, spec: Json, words: str) -> None:
-    """The API server refuses what names no source, no target, or was not confirmed."""
-    with pytest.raises(Refused, match=words):
-        here.cluster.api.create(
-            Restores(here.database).path,
+def test_incomplete_restore_spec_is_rejected(env: BackupEnv, spec: Json, message: str) -> None:
+    with pytest.raises(Refused, match=message):
+        env.cluster.api.create(
+            Restores(env.database).path,
             {
                 "apiVersion": "fauna.dev/v1alpha1",
                 "kind": "FaunaRestore",
@@ -102,140 +102,136 @@ def test_a_request_that_says_too_little_is_refused(here: BackupEnv, spec: Json, 
         )
 
 
-def test_back_to_a_moment(here: BackupEnv) -> None:
-    """Backup and archive together bring back what was at that time, and nothing later."""
-    database, restores = here.database, Restores(here.database)
+def test_point_in_time_restore_reproduces_state_at_target(env: BackupEnv) -> None:
+    database, restores = env.database, Restores(env.database)
     before = database.status()["incarnation"]
-    here.archive(enabled=True)
-    base = take_retained_backup(here, "base")
-    with lags(here) as seen, Writers(database) as writers:
-        fill(database, MEGABYTES + MORE)
+    env.archive(enabled=True)
+    base = take_retained_backup(env, "base")
+    with sample_archive_lag(env) as lags_s, Writers(database) as writers:
+        fill(database, MEGABYTES + EXTRA_MEGABYTES)
         writers.run_until(writes=200)
-    ask(database, 'Collection.byName("Mark")?.delete()')
-    ask(database, 'Collection.create({name: "Mark"})')
-    moment = written(database, 'Mark.create({id: "1"}).id')
-    same, name = take_retained_backup(here, "same"), here.unique_name("then")
-    mistake = written(database, 'Mark.byId("1")!.delete()')
+    query(database, 'Collection.byName("Mark")?.delete()')
+    query(database, 'Collection.create({name: "Mark"})')
+    target_ts = commit(database, 'Mark.create({id: "1"}).id')
+    at_target, name = take_retained_backup(env, "same"), env.unique_name("then")
+    delete_ts = commit(database, 'Mark.byId("1")!.delete()')
     wait_for(
-        "the mistake to be archived",
-        lambda: here.archive_status().get("archived_ts", 0) >= mistake,
+        "the delete to be archived",
+        lambda: env.archive_status().get("archived_ts", 0) >= delete_ts,
         seconds_max=TIMEOUT_S,
         every=POLL_INTERVAL_S,
     )
-    began = time.monotonic()
+    started = time.monotonic()
 
-    restores.ask(name, {"backupName": base, "targetTime": format_target_time(moment)})
-    told = restores.await_phase(name, "Completed", "Failed")
+    restores.create(name, {"backupName": base, "targetTime": format_target_time(target_ts)})
+    status = restores.await_phase(name, "Completed", "Failed")
 
-    assert "Completed" == told["phase"], told
-    print(f"\n{time.monotonic() - began:.0f} s to a moment; the archive {max(seen):.1f} s behind")
-    assert here.status(same)["stateHash"] == told["stateHash"]
-    assert here.status(base)["snapshotIndex"] < told["restoredIndex"]
+    assert "Completed" == status["phase"], status
+    print(f"\n{time.monotonic() - started:.0f} s to restore; archive lag {max(lags_s):.1f} s")
+    assert env.status(at_target)["stateHash"] == status["stateHash"]
+    assert env.status(base)["snapshotIndex"] < status["restoredIndex"]
     database.await_ready()
-    assert 1 == ask(database, "Mark.all().count()")
-    assert [True] == presence_runs(writers.acknowledged, writers.there())
-    assert_documents_intact(database, MEGABYTES + MORE)
-    written(database, 'Mark.create({id: "2"}).id')
+    assert 1 == query(database, "Mark.all().count()")
+    assert [True] == presence_runs(writers.acknowledged, writers.read_back())
+    assert_documents_intact(database, MEGABYTES + EXTRA_MEGABYTES)
+    commit(database, 'Mark.create({id: "2"}).id')
     wait_for(
         "the archive of the new incarnation",
-        lambda: here.segments(before + 1),
+        lambda: env.segments(before + 1),
         seconds_max=TIMEOUT_S,
         every=POLL_INTERVAL_S,
     )
-    assert [] == here.archive_status()["gaps"]
-    here.archive(enabled=False)
+    assert [] == env.archive_status()["gaps"]
+    env.archive(enabled=False)
 
 
 @contextmanager
-def lags(here: BackupEnv) -> Iterator[list[float]]:
-    """Ask the archive all the time how many seconds it is behind."""
+def sample_archive_lag(env: BackupEnv) -> Iterator[list[float]]:
+    """Collect samples of the archiver's lag, in seconds, during the block."""
     found, stopped = [0.0], threading.Event()
 
-    def look() -> None:
+    def sample() -> None:
         while not stopped.wait(POLL_INTERVAL_S):
-            found.append(here.archive_status().get("lag_s", 0.0))
+            found.append(env.archive_status().get("lag_s", 0.0))
 
-    with ThreadPoolExecutor(1) as beside:
-        looking = beside.submit(look)
+    with ThreadPoolExecutor(1) as pool:
+        sampler = pool.submit(sample)
         try:
             yield found
         finally:
             stopped.set()
-        looking.result()
+        sampler.result()
 
 
-def written(database: Database, text: str) -> int:
-    """Ask, and return the time of the transaction in microseconds since 1970."""
+def commit(database: Database, text: str) -> int:
+    """Run a query and return its transaction time in microseconds since 1970."""
     with Client(endpoint=database.endpoint(), secret=database.secret(), query_timeout=60) as client:
         return client.run(fql(text)).txn_ts
 
 
-def test_in_place(here: BackupEnv) -> None:
-    """The cluster keeps its id, has what the backup had, and no volume is gone.
-
-    Clients write all along: what came after the backup is lost, what comes after the restore stays.
-    """
-    database, restores = here.database, Restores(here.database)
-    before, volumes = database.status(), claims(here)
+def test_in_place_restore_keeps_cluster_id_and_volumes(env: BackupEnv) -> None:
+    """Clients write throughout. Only writes between the backup and the restore are lost."""
+    database, restores = env.database, Restores(env.database)
+    before, volumes = database.status(), claims(env)
     with Writers(database) as writers:
         writers.run_until(writes=200)
-        saving = take_retained_backup(here, "loaded")
+        backup_name = take_retained_backup(env, "loaded")
         writers.run_until(writes=200)
-        known, began = here.status(saving), time.monotonic()
+        backup_status, started = env.status(backup_name), time.monotonic()
 
-        name = here.unique_name("back")
-        restores.ask(name, {"backupName": saving})
-        told = restores.await_phase(name, "Completed", "Failed")
+        name = env.unique_name("back")
+        restores.create(name, {"backupName": backup_name})
+        status = restores.await_phase(name, "Completed", "Failed")
 
-        assert "Completed" == told["phase"], told
-        print(f"\n{time.monotonic() - began:.0f} s for {MEGABYTES} MB in place; {told}")
+        assert "Completed" == status["phase"], status
+        print(f"\n{time.monotonic() - started:.0f} s for {MEGABYTES} MB in place; {status}")
         database.await_ready()
         writers.run_until(writes=50)
-    there = writers.there()
-    assert [True, False, True] == presence_runs(writers.acknowledged, there)
-    lost = writers.acknowledged.keys() - there
+    present = writers.read_back()
+    assert [True, False, True] == presence_runs(writers.acknowledged, present)
+    lost = writers.acknowledged.keys() - present
     print(f"{len(lost)} of {len(writers.acknowledged)} acknowledged writes came after the backup")
-    assert known["stateHash"] == told["stateHash"]
-    assert "Completed" == here.status(f"{name}-safety")["phase"]
+    assert backup_status["stateHash"] == status["stateHash"]
+    assert "Completed" == env.status(f"{name}-safety")["phase"]
     after = database.status()
     assert before["clusterID"] == after["clusterID"]
-    assert before["incarnation"] + 1 == after["incarnation"] == told["newIncarnation"]
-    assert volumes <= claims(here)
+    assert before["incarnation"] + 1 == after["incarnation"] == status["newIncarnation"]
+    assert volumes <= claims(env)
     assert_documents_intact(database, MEGABYTES)
 
 
-def test_a_new_cluster_from_nothing_but_the_store(here: BackupEnv, first: str) -> None:
-    """Everything in Kubernetes is deleted; the documents come back under another cluster id."""
-    database, restores = here.database, Restores(here.database)
-    known = here.status(first)
+def test_new_cluster_is_restored_from_object_store_alone(env: BackupEnv, first_backup: str) -> None:
+    """All Kubernetes resources are deleted first. The new cluster gets a new ID."""
+    database, restores = env.database, Restores(env.database)
+    backup_status = env.status(first_backup)
     delete = ("delete", "-n", NAMESPACE, "--wait=false")
-    here.cluster.kubectl(*delete, "faunabackup,faunarestore,faunacluster", "--all")
+    env.cluster.kubectl(*delete, "faunabackup,faunarestore,faunacluster", "--all")
     wait_for(
         "the cluster to be gone",
-        lambda: not exists(here.cluster, database.path) and not database.pods(),
+        lambda: not exists(env.cluster, database.path) and not database.pods(),
         seconds_max=TIMEOUT_S,
         every=POLL_INTERVAL_S,
     )
-    here.cluster.kubectl(*delete, "pvc", "--all")
-    here.cluster.kubectl(*delete, "configmap/orders-identity", "secret/orders-root")
-    wait_for("volumes to be gone", lambda: not claims(here), seconds_max=TIMEOUT_S)
+    env.cluster.kubectl(*delete, "pvc", "--all")
+    env.cluster.kubectl(*delete, "configmap/orders-identity", "secret/orders-root")
+    wait_for("volumes to be gone", lambda: not claims(env), seconds_max=TIMEOUT_S)
     source = {
-        "storage": storage_spec(here.server),
-        "clusterID": known["clusterID"],
-        "backupID": known["backupID"],
+        "storage": storage_spec(env.server),
+        "clusterID": backup_status["clusterID"],
+        "backupID": backup_status["backupID"],
     }
-    spec = deploy.manifest(here.cluster)["spec"]
-    began = time.monotonic()
+    spec = deploy.manifest(env.cluster)["spec"]
+    started = time.monotonic()
 
-    restores.ask("again", {"external": source}, {"newCluster": {"name": "orders", "spec": spec}})
-    told = restores.await_phase("again", "Completed", "Failed")
+    restores.create("again", {"external": source}, {"newCluster": {"name": "orders", "spec": spec}})
+    status = restores.await_phase("again", "Completed", "Failed")
 
-    assert "Completed" == told["phase"], told
-    print(f"\n{time.monotonic() - began:.0f} s into a new cluster; {told}")
-    assert known["stateHash"] == told["stateHash"]
-    status = database.status()
-    assert known["clusterID"] != status["clusterID"] == told["newClusterID"]
-    assert "initAttempts" not in status
+    assert "Completed" == status["phase"], status
+    print(f"\n{time.monotonic() - started:.0f} s into a new cluster; {status}")
+    assert backup_status["stateHash"] == status["stateHash"]
+    cluster_status = database.status()
+    assert backup_status["clusterID"] != cluster_status["clusterID"] == status["newClusterID"]
+    assert "initAttempts" not in cluster_status
     assert_documents_intact(database, MEGABYTES)
     with under_load(database, "new-cluster", megabytes=MEGABYTES):
         database.await_ready()

@@ -1,4 +1,4 @@
-"""What members run is changed under load, by a template that works and by one that does not."""
+"""Rolling updates under load, with working and broken pod templates."""
 
 import json
 from functools import partial
@@ -22,8 +22,7 @@ def topology(installed: Database) -> Topology:
     return found
 
 
-def test_resources_change_under_load(topology: Topology) -> None:
-    """Every pod is made again, the leader's last, and no client sees a failed write."""
+def test_resource_change_recreates_pods_without_failed_requests(topology: Topology) -> None:
     before, claims = pod_uids(topology), topology.voters()
     with under_load(topology.database, "rollout") as workload:
         topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
@@ -32,12 +31,12 @@ def test_resources_change_under_load(topology: Topology) -> None:
         workload.run_until(writes=50)
     assert [] == workload.client_failures()
     assert claims == topology.voters()
-    told = [reason for reason in topology.events() if reason.startswith("Rollout")]
-    assert ["RolloutStarted", "RolloutFinished"] == told
+    rollout_events = [reason for reason in topology.events() if reason.startswith("Rollout")]
+    assert ["RolloutStarted", "RolloutFinished"] == rollout_events
 
 
-def test_an_image_that_does_not_start(topology: Topology) -> None:
-    """One member tries it and gets its image back; a corrected spec goes on."""
+def test_bad_image_is_rolled_back_after_one_member(topology: Topology) -> None:
+    """The rollout resumes once the spec is corrected."""
     before = pod_uids(topology)
     topology.edit(updateStrategy={**FAST_UPDATES, "memberReadyTimeout": "15s"})
     with under_load(topology.database, "bad-image") as workload:
@@ -45,9 +44,9 @@ def test_an_image_that_does_not_start(topology: Topology) -> None:
 
         def stuck() -> bool:
             status = topology.status()
-            whole = status["readyReplicas"] == 3 and condition(status, "Available") == "True"
+            healthy = status["readyReplicas"] == 3 and condition(status, "Available") == "True"
             reasons = [each["reason"] for each in status["conditions"]]
-            return whole and "RolloutStuck" in reasons
+            return healthy and "RolloutStuck" in reasons
 
         topology.await_true("the rollout to be stopped and undone", stuck)
         workload.run_until(writes=50)
@@ -66,8 +65,7 @@ def test_an_image_that_does_not_start(topology: Topology) -> None:
     assert [] == workload.client_failures()
 
 
-def test_a_change_of_mind_and_a_scale_in_the_middle(topology: Topology) -> None:
-    """Another template, and two members more, while a rollout runs: all arrive."""
+def test_template_change_and_scale_up_during_rollout_converge(topology: Topology) -> None:
     before = pod_uids(topology)
     topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
     topology.await_true(
@@ -77,33 +75,32 @@ def test_a_change_of_mind_and_a_scale_in_the_middle(topology: Topology) -> None:
     topology.edit(resources={"requests": {"cpu": "85m", "memory": "256Mi"}}, replicas=5)
 
     topology.await_stable(5)
-    asked = {
+    cpu_requests = {
         pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]
         for pod in topology.database.pods()
     }
-    assert {"85m"} == asked
+    assert {"85m"} == cpu_requests
 
 
-def test_the_operator_dies_at_every_pod(topology: Topology) -> None:
-    """Its next life goes on where the last one stopped: all pods are made again, each once."""
+def test_rollout_resumes_after_operator_restart_at_each_pod(topology: Topology) -> None:
+    """Each pod is recreated exactly once."""
     before = pod_uids(topology)
-    made = set(before.values())
+    seen_uids = set(before.values())
     with under_load(topology.database, "operator-dies") as workload:
         topology.edit(resources={"requests": {"cpu": "90m", "memory": "256Mi"}})
         for left in (2, 1, 0):
-            are_left = partial(old_pods_are, topology, before, made, left)
-            topology.await_true(f"{left} old pods", are_left)
+            reached = partial(has_old_pods, topology, before, seen_uids, left)
+            topology.await_true(f"{left} old pods", reached)
             kill_operator(topology.database)
         topology.await_stable(3)
-        made.update(pod_uids(topology).values())
+        seen_uids.update(pod_uids(topology).values())
     assert [] == workload.client_failures()
-    assert 6 == len(made)
-    told = [reason for reason in topology.events() if reason.startswith("Rollout")]
-    assert "RolloutFinished" == told[-1]
+    assert 6 == len(seen_uids)
+    rollout_events = [reason for reason in topology.events() if reason.startswith("Rollout")]
+    assert "RolloutFinished" == rollout_events[-1]
 
 
-def test_another_operator_restarts_no_member(topology: Topology) -> None:
-    """An upgrade of the operator is none of the members: the same pods, never restarted."""
+def test_operator_upgrade_restarts_no_member(topology: Topology) -> None:
     before, database = pod_uids(topology), topology.database
     deployment = ("-n", database.namespace, "deployment/fauna-operator")
     patch = {"spec": {"template": {"metadata": {"annotations": {"version": "another"}}}}}
@@ -112,7 +109,7 @@ def test_another_operator_restarts_no_member(topology: Topology) -> None:
 
     topology.edit(
         updateStrategy={**FAST_UPDATES, "minReadySeconds": 2}
-    )  # it shows that it has looked
+    )  # The new generation shows when the new operator has reconciled the cluster.
     topology.await_stable(3)
 
     assert before == pod_uids(topology)
@@ -123,14 +120,16 @@ def test_another_operator_restarts_no_member(topology: Topology) -> None:
     }
 
 
-def old_pods_are(topology: Topology, before: dict[str, str], made: set[str], count: int) -> bool:
-    """Whether so many pods are what they were; note the uids of all."""
+def has_old_pods(
+    topology: Topology, before: dict[str, str], seen_uids: set[str], count: int
+) -> bool:
+    """Return whether exactly `count` original pods remain. Add all pod UIDs to `seen_uids`."""
     found = pod_uids(topology)
-    made.update(found.values())
+    seen_uids.update(found.values())
     return len(before.items() & found.items()) == count
 
 
 def kill_operator(database: Database) -> None:
-    """Take its pod away without a word to it."""
-    chosen = ("-n", database.namespace, "-l", "app.kubernetes.io/name=fauna-operator")
-    database.cluster.kubectl("delete", "pod", *chosen, "--force", "--grace-period=0")
+    """Force-delete the operator's pod."""
+    selector = ("-n", database.namespace, "-l", "app.kubernetes.io/name=fauna-operator")
+    database.cluster.kubectl("delete", "pod", *selector, "--force", "--grace-period=0")

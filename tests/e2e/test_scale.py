@@ -1,4 +1,4 @@
-"""Members come and go by `kubectl scale`, under load, and a person may change their mind."""
+"""Scaling under load, including changes to the spec while scaling is in progress."""
 
 import re
 import time
@@ -24,8 +24,8 @@ def topology(installed: Database) -> Topology:
     return Topology(installed)
 
 
-def test_by_kubectl_scale(topology: Topology) -> None:
-    """3 to 5, 3, 1, 3, 4: no write is lost, no name used twice, and who joins gets a snapshot."""
+def test_kubectl_scale_adds_and_removes_members(topology: Topology) -> None:
+    """No write is lost, no member name is reused, and each new member receives a snapshot."""
     seen = set(topology.voters())
     with under_load(topology.database, "scale") as workload:
         for count in (5, 3, 1, 3, 4):
@@ -37,7 +37,7 @@ def test_by_kubectl_scale(topology: Topology) -> None:
             assert [] == [name for name in members - before if not topology.received_snapshot(name)]
             seen |= members
             workload.run_until(writes=50)
-            print(f"{count}: {sorted(members)}, next serial {status['nextMemberID']}")
+            print(f"{count}: {sorted(members)}, next member ID {status['nextMemberID']}")
     quarantined_pvcs = {claim["metadata"]["name"] for claim in topology.claims(quarantined=True)}
     assert {f"data-{name}" for name in seen - set(members)} == quarantined_pvcs
     reasons = topology.events()
@@ -49,13 +49,16 @@ def test_by_kubectl_scale(topology: Topology) -> None:
     )
 
 
-def test_eleven_members(installed: Database) -> None:
-    """Five vote and six read, on fewer nodes than members; then three are left."""
-    together = {"nodeAntiAffinity": "Preferred"}
+def test_scale_to_eleven_members_and_back(installed: Database) -> None:
+    """Five voters and six read replicas run on fewer nodes than there are members."""
+    scheduling_spec = {"nodeAntiAffinity": "Preferred"}
     resources = {"requests": {"cpu": "50m", "memory": "256Mi"}}
     installed.create(
         deploy.manifest(
-            installed.cluster, updateStrategy=FAST_UPDATES, scheduling=together, resources=resources
+            installed.cluster,
+            updateStrategy=FAST_UPDATES,
+            scheduling=scheduling_spec,
+            resources=resources,
         )
     )
     installed.await_ready()
@@ -69,26 +72,26 @@ def test_eleven_members(installed: Database) -> None:
 
 @pytest.fixture
 def zones(kubernetes: Cluster) -> Iterator[dict[str, str]]:
-    """Three zones of two nodes each; then the zones of before."""
+    """Assign the nodes to three zones for the duration of the test."""
     before = {
         node["metadata"]["name"]: node["metadata"]["labels"][ZONE]
         for node in kubernetes.api.items("/api/v1/nodes")
     }
-    now = {name: "abc"[at % 3] for at, name in enumerate(sorted(before))}
+    assigned = {name: "abc"[index % 3] for index, name in enumerate(sorted(before))}
     try:
-        _put(kubernetes, now)
-        yield now
+        _label_zones(kubernetes, assigned)
+        yield assigned
     finally:
-        _put(kubernetes, before)
+        _label_zones(kubernetes, before)
 
 
-def _put(kubernetes: Cluster, zones: dict[str, str]) -> None:
+def _label_zones(kubernetes: Cluster, zones: dict[str, str]) -> None:
     for node, zone in zones.items():
         kubernetes.kubectl("label", "--overwrite", "node", node, f"{ZONE}={zone}")
 
 
-def test_zones(zones: dict[str, str], installed: Database) -> None:
-    """Members are spread over three zones, and the first to leave is of the fullest one."""
+def test_members_stay_spread_across_zones(zones: dict[str, str], installed: Database) -> None:
+    """Scaling down removes members from the zones that have the most."""
     spread = {"zoneSpread": "Required"}
     installed.create(
         deploy.manifest(installed.cluster, updateStrategy=FAST_UPDATES, scheduling=spread)
@@ -99,10 +102,10 @@ def test_zones(zones: dict[str, str], installed: Database) -> None:
         for count, expected in ((3, [1, 1, 1]), (5, [1, 2, 2]), (3, [1, 1, 1])):
             topology.scale(count)
             status = topology.await_stable(count)
-            held = Counter(zones[member["node"]] for member in status["members"])
-            assert expected == sorted(held.values())
+            per_zone = Counter(zones[member["node"]] for member in status["members"])
+            assert expected == sorted(per_zone.values())
             assert "True" == condition(status, "TopologySatisfied")
-            print(f"{count} members: {dict(held)}")
+            print(f"{count} members: {dict(per_zone)}")
 
 
 def learner(topology: Topology) -> bool:
@@ -130,45 +133,45 @@ def stopped(topology: Topology) -> bool:
     return removed(topology) and len(topology.database.pods()) < 5
 
 
-def put_aside(topology: Topology) -> bool:
-    """More volumes are put aside than members left before."""
-    taken = int(topology.status()["nextMemberID"]) - 1
-    return len(topology.claims(quarantined=True)) > taken - 5
+def volume_quarantined(topology: Topology) -> bool:
+    """Return whether the current scale-down from five members has quarantined a volume."""
+    ids_used = int(topology.status()["nextMemberID"]) - 1
+    return len(topology.claims(quarantined=True)) > ids_used - 5
 
 
-def test_a_change_of_mind(topology: Topology) -> None:
-    """The spec goes back at each step that can be seen, up and down, and it ends as asked."""
+def test_scaling_can_be_reverted_at_every_step(topology: Topology) -> None:
     with under_load(topology.database, "change-of-mind") as workload:
         for step in (learner, bound, promoted, promoted_twice):
-            reversed_at(topology, 3, 5, step)
+            revert_scaling_at(topology, 3, 5, step)
             workload.run_until(writes=20)
         topology.scale(5)
         topology.await_stable(5)
-        for step in (removed, stopped, put_aside):
-            reversed_at(topology, 5, 3, step)
+        for step in (removed, stopped, volume_quarantined):
+            revert_scaling_at(topology, 5, 3, step)
             workload.run_until(writes=20)
 
 
-def reversed_at(topology: Topology, now: int, then: int, step: Callable[[Topology], bool]) -> None:
-    """Ask for another number and, at a step of it, for the former one."""
+def revert_scaling_at(
+    topology: Topology, original: int, target: int, step: Callable[[Topology], bool]
+) -> None:
+    """Start scaling to `target`, then scale back to `original` once `step` is observed."""
     before = topology.voters()
-    topology.scale(then)
-    topology.await_true(f"{now} to {then}: {step.__name__}", lambda: step(topology))
-    topology.scale(now)
-    topology.await_stable(now)
+    topology.scale(target)
+    topology.await_true(f"{original} to {target}: {step.__name__}", lambda: step(topology))
+    topology.scale(original)
+    topology.await_stable(original)
     after = topology.voters()
     assert {name: after[name] for name in before.keys() & after.keys()} == {
         name: before[name] for name in before.keys() & after.keys()
     }
     quarantined_pvcs = {claim["metadata"]["name"] for claim in topology.claims(quarantined=True)}
     assert not {f"data-{name}" for name in after} & quarantined_pvcs
-    serials = [int(re.sub(r".*-", "", name)) for name in after]
-    assert max(serials) < topology.status()["nextMemberID"]
-    print(f"{now} to {then} and back at {step.__name__}: {sorted(after)}")
+    member_ids = [int(re.sub(r".*-", "", name)) for name in after]
+    assert max(member_ids) < topology.status()["nextMemberID"]
+    print(f"{original} to {target} and back at {step.__name__}: {sorted(after)}")
 
 
-def test_a_spec_that_never_rests(topology: Topology) -> None:
-    """Edited every second for a minute, members and resources: the last word holds."""
+def test_rapidly_changing_spec_converges_to_last_edit(topology: Topology) -> None:
     with under_load(topology.database, "restless") as workload:
         for second in range(60):
             cpu = f"{80 + second % 3}m"
@@ -178,22 +181,21 @@ def test_a_spec_that_never_rests(topology: Topology) -> None:
         topology.edit(replicas=3)
         topology.await_stable(3)
         workload.run_until(writes=50)
-    asked = {
+    cpu_requests = {
         pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]
         for pod in topology.database.pods()
     }
-    assert {cpu} == asked
-    print(f"{topology.status()['nextMemberID'] - 1} serials were used")
+    assert {cpu} == cpu_requests
+    print(f"{topology.status()['nextMemberID'] - 1} member IDs were used")
 
 
-def test_a_quarantine_ends(topology: Topology) -> None:
-    """The volume of a member that left is deleted when its time is over, and not before."""
+def test_quarantined_volume_is_deleted_only_after_expiry(topology: Topology) -> None:
     topology.scale(1)
     topology.await_stable(1)
     first, second = topology.claims(quarantined=True)
     path = f"/api/v1/namespaces/{topology.database.namespace}/persistentvolumeclaims"
-    over = {"metadata": {"annotations": {"fauna.dev/delete-after": "1"}}}
-    topology.database.cluster.api.merge(f"{path}/{first['metadata']['name']}", over)
+    expired = {"metadata": {"annotations": {"fauna.dev/delete-after": "1"}}}
+    topology.database.cluster.api.merge(f"{path}/{first['metadata']['name']}", expired)
 
     topology.await_true("one volume to go", lambda: len(topology.claims(quarantined=True)) == 1)
 

@@ -1,4 +1,4 @@
-"""Larger volumes on a real API server, which decides what may grow."""
+"""Volume expansion on a real API server, which enforces the StorageClass's setting."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -16,7 +16,7 @@ TIMEOUT_S = 60.0
 
 
 def volumes_ready(database: Database) -> tuple[str, str]:
-    """Return reason and message of the condition."""
+    """Return the reason and the message of the VolumesReady condition."""
     conditions: list[Json] = database.status()["conditions"]
     (found,) = [each for each in conditions if each["type"] == "VolumesReady"]
     return found["reason"], found["message"]
@@ -27,23 +27,23 @@ def grow(database: Database, size: str) -> None:
 
 
 @pytest.fixture
-def let_them_grow(installed: Database) -> Iterator[Callable[[], None]]:
-    """Volumes cannot grow at first, until this is called."""
+def allow_expansion(installed: Database) -> Iterator[Callable[[], None]]:
+    """Disable volume expansion, and yield a function that enables it."""
     kubectl, name = installed.cluster.kubectl, "fauna-local"
 
-    def allow(*, growth: bool) -> None:
-        able = json.dumps({"allowVolumeExpansion": growth})
-        kubectl("patch", "storageclass", name, "--type=merge", "-p", able)
+    def allow(*, expansion: bool) -> None:
+        patch = json.dumps({"allowVolumeExpansion": expansion})
+        kubectl("patch", "storageclass", name, "--type=merge", "-p", patch)
 
-    allow(growth=False)
-    yield lambda: allow(growth=True)
-    allow(growth=True)
+    allow(expansion=False)
+    yield lambda: allow(expansion=True)
+    allow(expansion=True)
 
 
-def test_a_volume_grows_where_its_class_allows_it(
-    installed: Database, let_them_grow: Callable[[], None]
+def test_volume_expands_only_if_storage_class_allows_it(
+    installed: Database, allow_expansion: Callable[[], None]
 ) -> None:
-    """A refusal is told in the API server's words; a larger size is asked for again."""
+    """The condition includes the API server's error, and a new size is attempted again."""
     installed.create(deploy.manifest(installed.cluster, "single", name=installed.name))
     installed.await_ready()
     claims = f"/api/v1/namespaces/{installed.namespace}/persistentvolumeclaims"
@@ -57,7 +57,7 @@ def test_a_volume_grows_where_its_class_allows_it(
     )
     assert "must support resize" in volumes_ready(installed)[1]
 
-    let_them_grow()
+    allow_expansion()
     grow(installed, "3Gi")
     wait_for(
         "the larger volume",
