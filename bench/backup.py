@@ -25,7 +25,7 @@ from typing import Any
 from bench import load
 from bench.throughput import cpu_s, writes
 
-from support.process.cluster import PROGRAM, TIED, Cluster, cluster
+from support.process.cluster import DIE_WITH_PARENT, PROGRAM, Cluster, cluster
 
 DOCUMENT_BYTES = 1024
 BATCH = 500
@@ -83,7 +83,7 @@ def measure(members: Cluster) -> tuple[load.LoadResult, float]:
     """Run the write load on the leader and return the result and its CPU time per write in µs."""
     leader = members.leader()
     before = cpu_s(leader)
-    addresses = [(leader.place.host, leader.place.client_port)]
+    addresses = [(leader.address.host, leader.address.client_port)]
     result = load.run(addresses, CLIENTS, writes, SECONDS)
     requests = result.per_second * (SECONDS + load.WARMUP_S)
     return result, (cpu_s(leader) - before) * 1e6 / requests
@@ -110,7 +110,7 @@ def fill(members: Cluster, mib: int) -> None:
 
     with ThreadPoolExecutor(2) as threads:  # one batch is evaluated while the other commits
         list(threads.map(create, range(mib * 1024 * 1024 // (BATCH * DOCUMENT_BYTES))))
-    members.wait_until_all_agree()
+    members.wait_for_catch_up()
 
 
 class Backup:
@@ -118,10 +118,10 @@ class Backup:
 
     def __init__(self, members: Cluster, args: list[str]) -> None:
         command = [
-            *(*TIED, PROGRAM[0], "-c", MEASURE_PEAK_MEMORY, *PROGRAM, "backup"),
+            *(*DIE_WITH_PARENT, PROGRAM[0], "-c", MEASURE_PEAK_MEMORY, *PROGRAM, "backup"),
             *(
                 "--members",
-                ",".join(f"{m.place.host}:{m.place.admin_port}" for m in members.members),
+                ",".join(f"{m.address.host}:{m.address.admin_port}" for m in members.members),
             ),
             *("--tls-dir", str(members.folder / "tls" / "backup")),
             *("--cluster-id", members.cluster_id, *args),

@@ -26,8 +26,8 @@ from pathlib import Path
 
 from bench import calibrate
 
-from integration.test_bad_input import LIES, OPENINGS, knock
-from support.process.background_client import Beside
+from integration.test_bad_input import INVALID_TAGGED_VALUES, PROTOCOL_PREFIXES, send_raw
+from support.process.background_client import BackgroundClient
 from support.process.cluster import SECRET, MemberProcess, cluster
 
 RESULTS = Path(__file__).parent / "results"
@@ -42,15 +42,17 @@ def post(body: bytes, **headers: str) -> Attack:
 
 
 def random_bytes_to(port: str) -> Attack:
-    return lambda member: knock(
-        member.place.host,
-        getattr(member.place, port),
-        RNG.choice(OPENINGS) + RNG.randbytes(2000),
+    return lambda member: send_raw(
+        member.address.host,
+        getattr(member.address, port),
+        RNG.choice(PROTOCOL_PREFIXES) + RNG.randbytes(2000),
     )
 
 
 def send_invalid_tag(member: MemberProcess) -> None:
-    body = json.dumps({"query": "a", "arguments": {"a": RNG.choice(LIES)}}).encode()
+    body = json.dumps(
+        {"query": "a", "arguments": {"a": RNG.choice(INVALID_TAGGED_VALUES)}}
+    ).encode()
     member.post(body, headers={"x-format": "tagged"})
 
 
@@ -79,10 +81,10 @@ def measure(rounds: int) -> dict[str, dict[str, float]]:
     """Return for each kind the median p99 latency in ms without and with it, and their ratio."""
     samples: dict[str, list[tuple[float, float]]] = {kind: [] for kind in KINDS}
     with cluster(3) as members:
-        leader = members.leader().place
+        leader = members.leader().address
 
-        def background_client() -> Beside:
-            return Beside(leader.host, leader.client_port, SECRET)
+        def background_client() -> BackgroundClient:
+            return BackgroundClient(leader.host, leader.client_port, SECRET)
 
         for _ in range(rounds):
             for kind, attack in KINDS.items():

@@ -80,7 +80,7 @@ def prepare(members: Cluster) -> None:
     assert leader.query(CREATE_COLLECTION).status == 200
     for number in range(1, DOCUMENTS_COUNT + 1):  # one large query would be handed to a worker
         assert leader.query(f"Bench.create({{id: {number}, text: '{TEXT}'}}).id").status == 200
-    members.wait_until_all_agree()
+    members.wait_for_catch_up()
 
 
 def measure(members: Cluster, work: str, clients: int, seconds: float) -> dict[str, float]:
@@ -89,16 +89,16 @@ def measure(members: Cluster, work: str, clients: int, seconds: float) -> dict[s
     CPU time is reported in total, for the leader, for both followers, and for the kernel.
     """
     leader = members.leader()
-    addresses = [(m.place.host, m.place.client_port) for m in members.members]
-    before = {m.place.id: cpu_s(m) for m in members.members}
+    addresses = [(m.address.host, m.address.client_port) for m in members.members]
+    before = {m.address.id: cpu_s(m) for m in members.members}
     result = load.run(addresses, clients, WORKLOADS[work], seconds)
-    after = {m.place.id: cpu_s(m) for m in members.members}
+    after = {m.address.id: cpu_s(m) for m in members.members}
     requests = result.per_second * (seconds + load.WARMUP_S)
     spent = {
         n: [(b - a) * 1e6 / requests for a, b in zip(before[n], after[n], strict=True)]
         for n in after
     }
-    leader_us = sum(spent[leader.place.id])
+    leader_us = sum(spent[leader.address.id])
     total = sum(itertools.chain.from_iterable(spent.values()))
     return {
         "all_us": total,

@@ -104,7 +104,7 @@ def main() -> None:
 def background_load(members: Cluster) -> Iterator[Load]:
     """Run clients that write through all members for the duration of the block."""
     load = Load()
-    endpoints = [member.place.endpoint for member in members.members]
+    endpoints = [member.address.endpoint for member in members.members]
     threads = [threading.Thread(target=load.run, args=(endpoints,)) for _ in range(CLIENTS)]
     for thread in threads:
         thread.start()
@@ -124,9 +124,9 @@ def kill(members: Cluster, load: Load) -> float:
     leader.kill()
     acknowledged_s = wait_until(lambda: load.first_after(killed_s), "a write is acknowledged")
     leader.start()
-    members.wait_until_all_agree()
+    members.wait_for_catch_up()
     elapsed_s = acknowledged_s - killed_s
-    print(f"kill -9 of member {leader.place.id}: {elapsed_s:.3f} s", flush=True)
+    print(f"kill -9 of member {leader.address.id}: {elapsed_s:.3f} s", flush=True)
     return elapsed_s
 
 
@@ -139,7 +139,8 @@ def transfer(members: Cluster, load: Load) -> float:
     time.sleep(AFTER_S)
     gap_s = load.gap_s(start_s - BEFORE_S / 2, start_s + AFTER_S)
     print(
-        f"transfer from member {leader.place.id}: {response.status}, gap {gap_s:.3f} s", flush=True
+        f"transfer from member {leader.address.id}: {response.status}, gap {gap_s:.3f} s",
+        flush=True,
     )
     return gap_s
 

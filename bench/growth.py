@@ -95,7 +95,7 @@ def measure_growth(
             else:
                 fill(members, existing, target)
             elapsed_s = time.monotonic() - start_s
-            members.wait_until_all_agree()
+            members.wait_for_catch_up()
             print(f"measuring {count} members with {target:,} documents", file=sys.stderr)
             yield {
                 "members": count,
@@ -132,7 +132,7 @@ def fill(members: Cluster, existing: int, target: int) -> None:
 def measure_point(members: Cluster, documents: int, seconds: float) -> dict[str, Any]:
     """Measure the throughput, latency, memory and disk usage of the leader."""
     leader = members.leader()
-    addresses = [(leader.place.host, leader.place.client_port)]
+    addresses = [(leader.address.host, leader.address.client_port)]
     disk = sum(path.stat().st_blocks * 512 for path in leader.data_dir.rglob("*") if path.is_file())
     return {
         "writes": dataclasses.asdict(load.run(addresses, CLIENTS, writes, seconds)),

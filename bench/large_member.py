@@ -92,7 +92,7 @@ def measure_steady_state(
     result: dict[str, Any], members: Cluster, disk: BadDisk, seconds: float
 ) -> None:
     """Add memory usage, restart times and the effect of one slow member to `result`."""
-    follower = next(m for m in members.followers() if m.place.id != SLOW)
+    follower = next(m for m in members.followers() if m.address.id != SLOW)
     result["state_mb"] = round(state_bytes(follower) / MB)
     result["anonymous_mib"] = [anonymous_mib(member) for member in members.members]
     result["restart_s"] = {"clean": [], "killed": []}
@@ -100,11 +100,11 @@ def measure_steady_state(
         for kind, signal_number in (("clean", signal.SIGTERM), ("killed", signal.SIGKILL)):
             elapsed_s = restart_s(follower, signal_number)
             result["restart_s"][kind].append(round(elapsed_s, 2))
-            members.wait_until_all_agree()
+            members.wait_for_catch_up()
     print(json.dumps(result), flush=True)
-    if members[SLOW].leads():
+    if members[SLOW].is_leader():
         members[SLOW].admin("/cluster/transfer", {})
-        wait_until(lambda: not members[SLOW].leads(), "another member is the leader")
+        wait_until(lambda: not members[SLOW].is_leader(), "another member is the leader")
     ratios = []
     for _ in range(3):
         baseline = run(members, seconds)
@@ -162,11 +162,11 @@ class JoinMeasurement:
         self._peaks_mib = {"leader": 0, "new": 0}
 
     async def under_load(self) -> dict[str, Any]:
-        loop, place = asyncio.get_running_loop(), self._leader.place
+        loop, address = asyncio.get_running_loop(), self._leader.address
         clients = []
         for _ in range(CLIENTS):
             _, client = await loop.create_connection(
-                lambda: load.Client(writes()), place.host, place.client_port
+                lambda: load.Client(writes()), address.host, address.client_port
             )
             client.times = self._times
             clients.append(client)
@@ -212,10 +212,10 @@ class JoinMeasurement:
 
     def _add(self) -> int:
         """Start the timer, add the member and return the leader's commit index at that time."""
-        status, place = self._leader.status(), self._new_member.place
+        status, address = self._leader.status(), self._new_member.address
         body = {
             "op": "add_learner",
-            "member": {"id": place.id, "name": place.name},
+            "member": {"id": address.id, "name": address.name},
             "if": status["configuration"]["id"],
         }
         self._times.clear()
@@ -254,8 +254,8 @@ def p99_ms(times_s: list[float]) -> float:
 
 def run(members: Cluster, seconds: float) -> load.LoadResult:
     """Run the write load on the leader."""
-    place = members.leader().place
-    return load.run([(place.host, place.client_port)], CLIENTS, writes, seconds)
+    address = members.leader().address
+    return load.run([(address.host, address.client_port)], CLIENTS, writes, seconds)
 
 
 def restart_s(member: MemberProcess, signal_number: int) -> float:

@@ -25,9 +25,9 @@ from typing import Any
 from bench import calibrate, load
 
 from support.process.cluster import (
-    NO_ANSWER,
+    CONNECTION_ERRORS,
+    DIE_WITH_PARENT,
     PROGRAM,
-    TIED,
     Cluster,
     MemberProcess,
     cluster,
@@ -102,7 +102,15 @@ def main() -> None:
 def dev_ready_s(folder: Path) -> float:
     """Return the seconds from the start of `faunadb dev` until it reports that it is ready."""
     start_s = time.monotonic()
-    command = [*TIED, *PROGRAM, "dev", "--data-dir", str(folder), "--listen", "127.0.0.1:0"]
+    command = [
+        *DIE_WITH_PARENT,
+        *PROGRAM,
+        "dev",
+        "--data-dir",
+        str(folder),
+        "--listen",
+        "127.0.0.1:0",
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         assert "ready" in process.stdout.readline()
@@ -119,26 +127,28 @@ def prepare(members: Cluster) -> None:
     )
     response = leader.query(create_all)
     assert response.status == 200, response.body
-    members.wait_until_all_agree()
+    members.wait_for_catch_up()
 
 
 def run(members: Cluster, name: str, clients: int, target: str, seconds: float) -> dict[str, Any]:
     """Run one workload and return its throughput, latency and CPU time per request in µs."""
     leader = members.leader()
     targets = members.members if target == "all members" else [leader]
-    addresses = [(m.place.host, m.place.client_port) for m in targets]
-    before = {m.place.id: cpu_s(m) for m in members.members}
+    addresses = [(m.address.host, m.address.client_port) for m in targets]
+    before = {m.address.id: cpu_s(m) for m in members.members}
     result = load.run(addresses, clients, WORKLOADS[name], seconds)
     requests = result.per_second * (seconds + load.WARMUP_S)
-    spent = {m.place.id: (cpu_s(m) - before[m.place.id]) * 1e6 / requests for m in members.members}
+    spent = {
+        m.address.id: (cpu_s(m) - before[m.address.id]) * 1e6 / requests for m in members.members
+    }
     line = {
         "work": name,
         "clients": clients,
         "target": target,
         **dataclasses.asdict(result),
-        "leader_cpu_us": round(spent[leader.place.id]),
+        "leader_cpu_us": round(spent[leader.address.id]),
         "follower_cpu_us": round(
-            sum(us for number, us in spent.items() if number != leader.place.id) / 2
+            sum(us for number, us in spent.items() if number != leader.address.id) / 2
         ),
         "load_average_1_min": round(os.getloadavg()[0], 2),
     }
@@ -149,7 +159,7 @@ def run(members: Cluster, name: str, clients: int, target: str, seconds: float) 
 def hold(members: Cluster, seconds: float) -> None:
     leader = members.leader()
     print(f"leader's pid: {leader.pid}", flush=True)
-    addresses = [(leader.place.host, leader.place.client_port)]
+    addresses = [(leader.address.host, leader.address.client_port)]
     print(load.run(addresses, 64, writes, seconds))
 
 
@@ -175,7 +185,7 @@ def failover_s(members: Cluster) -> float:
 def query_succeeds(member: MemberProcess, text: str) -> bool:
     try:
         return member.query(text).status == 200
-    except NO_ANSWER:
+    except CONNECTION_ERRORS:
         return False
 
 

@@ -32,7 +32,15 @@ from bench.cpu_per_write import CREATE_COLLECTION
 
 from devcluster.tool_versions import GO, KUBERNETES_FROM_SOURCE
 from devcluster.tools import ensure
-from support.process.cluster import TIED, Cluster, Place, cluster, find_places, is_free, wait_until
+from support.process.cluster import (
+    DIE_WITH_PARENT,
+    Cluster,
+    MemberAddress,
+    cluster,
+    free_addresses,
+    is_free,
+    wait_until,
+)
 
 ROOT = Path(__file__).parent.parent
 RESULTS = Path(__file__).parent / "results"
@@ -44,11 +52,11 @@ SETUP_TIMEOUT_S = 60.0
 def etcd() -> Iterator[list[str]]:
     """Run a three-member etcd cluster and yield its client addresses, the leader's first."""
     program = ensure(KUBERNETES_FROM_SOURCE).with_name("etcd")  # 3.6; conda-forge has only 3.4
-    places = find_places(3)
-    peers = ",".join(f"m{p.id}=http://{p.host}:{p.peer_port}" for p in places)
+    member_addresses = free_addresses(3)
+    peers = ",".join(f"m{p.id}=http://{p.host}:{p.peer_port}" for p in member_addresses)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-etcd-")))
-        for p in places:
+        for p in member_addresses:
             client = f"http://{p.host}:{p.client_port}"
             args = {
                 "--name": f"m{p.id}",
@@ -61,33 +69,39 @@ def etcd() -> Iterator[list[str]]:
                 "--log-level": "error",
             }
             command = [
-                *TIED,
+                *DIE_WITH_PARENT,
                 str(program),
                 *(f"{key}={value}" for key, value in args.items()),
             ]
             log = stack.enter_context((folder / f"{p.id}.log").open("wb"))
             member = stack.enter_context(subprocess.Popen(command, stdout=log, stderr=log))
             stack.callback(member.kill)
-        for p in places:
+        for p in member_addresses:
             wait_until(partial(is_listening, p), "etcd listens")
-        leader = wait_until(lambda: next(filter(is_etcd_leader, places), None), "etcd has a leader")
-        yield addresses(places, leader)
+        leader = wait_until(
+            lambda: next(filter(is_etcd_leader, member_addresses), None), "etcd has a leader"
+        )
+        yield addresses(member_addresses, leader)
 
 
-def is_etcd_leader(place: Place) -> bool:
+def is_etcd_leader(address: MemberAddress) -> bool:
     metrics = httpx.get(
-        f"http://{place.host}:{place.client_port}/metrics", timeout=SETUP_TIMEOUT_S, trust_env=False
+        f"http://{address.host}:{address.client_port}/metrics",
+        timeout=SETUP_TIMEOUT_S,
+        trust_env=False,
     )
     return "etcd_server_is_leader 1" in metrics.text.splitlines()
 
 
-def addresses(places: Sequence[Place], leader: Place) -> list[str]:
+def addresses(member_addresses: Sequence[MemberAddress], leader: MemberAddress) -> list[str]:
     """Return the client addresses, the leader's first, so that a single client avoids a hop."""
-    return [f"{p.host}:{p.client_port}" for p in sorted(places, key=lambda p: p != leader)]
+    return [
+        f"{p.host}:{p.client_port}" for p in sorted(member_addresses, key=lambda p: p != leader)
+    ]
 
 
-def is_listening(place: Place) -> bool:
-    return not is_free(place.host, place.client_port)
+def is_listening(address: MemberAddress) -> bool:
+    return not is_free(address.host, address.client_port)
 
 
 @contextmanager
@@ -100,8 +114,8 @@ def faunadb() -> Iterator[list[str]]:
 def prepare_cluster(members: Cluster) -> list[str]:
     """Create the collection that the load generator uses and return the client addresses."""
     assert members.leader().query(CREATE_COLLECTION).status == 200
-    members.wait_until_all_agree()
-    return addresses([member.place for member in members.members], members.leader().place)
+    members.wait_for_catch_up()
+    return addresses([member.address for member in members.members], members.leader().address)
 
 
 SYSTEMS: dict[str, Callable[[], Any]] = {"etcd": etcd, "faunadb": faunadb}

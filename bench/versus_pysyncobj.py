@@ -22,7 +22,7 @@ from bench import load
 from bench.throughput import TEXT, prepare, writes
 
 from support.k8s.apiserver import free_ports
-from support.process.cluster import TIED, cluster
+from support.process.cluster import DIE_WITH_PARENT, cluster
 
 CLIENTS = (1, 64, 512)
 WARMUP_S = 1.0
@@ -55,7 +55,7 @@ def measure_faunadb(seconds: float) -> list[float]:
     with cluster(3) as members:
         prepare(members)
         leader = members.leader()
-        addresses = [(leader.place.host, leader.place.client_port)]
+        addresses = [(leader.address.host, leader.address.client_port)]
         return [load.run(addresses, count, writes, seconds).per_second for count in CLIENTS]
 
 
@@ -68,7 +68,7 @@ def measure_pysyncobj(seconds: float) -> list[float]:
         for number, own_address in enumerate(addresses):
             others = [address for address in addresses if address != own_address]
             args = [f"--seconds={seconds}", "--serve", f"{folder}/{number}", own_address, *others]
-            command = [*TIED, sys.executable, "-m", "bench.versus_pysyncobj", *args]
+            command = [*DIE_WITH_PARENT, sys.executable, "-m", "bench.versus_pysyncobj", *args]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
             stack.callback(process.kill)
             running.append(process)

@@ -1,4 +1,4 @@
-"""Fixtures of the process tests: clusters that several tests of one module share."""
+"""Shared fixtures for the tests that run real member processes."""
 
 from collections.abc import Iterator
 
@@ -11,12 +11,12 @@ from support.process.cluster import Cluster, cluster
 
 @pytest.fixture(scope="session", autouse=True)
 def debian_packages() -> None:
-    """gcc for the durability proof, curl for the pages; nothing is asked when all are there."""
+    """Install missing system packages, such as gcc for the shims and curl for the docs."""
     install_missing(TEST_PACKAGES)
 
 
 @pytest.fixture(scope="module")
-def three() -> Iterator[Cluster]:
-    """Three voters, open for clients; a test leaves them running and agreed."""
-    with cluster(3) as made:
-        yield made
+def shared_cluster() -> Iterator[Cluster]:
+    """Three voters, shared by a module. Each test must leave them running and caught up."""
+    with cluster(3) as members:
+        yield members

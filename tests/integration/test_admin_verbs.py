@@ -1,4 +1,4 @@
-"""The admin verbs of `faunadb`, said to a member that does not lead."""
+"""The `faunadb` admin commands, sent to a follower."""
 
 import json
 
@@ -9,14 +9,19 @@ from support.process.cluster import Cluster, run_program, wait_until
 pytestmark = pytest.mark.process
 
 
-def test_a_verb_goes_on_to_the_leader(three: Cluster) -> None:
-    """A follower may be told to hand leadership over, and to change who is a member."""
-    leader, (told, heir) = three.leader(), three.followers()
-    asked = ["--endpoint", told.place.admin_endpoint, "--tls-dir", str(told.operator_tls)]
+def test_admin_commands_are_redirected_to_leader(shared_cluster: Cluster) -> None:
+    """Leadership transfer and membership changes work through a follower's endpoint."""
+    leader, (follower, successor) = shared_cluster.leader(), shared_cluster.followers()
+    options = [
+        "--endpoint",
+        follower.address.admin_endpoint,
+        "--tls-dir",
+        str(follower.operator_tls),
+    ]
 
-    run_program("transfer-leader", "--to", str(heir.place.id), *asked)
-    wait_until(heir.leads, "the heir leads")
-    said = run_program("member", "remove", str(leader.place.id), *asked).stdout
-    voters = {peer["id"] for peer in json.loads(said)["configuration"]["voters"]}
+    run_program("transfer-leader", "--to", str(successor.address.id), *options)
+    wait_until(successor.is_leader, "the successor is the leader")
+    output = run_program("member", "remove", str(leader.address.id), *options).stdout
+    voters = {peer["id"] for peer in json.loads(output)["configuration"]["voters"]}
 
-    assert {told.place.id, heir.place.id} == voters
+    assert {follower.address.id, successor.address.id} == voters

@@ -1,4 +1,7 @@
-"""The log goes into a store while the cluster works, and any point of it comes back."""
+"""Log archiving under load, and point-in-time restore from the archive.
+
+Rule numbers refer to `docs/internals/safety.md`.
+"""
 
 import contextlib
 import json
@@ -20,14 +23,14 @@ from faunadb.server.bootstrap import describe as describe_member
 from faunadb.state_machine import describe
 from faunadb.store.keyspace.ports import Reader
 from support.process.cluster import (
+    DIE_WITH_PARENT,
     LOGS,
     PROGRAM,
-    TIED,
     Cluster,
+    MemberAddress,
     MemberProcess,
-    Place,
     cluster,
-    find_places,
+    free_addresses,
     make_certificates,
     run_program,
     serve_arguments,
@@ -41,24 +44,27 @@ REFUSED, USAGE = 1, 64
 
 
 class ArchiveProcess:
-    """One `faunadb archive` into `store`."""
+    """A `faunadb archive` process that writes to `store`."""
 
-    def __init__(self, of: Cluster, store: Path, seeds: Sequence[MemberProcess]) -> None:
-        host = find_places(1)[0]
+    def __init__(self, source: Cluster, store: Path, seeds: Sequence[MemberProcess]) -> None:
+        host = free_addresses(1)[0]
         self._listen = f"{host.host}:{host.admin_port}"
-        members = ",".join(f"{m.place.host}:{m.place.admin_port}" for m in seeds)
-        self._words = [
-            *("archive", "--members", members, "--cluster-id", of.cluster_id),
-            *("--tls-dir", str(of.folder / "tls" / "backup"), "--store", f"file://{store}"),
+        members = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in seeds)
+        self._args = [
+            *("archive", "--members", members, "--cluster-id", source.cluster_id),
+            *("--tls-dir", str(source.folder / "tls" / "backup"), "--store", f"file://{store}"),
             *("--listen", self._listen, "--flush-interval", "2"),
         ]
-        self._log = LOGS / of.folder.name / "archive.log"
+        self._log = LOGS / source.folder.name / "archive.log"
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [*TIED, *PROGRAM, *self._words], stdout=log, stderr=log, stdin=subprocess.DEVNULL
+                [*DIE_WITH_PARENT, *PROGRAM, *self._args],
+                stdout=log,
+                stderr=log,
+                stdin=subprocess.DEVNULL,
             )
 
     def kill(self, number: int = signal.SIGKILL) -> int:
@@ -69,16 +75,16 @@ class ArchiveProcess:
 
     def status(self) -> dict[str, Any]:
         try:
-            with urllib.request.urlopen(f"http://{self._listen}/status", timeout=10) as answer:
-                found: dict[str, Any] = json.loads(answer.read())
+            with urllib.request.urlopen(f"http://{self._listen}/status", timeout=10) as response:
+                found: dict[str, Any] = json.loads(response.read())
                 return found
         except OSError:
             return {}
 
     def is_ready(self) -> bool:
         try:
-            with urllib.request.urlopen(f"http://{self._listen}/readyz", timeout=10) as answer:
-                return bool(answer.status == 200)
+            with urllib.request.urlopen(f"http://{self._listen}/readyz", timeout=10) as response:
+                return bool(response.status == 200)
         except OSError:
             return False
 
@@ -87,169 +93,183 @@ class ArchiveProcess:
 
 
 @contextlib.contextmanager
-def archive_of(
-    of: Cluster, store: Path, seeds: Sequence[MemberProcess]
+def running_archiver(
+    source: Cluster, store: Path, seeds: Sequence[MemberProcess]
 ) -> Iterator[ArchiveProcess]:
-    made = ArchiveProcess(of, store, seeds)
-    made.start()
+    archive = ArchiveProcess(source, store, seeds)
+    archive.start()
     try:
-        yield made
+        yield archive
     finally:
-        made.kill()
+        archive.kill()
 
 
-def restored(store: Path, of: Cluster, data: Path, *more: str, place: Place) -> tuple[int, Any]:
-    """Run `faunadb restore`; return its exit code and result, or its reason."""
-    words = [
-        *("restore", "--store", f"file://{store}", "--from-cluster-id", of.cluster_id),
-        *("--backup-id", "b1", "--data-dir", str(data), "--cluster-id", of.cluster_id),
-        *("--incarnation", "2", "--member-id", "9", "--name", place.name),
+def run_restore(
+    store: Path, source: Cluster, data: Path, *extra_args: str, address: MemberAddress
+) -> tuple[int, Any]:
+    """Run `faunadb restore` and return its exit code and its JSON result or error."""
+    args = [
+        *("restore", "--store", f"file://{store}", "--from-cluster-id", source.cluster_id),
+        *("--backup-id", "b1", "--data-dir", str(data), "--cluster-id", source.cluster_id),
+        *("--incarnation", "2", "--member-id", "9", "--name", address.name),
     ]
-    done = run_program(*words, *more, check=False)
-    said = done.stdout if done.returncode == 0 else done.stderr
-    return done.returncode, json.loads(said.rstrip().rpartition("\n")[2])
+    completed = run_program(*args, *extra_args, check=False)
+    output = completed.stdout if completed.returncode == 0 else completed.stderr
+    return completed.returncode, json.loads(output.rstrip().rpartition("\n")[2])
 
 
-def folder_held(store: Path, of: Cluster) -> ArchiveListing:
-    return parse_listing(str(path) for path in (store / of.cluster_id / "log").glob("*/*"))
+def list_archive(store: Path, source: Cluster) -> ArchiveListing:
+    return parse_listing(str(path) for path in (store / source.cluster_id / "log").glob("*/*"))
 
 
-def state_of(member: MemberProcess) -> tuple[int, str]:
-    """Return applied index and state hash of a member that was stopped cleanly."""
+def applied_state(member: MemberProcess) -> tuple[int, str]:
+    """Return the applied index and the state hash of a cleanly stopped member."""
     number = max(path.name for path in member.data_dir.glob("state-*"))
     found: list[tuple[int, str]] = []
 
-    def look(reader: Reader) -> Any:
+    def describe_and_capture(reader: Reader) -> Any:
         record = describe(reader)
         found.append((record.applied[1], record.state_hash.hex()))
         return describe_member(reader)
 
-    LmdbEngines(member.data_dir).describe(number, look)
+    LmdbEngines(member.data_dir).describe(number, describe_and_capture)
     return found[0]
 
 
-def mark(of: Cluster, text: str) -> int:
-    """Write one document; return the time of that transaction."""
-    leader = of.leader()
+def write_mark(source: Cluster, text: str) -> int:
+    """Set the text of the `Mark` document and return the transaction's timestamp."""
+    leader = source.leader()
     changed = f'd!.update({{t: "{text}"}})'
     created = f'Mark.create({{id: "1", t: "{text}"}})'
-    answer = leader.query(f'let d = Mark.byId("1")\nif (d.exists()) {changed} else {created}')
-    assert 200 == answer.status, answer
-    return int(answer.body["txn_ts"])
+    response = leader.query(f'let d = Mark.byId("1")\nif (d.exists()) {changed} else {created}')
+    assert 200 == response.status, response
+    return int(response.body["txn_ts"])
 
 
-def test_point_in_time(tmp_path: Path) -> None:
-    """Killed archive, lost leader, under load: every entry is there, and any of them comes back.
+def test_point_in_time_restore_after_archiver_and_leader_crashes(tmp_path: Path) -> None:
+    """The archive has no gaps although the archiver and the leader are killed under load.
 
-    The state that comes back at the entry where a member stopped has that member's hash.
+    A restore to the index at which a member stopped has that member's state hash.
     """
     store = tmp_path / "store"
-    with cluster(3) as members, archive_of(members, store, members.members[:2]) as archive:
+    with cluster(3) as members, running_archiver(members, store, members.members[:2]) as archive:
         wait_until(archive.is_ready, "the archive is ready")
         assert 200 == members.leader().query('Collection.create({name: "Mark"})').status
         lags: list[float] = []
         with load(members) as running:
             running.wait_for_writes(WRITES_MIN)
-            base = backup(members, store)
-            first = mark(members, "first")
-            mark(members, "second")
-            measure(archive, lags)
+            base = create_backup(members, store)
+            first = write_mark(members, "first")
+            write_mark(members, "second")
+            sample_lag(archive, lags)
             members.leader().kill()
             running.wait_for_writes(WRITES_MIN)
             archive.kill()
             running.wait_for_writes(WRITES_MIN)
             archive.start()
             wait_until(archive.is_ready, "the archive is ready again")
-            measure(archive, lags)
-        members.wait_until_all_agree()
+            sample_lag(archive, lags)
+        members.wait_for_catch_up()
         newest = members.leader().status()
         archive.wait_for(newest["commit"])
         follower = members.followers()[0]
         follower.signal(signal.SIGTERM)
         assert 0 == follower.exit_code()
-        index, state_hash = state_of(follower)
+        index, state_hash = applied_state(follower)
         archive.wait_for(index)
         status = archive.status()
         assert 0 == archive.kill(signal.SIGTERM)
 
         print(f"lag while under load: {max(lags):.1f} s at most")
         assert ([], "") == (status["gaps"], status["problem"])
-        found = folder_held(store, members)
+        found = list_archive(store, members)
         assert [] == found.holes()
-        assert found.segments[0].first <= base + 1, "what no backup leads to may be gone"
-        check_points(members, store, tmp_path, index, state_hash)
-        check_time(members, store, tmp_path, first, newest["txn_ts"])
-        check_refusals(members, store, tmp_path, found)
+        assert found.segments[0].first <= base + 1, "the archive must reach the backup"
+        check_restore_to_index(members, store, tmp_path, index, state_hash)
+        check_restore_to_time(members, store, tmp_path, first, newest["txn_ts"])
+        check_invalid_targets(members, store, tmp_path, found)
 
 
-def backup(of: Cluster, store: Path) -> int:
-    """Make a backup; return its entry."""
-    admin = ",".join(f"{m.place.host}:{m.place.admin_port}" for m in of.alive)
-    words = ["--cluster-id", of.cluster_id, "--backup-id", "b1", "--store", f"file://{store}"]
-    tls = str(of.folder / "tls" / "backup")
-    done = run_program("backup", "--members", admin, "--tls-dir", tls, *words)
-    return int(json.loads(done.stdout)["index"])
+def create_backup(source: Cluster, store: Path) -> int:
+    """Create a backup and return its log index."""
+    admin = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in source.alive)
+    args = ["--cluster-id", source.cluster_id, "--backup-id", "b1", "--store", f"file://{store}"]
+    tls = str(source.folder / "tls" / "backup")
+    completed = run_program("backup", "--members", admin, "--tls-dir", tls, *args)
+    return int(json.loads(completed.stdout)["index"])
 
 
-def measure(archive: ArchiveProcess, lags: list[float]) -> None:
+def sample_lag(archive: ArchiveProcess, lags: list[float]) -> None:
     end_s = time.monotonic() + 8
     while time.monotonic() < end_s:
         lags.append(archive.status().get("lag_s", 0.0))
         time.sleep(0.1)
 
 
-def check_points(of: Cluster, store: Path, folder: Path, index: int, state_hash: str) -> None:
-    place = find_places(1)[0]
+def check_restore_to_index(
+    source: Cluster, store: Path, folder: Path, index: int, state_hash: str
+) -> None:
+    address = free_addresses(1)[0]
     target = ("--target-index", str(index))
-    code, told = restored(store, of, folder / "dry", *target, "--dry-run", place=place)
-    assert (0, index) == (code, told["index"])
+    code, dry_run = run_restore(
+        store, source, folder / "dry", *target, "--dry-run", address=address
+    )
+    assert (0, index) == (code, dry_run["index"])
     assert not (folder / "dry").exists()
-    code, result = restored(store, of, folder / "at", *target, place=place)
+    code, result = run_restore(store, source, folder / "at", *target, address=address)
     assert (0, index, state_hash) == (code, result["index"], result["state_hash"])
-    assert told["txn_ts"] == result["txn_ts"]
-    assert (0, result) == restored(store, of, folder / "at", *target, place=place), "a retry"
+    assert dry_run["txn_ts"] == result["txn_ts"]
+    assert (0, result) == run_restore(store, source, folder / "at", *target, address=address), (
+        "a retry"
+    )
 
 
-def check_time(of: Cluster, store: Path, folder: Path, first: int, newest: int) -> None:
-    """A restored member serves what was there at that time, and nothing later."""
-    place = find_places(1)[0]
+def check_restore_to_time(
+    source: Cluster, store: Path, folder: Path, first: int, newest: int
+) -> None:
+    """Check that a restored member serves the data as of the target time."""
+    address = free_addresses(1)[0]
     when = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(first // 1_000_000))
     target = ("--target-time", f"{when}.{first % 1_000_000:06d}Z")
-    code, result = restored(store, of, folder / f"data-{place.id}", *target, place=place)
+    code, result = run_restore(
+        store, source, folder / f"data-{address.id}", *target, address=address
+    )
     assert (0, first) == (code, result["txn_ts"])
-    make_certificates(folder / "tls", of.cluster_id, [place])
+    make_certificates(folder / "tls", source.cluster_id, [address])
     (folder / "root-secret").write_text("secret")
-    words = serve_arguments(folder, of.cluster_id, place)
-    words[words.index("--incarnation") + 1] = "2"
-    words[words.index("--member-id") + 1] = "9"
-    log = LOGS / of.folder.name / "restored.log"
-    member = MemberProcess(place, folder / "data-1", words, folder / "tls" / "operator", log)
+    args = serve_arguments(folder, source.cluster_id, address)
+    args[args.index("--incarnation") + 1] = "2"
+    args[args.index("--member-id") + 1] = "9"
+    log = LOGS / source.folder.name / "restored.log"
+    member = MemberProcess(address, folder / "data-1", args, folder / "tls" / "operator", log)
     member.start()
     try:
-        wait_until(member.leads, "the restored member leads")
-        seen = member.query('Mark.byId("1")!.t')
-        assert newest <= member.status()["ts_ceiling"], "never issued again (SAFETY 10)"
-        assert "first" == seen.data
+        wait_until(member.is_leader, "the restored member is the leader")
+        response = member.query('Mark.byId("1")!.t')
+        assert newest <= member.status()["ts_ceiling"], "timestamps are not reused (safety rule 10)"
+        assert "first" == response.data
     finally:
         member.kill()
 
 
-def check_refusals(of: Cluster, store: Path, folder: Path, found: ArchiveListing) -> None:
-    place = find_places(1)[0]
+def check_invalid_targets(
+    source: Cluster, store: Path, folder: Path, found: ArchiveListing
+) -> None:
+    address = free_addresses(1)[0]
     last = found.last
     removed = next(s for s in reversed(found.segments[1:-1]))
 
-    def refusal(*target: str) -> str:
-        code, said = restored(store, of, folder / "refused", *target, place=place)
-        assert (REFUSED, {"reason", "detail"}) == (code, said.keys()), said
-        return str(said["reason"])
+    def failure_reason(*target: str) -> str:
+        code, output = run_restore(store, source, folder / "refused", *target, address=address)
+        assert (REFUSED, {"reason", "detail"}) == (code, output.keys()), output
+        return str(output["reason"])
 
-    assert "before_backup" == refusal("--target-index", "2")
-    assert "before_backup" == refusal("--target-time", "2001-01-01T00:00:00Z")
-    assert "beyond_archive" == refusal("--target-index", str(last + 1_000_000))
-    assert "beyond_archive" == refusal("--target-time", "2101-01-01T00:00:00Z")
+    assert "before_backup" == failure_reason("--target-index", "2")
+    assert "before_backup" == failure_reason("--target-time", "2001-01-01T00:00:00Z")
+    assert "beyond_archive" == failure_reason("--target-index", str(last + 1_000_000))
+    assert "beyond_archive" == failure_reason("--target-time", "2101-01-01T00:00:00Z")
     for wrong in (("--target-time", "yesterday"), ("--target-time", "x", "--target-index", "5")):
-        assert USAGE == restored(store, of, folder / "refused", *wrong, place=place)[0]
+        assert USAGE == run_restore(store, source, folder / "refused", *wrong, address=address)[0]
     Path(removed.key).unlink()
-    assert "archive_gap" == refusal("--target-index", str(last))
+    assert "archive_gap" == failure_reason("--target-index", str(last))
     assert not list((folder / "refused").glob("IDENTITY"))

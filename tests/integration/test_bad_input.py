@@ -1,7 +1,7 @@
-"""Clients that mean harm, or know no better, at all three ports, while another one works.
+"""Malicious and malformed input on the client, admin and peer ports.
 
-Whatever they send gets a clear error or a closed connection; no member grows by more than
-64 MiB, nobody is elected, and the client beside them hardly notices.
+Each bad request must get a clear error or a closed connection. No member may grow by more than 64
+MiB, no election may occur, and a background client's latency must stay bounded.
 """
 
 import json
@@ -16,88 +16,90 @@ from itertools import pairwise
 
 import pytest
 
-from support.process.background_client import Beside
-from support.process.cluster import NO_ANSWER, SECRET, Answer, Cluster
+from support.process.background_client import BackgroundClient
+from support.process.cluster import CONNECTION_ERRORS, SECRET, Cluster, Response
 
 pytestmark = pytest.mark.process
 MIB = 1024 * 1024
 GROWTH_BYTES_MAX = 64 * MIB
-P99_FLOOR_S = 0.010  # below it a ratio says more of the machine than of us
-P99_RATIO_MAX = 20.0  # the goal is 2 on a machine of its own; this one may be shared
-LONG_MS = 1500  # what a query that never ends may take
+P99_FLOOR_S = 0.010  # below this, the ratio mostly measures machine noise
+P99_RATIO_MAX = 20.0  # the target is 2 on a dedicated machine, but this one may be shared
+QUERY_TIMEOUT_MS = 1500  # for queries that do not terminate
 
 
-def test_bodies(three: Cluster) -> None:
-    """Bodies that are too large, broken, lying or deep get 400, 401 or 413 and a reason."""
-    with unharmed(three, "bodies"):
-        for member in three.members:
-            for status, code, body in BODIES:
-                assert (status, code) == said(member.post(body)), body[:60]
-            for value in LIES:
+def test_invalid_requests_are_rejected_with_a_reason(shared_cluster: Cluster) -> None:
+    """Covers oversized, malformed, mistagged and deeply nested bodies, and invalid secrets."""
+    with assert_cluster_unaffected(shared_cluster, "bodies"):
+        for member in shared_cluster.members:
+            for status, code, body in INVALID_BODIES:
+                assert (status, code) == status_and_code(member.post(body)), body[:60]
+            for value in INVALID_TAGGED_VALUES:
                 body = json.dumps({"query": "a", "arguments": {"a": value}}).encode()
-                lied = member.post(body, headers={"x-format": "tagged"})
-                assert (400, "invalid_request") == said(lied), value
+                response = member.post(body, headers={"x-format": "tagged"})
+                assert (400, "invalid_request") == status_and_code(response), value
             for secret in ("wrong", "", "secret\u00e9", "x" * 10_000):
-                assert (401, "unauthorized") == said(
+                assert (401, "unauthorized") == status_and_code(
                     member.post(b'{"query":"1"}', headers={"authorization": f"Bearer {secret}"})
                 )
 
 
-def test_programs_that_do_not_end(three: Cluster) -> None:
-    """Recursion, loops and sorts without end are stopped, and delay nobody else."""
-    leader = three.leader()
+def test_runaway_queries_are_stopped_without_delaying_others(shared_cluster: Cluster) -> None:
+    leader = shared_cluster.leader()
     leader.query('Function.create({name: "Again", body: "(x) => Again(x + 1)"})')
-    answers: dict[str, set[tuple[int, str]]] = {}
+    outcomes: dict[str, set[tuple[int, str]]] = {}
 
     def run(text: str) -> None:
-        for member in three.members:
-            wait_ms = LONG_MS if PROGRAMS[text][0] == 440 else 50_000
+        for member in shared_cluster.members:
+            wait_ms = QUERY_TIMEOUT_MS if RUNAWAY_QUERIES[text][0] == 440 else 50_000
             headers = {"x-query-timeout-ms": str(wait_ms)}
-            answers.setdefault(text, set()).add(said(member.query(text, 60, headers)))
+            outcomes.setdefault(text, set()).add(status_and_code(member.query(text, 60, headers)))
 
-    with unharmed(three, "programs"):
-        threads = [threading.Thread(target=run, args=(text,)) for text in PROGRAMS]
+    with assert_cluster_unaffected(shared_cluster, "programs"):
+        threads = [threading.Thread(target=run, args=(text,)) for text in RUNAWAY_QUERIES]
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
 
-    assert {text: {expected} for text, expected in PROGRAMS.items()} == answers
+    assert {text: {expected} for text, expected in RUNAWAY_QUERIES.items()} == outcomes
 
 
-@pytest.mark.parametrize("door", ["client", "admin", "peer"])
-def test_random_bytes(three: Cluster, door: str) -> None:
-    """Random bytes, half requests and silent connections change nothing."""
-    chance = random.Random(door)
-    with unharmed(three, f"random bytes at the {door} port"):
-        for member in three.members:
-            place = member.place
-            port = {"client": place.client_port, "admin": place.admin_port}.get(
-                door, place.peer_port
+@pytest.mark.parametrize("listener", ["client", "admin", "peer"])
+def test_random_bytes_and_idle_connections_are_harmless(
+    shared_cluster: Cluster, listener: str
+) -> None:
+    rng = random.Random(listener)
+    with assert_cluster_unaffected(shared_cluster, f"random bytes at the {listener} port"):
+        for member in shared_cluster.members:
+            address = member.address
+            port = {"client": address.client_port, "admin": address.admin_port}.get(
+                listener, address.peer_port
             )
-            silent = [socket.create_connection((place.host, port), 10) for _ in range(20)]
+            idle = [socket.create_connection((address.host, port), 10) for _ in range(20)]
             for count in range(60):
-                knock(place.host, port, chance.choice(OPENINGS) + chance.randbytes(count * 60))
-            if door != "client":
-                knock_inside_tls(place.host, port, chance.randbytes(5000))
-            for link in silent:
-                link.close()
+                send_raw(
+                    address.host, port, rng.choice(PROTOCOL_PREFIXES) + rng.randbytes(count * 60)
+                )
+            if listener != "client":
+                send_raw_over_tls(address.host, port, rng.randbytes(5000))
+            for connection in idle:
+                connection.close()
 
 
-def said(answer: Answer) -> tuple[int, str]:
-    """Return status and code; a refusal has a message that a person can read."""
-    if answer.status == 200:
+def status_and_code(response: Response) -> tuple[int, str]:
+    """Return the HTTP status and the error code. Asserts that an error has a message."""
+    if response.status == 200:
         return 200, ""
-    error = answer.body["error"]
+    error = response.body["error"]
     assert len(error["message"]) > 5
-    return answer.status, error["code"]
+    return response.status, error["code"]
 
 
 def nested(opening: bytes, closing: bytes, depth: int) -> bytes:
     return opening * depth + closing * depth
 
 
-BODIES = [
+INVALID_BODIES = [
     (413, "request_size_exceeded", b'{"query":"' + b"1" * (9 * MIB) + b'"}'),
     (400, "invalid_request", b'{"query":'),
     (400, "invalid_request", b""),
@@ -109,7 +111,7 @@ BODIES = [
     (400, "invalid_query", b'{"query":"' + b"!" * 100_000 + b'1"}'),
     (400, "invalid_request", b'{"query":"\\u0000\\ud800"}'),
 ]
-LIES: list[object] = [
+INVALID_TAGGED_VALUES: list[object] = [
     {"@int": "not a number"},
     {"@int": str(2**31)},
     {"@long": "9" * 400},
@@ -119,7 +121,7 @@ LIES: list[object] = [
     {"@int": "1", "@long": "1"},
     7,
 ]
-PROGRAMS = {
+RUNAWAY_QUERIES = {
     "let f = (f, x) => f(f, x + 1)\nf(f, 0)": (400, "stack_overflow"),
     "Again(1)": (400, "stack_overflow"),
     "Set.sequence(0, 1000000000).fold(0, (a, b) => a + b)": (440, "time_out"),
@@ -128,7 +130,7 @@ PROGRAMS = {
     "Set.sequence(0, 15000).toArray().order(desc((x) => x % 97)).length)": (440, "time_out"),
     "Set.sequence(0, 60).fold('ab', (s, x) => s + s).length": (400, "value_too_large"),
 }
-OPENINGS = [
+PROTOCOL_PREFIXES = [
     b"",
     b"POST /query/1 HTTP/1.1\r\n",
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
@@ -137,52 +139,56 @@ OPENINGS = [
 
 
 @contextmanager
-def unharmed(three: Cluster, what: str) -> Iterator[None]:
-    """Compare memory, term and the client beside, before and during."""
-    leader = three.leader()
-    another = partial(Beside, leader.place.host, leader.place.client_port, SECRET)
-    before = another().p99_s()
-    term, sizes = leader.status()["term"], [member.rss_bytes() for member in three.members]
-    beside = another()
+def assert_cluster_unaffected(shared_cluster: Cluster, label: str) -> Iterator[None]:
+    """Assert that the block causes no election, memory growth or latency spike."""
+    leader = shared_cluster.leader()
+    start_client = partial(
+        BackgroundClient, leader.address.host, leader.address.client_port, SECRET
+    )
+    before = start_client().p99_s()
+    term, sizes = leader.status()["term"], [member.rss_bytes() for member in shared_cluster.members]
+    background = start_client()
     try:
         yield
     finally:
-        during = beside.p99_s()
-    growth = [m.rss_bytes() - size for m, size in zip(three.members, sizes, strict=True)]
+        during = background.p99_s()
+    growth = [m.rss_bytes() - size for m, size in zip(shared_cluster.members, sizes, strict=True)]
     ratio = max(during, P99_FLOOR_S) / max(before, P99_FLOOR_S)
     print(
-        f"{what}: p99 {before * 1e3:.1f} -> {during * 1e3:.1f} ms (x{during / before:.1f}), "
+        f"{label}: p99 {before * 1e3:.1f} -> {during * 1e3:.1f} ms (x{during / before:.1f}), "
         f"growth MiB {[round(size / MIB, 1) for size in growth]}"
     )
-    assert [term] * 3 == [member.status()["term"] for member in three.members], "an election"
+    assert [term] * 3 == [member.status()["term"] for member in shared_cluster.members], (
+        "term changed"
+    )
     assert max(growth) <= GROWTH_BYTES_MAX
     assert ratio <= P99_RATIO_MAX
 
 
-def knock(host: str, port: int, data: bytes) -> None:
-    """Send bytes in two pieces and listen for an answer for a moment."""
-    with socket.create_connection((host, port), 10) as link:
+def send_raw(host: str, port: int, data: bytes) -> None:
+    """Send `data` in two pieces and wait briefly for a response."""
+    with socket.create_connection((host, port), 10) as connection:
         try:
             for start, end in pairwise((0, len(data) // 2, len(data))):
-                link.sendall(data[start:end])
-            link.settimeout(0.01)
-            link.recv(4096)
+                connection.sendall(data[start:end])
+            connection.settimeout(0.01)
+            connection.recv(4096)
         except OSError:
-            return  # closed in our face, or silent: both are right
+            return  # a closed connection and a timeout are both acceptable
 
 
-def knock_inside_tls(host: str, port: int, data: bytes) -> None:
-    """Send bytes after a handshake without a certificate of the cluster."""
+def send_raw_over_tls(host: str, port: int, data: bytes) -> None:
+    """Send `data` after a TLS handshake without a client certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     try:
         with (
             socket.create_connection((host, port), 10) as plain,
-            context.wrap_socket(plain, server_hostname=host) as link,
+            context.wrap_socket(plain, server_hostname=host) as connection,
         ):
-            link.sendall(data)
-            link.settimeout(0.5)
-            link.recv(4096)
-    except NO_ANSWER:
+            connection.sendall(data)
+            connection.settimeout(0.5)
+            connection.recv(4096)
+    except CONNECTION_ERRORS:
         return

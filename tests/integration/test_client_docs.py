@@ -1,4 +1,4 @@
-"""The Python of the README and of the pages for clients in `docs/` runs when pasted."""
+"""Runs the Python examples of the README and of the client pages in `docs/`."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.test_client_real import HANG_S, Dev
+from integration.test_client_real import TIMEOUT_S, DevServer
 
 pytestmark = pytest.mark.process
 DOCS = Path(__file__).parents[2] / "docs"
@@ -17,15 +17,15 @@ LOCAL = "http://localhost:8443"
 
 
 @pytest.fixture
-def dev(tmp_path: Path) -> Iterator[Dev]:
-    started = Dev(tmp_path)
+def dev(tmp_path: Path) -> Iterator[DevServer]:
+    started = DevServer(tmp_path)
     started.start()
     yield started
-    started.end()
+    started.stop()
 
 
 @pytest.mark.parametrize(
-    ("page", "shown"),
+    ("page", "expected_output"),
     [
         ("../README.md", r"\['hello'\]\n"),
         ("reference/python-client.md", r"True 1\n\d+ Ada\n1\n1\n1 None\n\d+\n"),
@@ -33,20 +33,22 @@ def dev(tmp_path: Path) -> Iterator[Dev]:
         ("how-to/streams.md", r"add water the flowers\nadd water the flowers\n"),
     ],
 )
-def test_what_the_page_shows_runs(dev: Dev, page: str, shown: str) -> None:
-    """Block after block, against `faunadb dev`; what is printed is what is meant."""
+def test_python_examples_print_expected_output(
+    dev: DevServer, page: str, expected_output: str
+) -> None:
+    """A page's blocks run in order, as one script, against `faunadb dev`."""
     blocks = re.findall(r"```python\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
     code = "\n".join(blocks).replace(LOCAL, dev.url)
     environment = {**os.environ, "FAUNA_ENDPOINT": dev.url, "FAUNA_SECRET": "secret"}
 
-    ran = subprocess.run(
+    completed = subprocess.run(
         [sys.executable, "-W", "error", "-c", code],
         env=environment,
         capture_output=True,
         text=True,
-        timeout=HANG_S,
+        timeout=TIMEOUT_S,
         check=False,
     )
 
-    assert (0, "") == (ran.returncode, ran.stderr)
-    assert re.fullmatch(shown, ran.stdout), ran.stdout
+    assert (0, "") == (completed.returncode, completed.stderr)
+    assert re.fullmatch(expected_output, completed.stdout), completed.stdout

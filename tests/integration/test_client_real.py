@@ -1,4 +1,4 @@
-"""`fauna_client` against real members: `faunadb dev`, and three that lose their leaders."""
+"""`fauna_client` against real servers: `faunadb dev` and a three-member cluster."""
 
 import asyncio
 import datetime as dt
@@ -16,28 +16,28 @@ import pytest
 from fauna_client import AsyncClient, Client, Document, Module, QueryError, Reference, fql
 from faunadb_sim.history import Outcome
 from support.e2e.workload import Workload
-from support.process.cluster import cluster, find_places
+from support.process.cluster import cluster, free_addresses
 
 pytestmark = pytest.mark.process
-HANG_S = 60.0
+TIMEOUT_S = 60.0
 NEVER_WRITTEN = -1  # the workload writes only positive numbers
 
 
-class Dev:
-    """`faunadb dev` on one port and folder, to be killed and started again."""
+class DevServer:
+    """A `faunadb dev` process that can be restarted with the same port and data directory."""
 
     def __init__(self, folder: Path) -> None:
         # Not an ephemeral port: an outgoing connection could take it while the server is down.
-        (self._place,) = find_places(1)
+        (self._address,) = free_addresses(1)
         self._folder = folder
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
     def url(self) -> str:
-        return self._place.endpoint
+        return self._address.endpoint
 
     def start(self) -> None:
-        listen = f"{self._place.host}:{self._place.client_port}"
+        listen = f"{self._address.host}:{self._address.client_port}"
         data = str(self._folder / "data")
         with (self._folder / "log").open("ab") as log:
             self._process = subprocess.Popen(
@@ -45,8 +45,8 @@ class Dev:
                 stdout=log,
                 stderr=log,
             )
-        deadline = time.monotonic() + HANG_S
-        while not self._answers():
+        deadline = time.monotonic() + TIMEOUT_S
+        while not self._responds():
             assert self._process.poll() is None, (self._folder / "log").read_text()
             assert time.monotonic() < deadline
             time.sleep(0.02)
@@ -54,13 +54,13 @@ class Dev:
     def kill(self, number: signal.Signals = signal.SIGKILL) -> None:
         assert self._process is not None
         self._process.send_signal(number)
-        self._process.wait(HANG_S)
+        self._process.wait(TIMEOUT_S)
 
-    def end(self) -> None:
-        """Stop it as a person would, by its own pid."""
+    def stop(self) -> None:
+        """Shut the server down gracefully."""
         self.kill(signal.SIGTERM)
 
-    def _answers(self) -> bool:
+    def _responds(self) -> bool:
         try:
             return httpx.get(f"{self.url}/ping", timeout=1).status_code == 200
         except httpx.HTTPError:
@@ -68,15 +68,14 @@ class Dev:
 
 
 @pytest.fixture
-def dev(tmp_path: Path) -> Iterator[Dev]:
-    started = Dev(tmp_path)
+def dev(tmp_path: Path) -> Iterator[DevServer]:
+    started = DevServer(tmp_path)
     started.start()
     yield started
-    started.end()
+    started.stop()
 
 
-def test_values_go_there_and_back(dev: Dev) -> None:
-    """Every type that can be sent comes back equal."""
+def test_values_of_every_type_round_trip(dev: DevServer) -> None:
     now = dt.datetime(2026, 11, 23, 21, 0, 0, 123456, tzinfo=dt.UTC)
     values = {
         "int": 42,
@@ -98,25 +97,24 @@ def test_values_go_there_and_back(dev: Dev) -> None:
         assert values == client.query(fql("${values}", values=values))
 
 
-def test_documents_pages_and_references(dev: Dev) -> None:
-    """A collection is filled, read page by page, and asked for what is not there."""
+def test_documents_pages_and_references(dev: DevServer) -> None:
+    """Documents can be passed as arguments, sets paginate, and missing documents decode."""
     with Client(dev.url) as client:
         client.query('Collection.create({ name: "User" })')
-        made = client.query("User.create({ name: name })", name="Ada")
-        assert isinstance(made, Document)
-        again = client.query("user.update({ age: 36 })", user=made)
+        created = client.query("User.create({ name: name })", name="Ada")
+        assert isinstance(created, Document)
+        updated = client.query("user.update({ age: 36 })", user=created)
         missing = client.query('User.byId("1")')
         for number in range(40):
             client.query("User.create({ number: number })", number=number)
         pages = [len(page) for page in client.pages("User.all().pageSize(15)")]
 
-    assert ("Ada", 36, made.id) == (again["name"], again["age"], again.id)
+    assert ("Ada", 36, created.id) == (updated["name"], updated["age"], updated.id)
     assert Reference(coll="User", id="1", exists=False, cause="not found") == missing
     assert [15, 15, 11] == pages
 
 
-def test_errors_point_into_the_query(dev: Dev) -> None:
-    """Code, summary, and the value of abort."""
+def test_query_errors_carry_location_and_abort_value(dev: DevServer) -> None:
     with Client(dev.url) as client:
         with pytest.raises(QueryError) as wrong:
             client.query("let a = 1\na.b(2)")
@@ -127,8 +125,7 @@ def test_errors_point_into_the_query(dev: Dev) -> None:
     assert {"left": 0} == aborted.value.abort
 
 
-def test_the_twin_does_the_same(dev: Dev) -> None:
-    """Many queries at once on one event loop."""
+def test_async_client_runs_concurrent_queries(dev: DevServer) -> None:
 
     async def main() -> tuple[list[int], int]:
         async with AsyncClient(dev.url) as client, asyncio.TaskGroup() as group:
@@ -139,8 +136,8 @@ def test_the_twin_does_the_same(dev: Dev) -> None:
     assert ([n * 2 for n in range(50)], 1) == asyncio.run(main())
 
 
-def test_a_history_through_kills_is_linearizable(dev: Dev) -> None:
-    """kill -9 twice under two kinds of clients: nothing acknowledged is lost or done twice."""
+def test_history_is_linearizable_across_server_kills(dev: DevServer) -> None:
+    """No acknowledged write is lost or applied twice, and the checker rejects a bad history."""
     with Workload([dev.url], clients=12) as workload:
         for _ in range(2):
             workload.run_until(writes=200)
@@ -166,34 +163,32 @@ def test_a_history_through_kills_is_linearizable(dev: Dev) -> None:
         workload.assert_linearizable(acknowledged_min=400)
 
 
-def test_three_members_lose_their_leaders() -> None:
-    """One endpoint finds three members; killed leaders cost neither an answer nor the order."""
-    with cluster(3) as made:
-        endpoints = [member.place.endpoint for member in made.members]
+def test_client_discovers_members_and_survives_leader_kills() -> None:
+    with cluster(3) as members:
+        endpoints = [member.address.endpoint for member in members.members]
         with Client(endpoints[0]) as client, Workload(endpoints, clients=12) as workload:
             assert 3 == client.get_node_count()
             for number in range(3):
                 workload.run_until(writes=300)
-                leader = made.leader()
+                leader = members.leader()
                 with workload.fault(f"kill -9 of leader {number}") as fault:
                     leader.kill()
                 workload.await_recovery(fault)
                 assert 2 == client.query("1 + 1")
                 leader.start()
-                made.wait_until_all_agree()
+                members.wait_for_catch_up()
             workload.run_until(writes=300)
         print(workload.report())
 
         workload.assert_linearizable()
 
 
-def test_members_that_speak_https() -> None:
-    """One endpoint and the authority are enough to find the others and to outlive that member."""
+def test_client_discovers_members_and_fails_over_with_https() -> None:
     with cluster(3, https=True) as members:
         first = members.followers()[0]
-        url = first.place.endpoint.replace("http:", "https:")
-        authority = str(members.folder / "tls" / "ca.crt")
-        with Client(url, secret="secret", ca_file=authority, query_timeout=HANG_S) as client:
+        url = first.address.endpoint.replace("http:", "https:")
+        ca_file = str(members.folder / "tls" / "ca.crt")
+        with Client(url, secret="secret", ca_file=ca_file, query_timeout=TIMEOUT_S) as client:
             assert 3 == client.get_node_count()
             first.kill()
             assert 2 == client.query("1 + 1")

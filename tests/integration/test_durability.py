@@ -1,12 +1,12 @@
-"""The running program, watched from below: nothing is acknowledged before it is on the disk.
+"""A system-call-level check that no write is acknowledged before it is on disk.
 
-Every document holds a marker. A preloaded library records when the marker is written to the log,
-when that file is synced, and when the marker leaves the leader for a client. One of the three
-members is stopped, so that no answer can be without the other two. Therefore an answer that
-leaves before the sync of the *follower* has returned shows that the follower acknowledged its
-append too early, although that message is encrypted.
+Every document contains a marker. A preloaded library (`proof.c`) records when the marker is written
+to the WAL, when that file is synced, and when the leader sends the marker to a client. One of the
+three members is paused, so each commit needs both others. A response sent before the follower's
+fsync has returned therefore shows that the follower acknowledged too early, even though the
+acknowledgement itself is encrypted.
 
-The controls break a copy of the program and must be found out.
+The negative controls run a mutated copy of the server and must be detected.
 """
 
 import dataclasses
@@ -24,14 +24,14 @@ from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 LEADER, FOLLOWER, STOPPED = 1, 2, 3
-DELAY_MS = 100  # of every sync while we watch: far longer than all else between write and answer
+DELAY_MS = 100  # added to each fsync, so that it dominates the latency of a write
 CLIENTS_COUNT, WRITES_EACH = 4, 5
 SYNC = (
     "                self._wal.sync()\n                self.syncs.add(self.oldest_sync_age_s())\n"
 )
-DONE = "                self._sync_started_s = 0.0\n"  # else it takes its disk for a hanging one
+DONE = "                self._sync_started_s = 0.0\n"  # otherwise the disk appears to be stalled
 REPORT = "                self._call_soon_threadsafe(partial(self._persisted, tokens))\n"
-BREAKS = {  # how, in which module, what becomes what
+MUTATIONS = {  # name: (module, original text, replacement)
     "removed": (
         "disk/wal/writer.py",
         "        self._file.fdatasync()\n        self._unsynced = False\n",
@@ -47,101 +47,114 @@ BREAKS = {  # how, in which module, what becomes what
 
 @dataclasses.dataclass(frozen=True)
 class Event:
-    """One line of a trace; times in ns of the machine's monotonic clock."""
+    """One line of a trace. Times are in nanoseconds of the monotonic clock."""
 
     kind: str
     begin: int
     end: int
     fd: int
-    what: str
+    detail: str
 
 
 @pytest.fixture(scope="module")
 def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The library that records, compiled here."""
+    """The compiled tracing library."""
     library = tmp_path_factory.mktemp("proof") / "proof.so"
     source = Path(__file__).parents[1] / "support/process/proof.c"
-    words = ["gcc", "-shared", "-fPIC", "-O2", "-Wall", "-Werror", "-o", str(library), str(source)]
-    subprocess.run([*words, "-ldl"], check=True, timeout=60)
+    command = [
+        "gcc",
+        "-shared",
+        "-fPIC",
+        "-O2",
+        "-Wall",
+        "-Werror",
+        "-o",
+        str(library),
+        str(source),
+    ]
+    subprocess.run([*command, "-ldl"], check=True, timeout=60)
     return library
 
 
-def test_no_answer_before_the_sync_on_leader_and_follower(shim: Path, tmp_path: Path) -> None:
-    """Each answer leaves after the log of the leader and of the follower was synced."""
-    early = watch(shim, tmp_path, {})
+def test_response_waits_for_fsync_on_leader_and_follower(shim: Path, tmp_path: Path) -> None:
+    early = find_early_responses(shim, tmp_path, {})
 
     assert {LEADER: [], FOLLOWER: []} == early
 
 
 @pytest.mark.parametrize(
-    "breaks",
+    "mutations",
     [{LEADER: "removed", FOLLOWER: "late"}, {LEADER: "late", FOLLOWER: "removed"}],
-    ids=lambda breaks: "-".join(breaks.values()),
+    ids=lambda mutations: "-".join(mutations.values()),
 )
-def test_the_proof_can_fail(shim: Path, tmp_path: Path, breaks: dict[int, str]) -> None:
-    """A sync that is missing, or comes after the report, is found on either member."""
-    early = watch(shim, tmp_path, breaks)
+def test_missing_or_late_fsync_is_detected(
+    shim: Path, tmp_path: Path, mutations: dict[int, str]
+) -> None:
+    """Negative control: the check finds either mutation on either member."""
+    early = find_early_responses(shim, tmp_path, mutations)
 
     assert {LEADER: True, FOLLOWER: True} == {
-        member: bool(found) for member, found in early.items()
+        member: bool(markers) for member, markers in early.items()
     }
 
 
-def watch(shim: Path, folder: Path, breaks: Mapping[int, str]) -> dict[int, list[str]]:
-    """Write documents; return for leader and follower the markers that were answered too early."""
-    told = folder / "delay"
+def find_early_responses(
+    shim: Path, folder: Path, mutations: Mapping[int, str]
+) -> dict[int, list[str]]:
+    """Write documents and return, by member, the markers acknowledged before its fsync."""
+    delay_file = folder / "delay"
     environments = {
         member: {
             "LD_PRELOAD": str(shim),
             "PROOF_TRACE": str(folder / f"trace-{member}"),
-            "PROOF_DELAY": str(told),
+            "PROOF_DELAY": str(delay_file),
             "PROOF_DELAY_MS": str(DELAY_MS),
         }
         for member in (LEADER, FOLLOWER)
     }
-    for member, how in breaks.items():
-        environments[member]["PYTHONPATH"] = str(broken_copy(folder / f"copy-{member}", how))
+    for member, mutation in mutations.items():
+        environments[member]["PYTHONPATH"] = str(mutated_copy(folder / f"copy-{member}", mutation))
     with cluster(3, environments=environments) as members:
-        lead(members)
+        move_leadership(members)
         assert members[LEADER].query('Collection.create({name: "Proof"})').status == 200
-        members.wait_until_all_agree()
+        members.wait_for_catch_up()
         members[STOPPED].signal(signal.SIGSTOP)
-        told.touch()
+        delay_file.touch()
         markers = write_documents(members[LEADER])
-        told.unlink()
+        delay_file.unlink()
         traces = {
             member: list(read_trace(folder / f"trace-{member}.{members[member].pid}"))
             for member in (LEADER, FOLLOWER)
         }
-    answers = {e.what: e.begin for e in reversed(traces[LEADER]) if e.kind == "O"}
-    assert set(markers) <= answers.keys(), "every answer was seen leaving"
+    sent_at = {e.detail: e.begin for e in reversed(traces[LEADER]) if e.kind == "O"}
+    assert set(markers) <= sent_at.keys(), "the trace must contain every response"
     return {
-        member: [m for m in markers if not is_covered(trace, m, answers[m])]
+        member: [m for m in markers if not was_synced_before(trace, m, sent_at[m])]
         for member, trace in traces.items()
     }
 
 
-def lead(members: Cluster) -> None:
-    """Let the member lead whose answers are watched."""
+def move_leadership(members: Cluster) -> None:
+    """Transfer leadership to the member whose responses are traced."""
 
-    def asked() -> bool:
+    def try_transfer() -> bool:
         leader = members.leader()
         if leader is not members[LEADER]:
             leader.admin("/cluster/transfer", {"to": LEADER})
         return leader is members[LEADER]
 
-    wait_until(asked, "member 1 leads")
+    wait_until(try_transfer, "member 1 is the leader")
 
 
 def write_documents(leader: MemberProcess) -> list[str]:
-    """Write from several clients at once, so that syncs are shared; return the markers."""
+    """Write concurrently, so that writes share fsyncs, and return the markers."""
     markers: list[str] = []
 
     def run(client: int) -> None:
         for number in range(WRITES_EACH):
             marker = f"PROOF-{client:04}{number:04}"
-            answer = leader.query(f'Proof.create({{marker: "{marker}"}})', timeout_s=60)
-            assert answer.data["marker"] == marker
+            response = leader.query(f'Proof.create({{marker: "{marker}"}})', timeout_s=60)
+            assert response.data["marker"] == marker
             markers.append(marker)
 
     threads = [threading.Thread(target=run, args=(n,)) for n in range(CLIENTS_COUNT)]
@@ -153,34 +166,34 @@ def write_documents(leader: MemberProcess) -> list[str]:
     return markers
 
 
-def is_covered(trace: list[Event], marker: str, answered: int) -> bool:
-    """Return whether a sync began after the marker was written, and worked, before the answer."""
+def was_synced_before(trace: list[Event], marker: str, sent_ns: int) -> bool:
+    """Return whether a successful fsync ran between the marker's write and `sent_ns`."""
     return any(
         sync.kind == "S"
-        and sync.what == "0"
+        and sync.detail == "0"
         and sync.fd == write.fd
         and write.end <= sync.begin
-        and sync.end <= answered
+        and sync.end <= sent_ns
         for write in trace
-        if write.kind == "W" and write.what == marker
+        if write.kind == "W" and write.detail == marker
         for sync in trace
     )
 
 
 def read_trace(path: Path) -> Iterator[Event]:
     for line in path.read_text().splitlines():
-        kind, begin, end, fd, what = line.split(" ", 4)
-        yield Event(kind, int(begin), int(end), int(fd), what)
+        kind, begin, end, fd, detail = line.split(" ", 4)
+        yield Event(kind, int(begin), int(end), int(fd), detail)
 
 
-def broken_copy(folder: Path, how: str) -> Path:
-    """Copy the program and break how it syncs its log; return the import path."""
+def mutated_copy(folder: Path, mutation: str) -> Path:
+    """Copy the server's source, apply the mutation and return the import path."""
 
     source = Path(faunadb.__file__).parent
     shutil.copytree(source, folder / "faunadb", ignore=shutil.ignore_patterns("__pycache__"))
-    module, correct, broken = BREAKS[how]
+    module, correct, mutated = MUTATIONS[mutation]
     path = folder / "faunadb" / module
     text = path.read_text()
-    assert 1 == text.count(correct), "the program has changed"
-    path.write_text(text.replace(correct, broken))
+    assert 1 == text.count(correct), f"{module} has changed: update MUTATIONS"
+    path.write_text(text.replace(correct, mutated))
     return folder

@@ -1,4 +1,4 @@
-"""Who a member is and may not be; how the program ends, for machines that read exit codes."""
+"""Identity checks at startup, and the exit codes and reasons of `faunadb`."""
 
 import json
 import signal
@@ -9,101 +9,110 @@ from typing import Any
 
 import pytest
 
-from support.process.cluster import PROGRAM, TIED, Cluster, MemberProcess, run_program, wait_until
+from support.process.cluster import (
+    DIE_WITH_PARENT,
+    PROGRAM,
+    Cluster,
+    MemberProcess,
+    run_program,
+    wait_until,
+)
 
 pytestmark = pytest.mark.process
 USAGE, IO_ERROR, IDENTITY = 64, 74, 78
 
 
-def ended(done: subprocess.CompletedProcess[str]) -> tuple[int, str]:
-    """Return exit code and the reason in the last line of standard error, which is JSON."""
-    said: dict[str, Any] = json.loads(done.stderr.rstrip().rpartition("\n")[2])
-    assert {"reason", "detail"} == said.keys()
-    return done.returncode, said["reason"]
+def exit_code_and_reason(completed: subprocess.CompletedProcess[str]) -> tuple[int, str]:
+    """Return the exit code and the reason from the JSON on the last line of standard error."""
+    report: dict[str, Any] = json.loads(completed.stderr.rstrip().rpartition("\n")[2])
+    assert {"reason", "detail"} == report.keys()
+    return completed.returncode, report["reason"]
 
 
 def with_option(member: MemberProcess, option: str, value: str) -> list[str]:
-    words = list(member.arguments)
-    words[words.index(option) + 1] = value
-    return words
+    args = list(member.arguments)
+    args[args.index(option) + 1] = value
+    return args
 
 
 @pytest.mark.parametrize(
     ("option", "value"),
     [("--cluster-id", "0" * 32), ("--incarnation", "2"), ("--member-id", "9")],
 )
-def test_another_identity_is_refused(three: Cluster, option: str, value: str) -> None:
-    """A directory is started only as what it is; else exit 78 and one line of JSON."""
-    member = three.followers()[0]
+def test_member_refuses_directory_with_different_identity(
+    shared_cluster: Cluster, option: str, value: str
+) -> None:
+    member = shared_cluster.followers()[0]
     member.kill()
-    done = run_program(*with_option(member, option, value), check=False)
+    completed = run_program(*with_option(member, option, value), check=False)
     member.start()
-    three.wait_until_all_agree()
+    shared_cluster.wait_for_catch_up()
 
-    assert (IDENTITY, "identity") == ended(done)
+    assert (IDENTITY, "identity") == exit_code_and_reason(completed)
 
 
-def test_a_wiped_volume_is_refused(three: Cluster) -> None:
-    """An empty directory under an old id is told so by the others, stops, and never votes."""
-    member = three.followers()[0]
-    nonce, kept = member.status()["nonce"], member.data_dir.with_name("kept")
+def test_member_with_wiped_volume_is_rejected_by_peers(shared_cluster: Cluster) -> None:
+    """An empty directory under an existing member ID exits without ever voting."""
+    member = shared_cluster.followers()[0]
+    nonce, saved = member.status()["nonce"], member.data_dir.with_name("kept")
     member.kill()
-    member.data_dir.rename(kept)
+    member.data_dir.rename(saved)
     member.start()
     code = member.exit_code()
-    said = member.last_line()
-    recorded = {v["id"]: v["nonce"] for v in three.leader().status()["configuration"]["voters"]}
+    report = member.last_line()
+    recorded = {
+        v["id"]: v["nonce"] for v in shared_cluster.leader().status()["configuration"]["voters"]
+    }
 
-    assert (IDENTITY, "wrong-nonce") == (code, said["reason"])
-    assert nonce == recorded[member.place.id], "the configuration still names the old directory"
+    assert (IDENTITY, "wrong-nonce") == (code, report["reason"])
+    assert nonce == recorded[member.address.id], "the configuration keeps the old nonce"
 
-    member.data_dir.rename(kept.with_name("wiped"))
-    kept.rename(member.data_dir)
+    member.data_dir.rename(saved.with_name("wiped"))
+    saved.rename(member.data_dir)
     member.start()
-    three.wait_until_all_agree()
+    shared_cluster.wait_for_catch_up()
 
 
-def test_a_damaged_identity_is_refused(three: Cluster) -> None:
-    """One flipped bit in IDENTITY is corruption, not an empty directory."""
-    member = three.followers()[0]
+def test_member_refuses_corrupt_identity_file(shared_cluster: Cluster) -> None:
+    """A flipped bit in IDENTITY must not be mistaken for an empty directory."""
+    member = shared_cluster.followers()[0]
     member.kill()
     path = member.data_dir / "IDENTITY"
     correct = path.read_bytes()
     path.write_bytes(correct[:20] + bytes((correct[20] ^ 1,)) + correct[21:])
-    done = run_program(*member.arguments, check=False)
+    completed = run_program(*member.arguments, check=False)
     path.write_bytes(correct)
     member.start()
-    three.wait_until_all_agree()
+    shared_cluster.wait_for_catch_up()
 
-    assert IDENTITY == ended(done)[0]
-
-
-def test_a_directory_has_one_process(three: Cluster) -> None:
-    """A second process on a directory, and `inspect` beside a running one, end with 74."""
-    member = three.members[0]
-
-    assert (IO_ERROR, "in-use") == ended(run_program(*member.arguments, check=False))
-    assert (IO_ERROR, "in-use") == ended(run_program("inspect", str(member.data_dir), check=False))
+    assert IDENTITY == exit_code_and_reason(completed)[0]
 
 
-def test_inspect(three: Cluster) -> None:
-    """`faunadb inspect` says of a stopped member what it said of itself while it ran."""
-    member = three.followers()[0]
+def test_data_directory_is_locked_while_member_runs(shared_cluster: Cluster) -> None:
+    member = shared_cluster.members[0]
+
+    assert (IO_ERROR, "in-use") == exit_code_and_reason(run_program(*member.arguments, check=False))
+    assert (IO_ERROR, "in-use") == exit_code_and_reason(
+        run_program("inspect", str(member.data_dir), check=False)
+    )
+
+
+def test_inspect_matches_status_of_running_member(shared_cluster: Cluster) -> None:
+    member = shared_cluster.followers()[0]
     status = member.status()
     member.signal(signal.SIGTERM)
     assert 0 == member.exit_code()
-    said = json.loads(run_program("inspect", str(member.data_dir)).stdout)
+    report = json.loads(run_program("inspect", str(member.data_dir)).stdout)
     member.start()
-    three.wait_until_all_agree()
+    shared_cluster.wait_for_catch_up()
 
     same = ("cluster_id", "member_id", "nonce", "incarnation", "incarnation_salt")
-    assert {key: status[key] for key in same} == {key: said[key] for key in same}
-    assert "member" == said["state"]
+    assert {key: status[key] for key in same} == {key: report[key] for key in same}
+    assert "member" == report["state"]
 
 
-def test_usage_ends_with_64(three: Cluster, tmp_path: Path) -> None:
-    """What the command line says wrongly is the caller's fault: 64."""
-    member = three.members[0]
+def test_usage_errors_exit_with_64(shared_cluster: Cluster, tmp_path: Path) -> None:
+    member = shared_cluster.members[0]
     empty = tmp_path / "empty"
     empty.touch()
     wrong = [
@@ -115,33 +124,33 @@ def test_usage_ends_with_64(three: Cluster, tmp_path: Path) -> None:
         with_option(member, "--member-id", "0"),
     ]
 
-    assert [USAGE] * len(wrong) == [run_program(*words, check=False).returncode for words in wrong]
+    assert [USAGE] * len(wrong) == [run_program(*args, check=False).returncode for args in wrong]
 
 
-def test_a_port_that_is_taken_ends_with_74(tmp_path: Path) -> None:
-    """An address in use, and a folder that cannot be made, are the machine's fault: 74."""
+def test_port_in_use_or_unusable_directory_exits_with_74(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         listen = f"127.0.0.1:{taken.getsockname()[1]}"
-        done = run_program(
+        completed = run_program(
             "dev", "--data-dir", str(tmp_path / "d"), "--listen", listen, check=False
         )
     (tmp_path / "file").touch()
     below = run_program("dev", "--data-dir", str(tmp_path / "file" / "d"), check=False)
 
-    assert [(IO_ERROR, "io")] * 2 == [ended(done), ended(below)]
+    assert [(IO_ERROR, "io")] * 2 == [exit_code_and_reason(completed), exit_code_and_reason(below)]
 
 
-def test_a_member_that_waits_stops_when_told(tmp_path: Path, three: Cluster) -> None:
-    """SIGTERM ends a member that belongs to no cluster yet, with 0 and an empty directory."""
-    member = three.members[0]
-    words = with_option(member, "--data-dir", str(tmp_path / "data"))
+def test_uninitialized_member_exits_cleanly_on_sigterm(
+    tmp_path: Path, shared_cluster: Cluster
+) -> None:
+    member = shared_cluster.members[0]
+    args = with_option(member, "--data-dir", str(tmp_path / "data"))
     for option in ("--api-listen", "--admin-listen", "--peer-listen"):
-        words[words.index(option) + 1] = "127.0.0.1:0"
+        args[args.index(option) + 1] = "127.0.0.1:0"
     log = tmp_path / "log"
     with log.open("wb") as out:
-        process = subprocess.Popen([*TIED, *PROGRAM, *words], stdout=out, stderr=out)
+        process = subprocess.Popen([*DIE_WITH_PARENT, *PROGRAM, *args], stdout=out, stderr=out)
     try:
-        wait_until(lambda: "waiting" in log.read_text(), "it waits")
+        wait_until(lambda: "waiting_for_cluster" in log.read_text(), "the member has started")
         process.send_signal(signal.SIGTERM)
         assert 0 == process.wait(60)
     finally:

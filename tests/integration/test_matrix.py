@@ -1,9 +1,11 @@
-"""Everything that processes, networks and disks can do to three and five members, under load.
+"""Process, network and disk faults against clusters of three and five members under load.
 
-Registers, unique seats and transfers between accounts are written through all members while one
-thing after the other goes wrong; all answers together must be linearizable and the sum of all
-money stays. `MATRIX_ROUNDS=10` goes through it all ten times, each time in another order;
-`MATRIX_RESTARTS=100` kills and starts all members at once so often.
+The workload writes registers, unique seats and account transfers through all members while the
+faults are injected one at a time. The history must be linearizable and the total balance must stay
+constant.
+
+`MATRIX_ROUNDS=10` runs all faults ten times, in a different order each time. `MATRIX_RESTARTS=100`
+sets how often all members are killed and restarted together.
 """
 
 import contextlib
@@ -26,30 +28,30 @@ pytestmark = [pytest.mark.process, pytest.mark.extended]
 ROUNDS = int(os.environ.get("MATRIX_ROUNDS", "1"))
 RESTARTS = int(os.environ.get("MATRIX_RESTARTS", "5"))
 SEED = int(os.environ.get("MATRIX_SEED", "1"))
-WRITES = 40  # acknowledged under each fault that leaves a majority, and after each
-WRITES_MIN = 1000  # a run with fewer proves nothing
-NTH_MAX = 20  # call of a disk that fails
+WRITES = 40  # to acknowledge during and after each fault
+WRITES_MIN = 1000  # a shorter history would be too weak a check
+NTH_MAX = 20  # upper bound for the number of the first failing disk call
 
 
-class World:
-    """The members, their links and disks, and which member is meant."""
+class Environment:
+    """The members, their network and their disks, with helpers that select victims."""
 
     def __init__(
-        self, members: Cluster, net: Network, disks: dict[int, BadDisk], chance: Random
+        self, members: Cluster, net: Network, disks: dict[int, BadDisk], rng: Random
     ) -> None:
-        self.members, self.net, self.disks, self.chance = members, net, disks, chance
+        self.members, self.net, self.disks, self.rng = members, net, disks, rng
 
     def follower(self) -> MemberProcess:
-        return self.chance.choice(self.members.followers())
+        return self.rng.choice(self.members.followers())
 
     def minority(self) -> list[MemberProcess]:
-        """Return the leader and as many others as may fail with it."""
+        """Return the largest minority that includes the leader."""
         leader, followers = self.members.leader(), self.members.followers()
-        self.chance.shuffle(followers)
+        self.rng.shuffle(followers)
         return [leader, *followers][: (len(self.members.members) - 1) // 2]
 
 
-Fault = Callable[[World], contextlib.AbstractContextManager[None]]
+Fault = Callable[[Environment], contextlib.AbstractContextManager[None]]
 
 
 @contextlib.contextmanager
@@ -78,121 +80,134 @@ def healed(net: Network) -> Iterator[None]:
     net.heal()
 
 
-def linked(act: Callable[[Network, int], None], whom: Callable[[World], MemberProcess]) -> Fault:
-    """A fault of the links of one member."""
+def link_fault(
+    inject: Callable[[Network, int], None], pick_member: Callable[[Environment], MemberProcess]
+) -> Fault:
+    """Return a fault that applies `inject` to the links of one member."""
 
-    def fault(world: World) -> contextlib.AbstractContextManager[None]:
-        act(world.net, whom(world).place.id)
-        return healed(world.net)
+    def fault(env: Environment) -> contextlib.AbstractContextManager[None]:
+        inject(env.net, pick_member(env).address.id)
+        return healed(env.net)
 
     return fault
 
 
-def split(world: World) -> contextlib.AbstractContextManager[None]:
-    """The leader keeps as many others as are no majority with it."""
-    minority = {member.place.id for member in world.minority()}
-    majority = [place.id for place in world.net.places if place.id not in minority]
+def partition_leader_with_minority(env: Environment) -> contextlib.AbstractContextManager[None]:
+    minority = {member.address.id for member in env.minority()}
+    majority = [address.id for address in env.net.member_addresses if address.id not in minority]
     for member in minority:
-        world.net.cut(member, majority)
-    return healed(world.net)
+        env.net.isolate(member, majority)
+    return healed(env.net)
 
 
-def broken(call: Call, code: int) -> Fault:
-    """The leader's disk says `code` from some n-th call on, which must end it."""
+def disk_fault(call: Call, code: int) -> Fault:
+    """Return a fault that fails the leader's disk calls with `code`. The leader must exit."""
 
     @contextlib.contextmanager
-    def fault(world: World) -> Iterator[None]:
-        hurt, nth = world.members.leader(), world.chance.randrange(1, NTH_MAX)
-        with world.disks[hurt.place.id].obeys(failing(call, f"{hurt.data_dir}/", code, nth)):
-            assert IO_ERROR == hurt.exit_code()
+    def fault(env: Environment) -> Iterator[None]:
+        victim, nth = env.members.leader(), env.rng.randrange(1, NTH_MAX)
+        with env.disks[victim.address.id].obeys(failing(call, f"{victim.data_dir}/", code, nth)):
+            assert IO_ERROR == victim.exit_code()
         yield
-        hurt.start()
+        victim.start()
 
     return fault
 
 
-def leader(world: World) -> MemberProcess:
-    return world.members.leader()
+def leader(env: Environment) -> MemberProcess:
+    return env.members.leader()
 
 
-def follower(world: World) -> MemberProcess:
-    return world.follower()
+def follower(env: Environment) -> MemberProcess:
+    return env.follower()
 
 
 FAULTS: dict[str, Fault] = {
-    "kill -9 of a follower": lambda world: killed(world.follower()),
-    "kill -9 of the leader": lambda world: killed(world.members.leader()),
-    "kill -9 of a minority": lambda world: killed(*world.minority()),
-    "a follower stops": lambda world: stopped(world.follower()),
-    "the leader stops": lambda world: stopped(world.members.leader()),
-    "the leader is cut off": linked(Network.cut, leader),
-    "the leader hears nobody": linked(Network.deafen, leader),
-    "nobody hears the leader": linked(Network.silence, leader),
-    "a follower hears nobody": linked(Network.deafen, follower),
-    "nobody hears a follower": linked(Network.silence, follower),
-    "the leader's links are lossy": linked(lambda net, of: net.lose(of, 0.2), leader),
-    "a follower's links are lossy": linked(lambda net, of: net.lose(of, 0.2), follower),
-    "a follower's link is slow": linked(lambda net, of: net.slow(of, "1mbit"), follower),
-    "the leader is in the smaller half": split,
-    "the leader's writes fail": broken("write", errno.EIO),
-    "the leader's syncs fail": broken("sync", errno.EIO),
-    "the leader's disk has no space": broken("write", errno.ENOSPC),
+    "kill -9 of a follower": lambda env: killed(env.follower()),
+    "kill -9 of the leader": lambda env: killed(env.members.leader()),
+    "kill -9 of a minority": lambda env: killed(*env.minority()),
+    "a follower stops": lambda env: stopped(env.follower()),
+    "the leader stops": lambda env: stopped(env.members.leader()),
+    "the leader is isolated": link_fault(Network.isolate, leader),
+    "the leader cannot receive": link_fault(Network.drop_inbound, leader),
+    "the leader cannot send": link_fault(Network.drop_outbound, leader),
+    "a follower cannot receive": link_fault(Network.drop_inbound, follower),
+    "a follower cannot send": link_fault(Network.drop_outbound, follower),
+    "the leader's links are lossy": link_fault(
+        lambda net, member_id: net.drop_randomly(member_id, 0.2), leader
+    ),
+    "a follower's links are lossy": link_fault(
+        lambda net, member_id: net.drop_randomly(member_id, 0.2), follower
+    ),
+    "a follower's link is slow": link_fault(
+        lambda net, member_id: net.limit_bandwidth(member_id, "1mbit"), follower
+    ),
+    "the leader is in the minority partition": partition_leader_with_minority,
+    "the leader's writes fail": disk_fault("write", errno.EIO),
+    "the leader's syncs fail": disk_fault("sync", errno.EIO),
+    "the leader's disk has no space": disk_fault("write", errno.ENOSPC),
 }
 
 
 @pytest.mark.parametrize("count", [3, 5])
-def test_matrix(count: int, tmp_path: Path) -> None:
-    """Whatever happens to a minority, the others go on; all answers fit one order."""
-    chance = Random(SEED * 10 + count)
-    with world_of(count, chance, tmp_path) as world, workload_of(world.members, count) as workload:
-        for name in order(chance):
+def test_history_is_linearizable_under_every_fault(count: int, tmp_path: Path) -> None:
+    """The majority also keeps accepting writes during each fault."""
+    rng = Random(SEED * 10 + count)
+    with (
+        create_environment(count, rng, tmp_path) as env,
+        create_workload(env.members, count) as workload,
+    ):
+        for name in shuffled_faults(rng):
             with workload.fault(f"{count} members, {name}") as fault:
-                undone = FAULTS[name](world)
-            with undone:
+                active_fault = FAULTS[name](env)
+            with active_fault:
                 workload.await_recovery(fault)
                 workload.run_until(writes=WRITES)
-            world.members.wait_until_all_agree()
+            env.members.wait_for_catch_up()
             workload.run_until(writes=WRITES)
-        restarts(world.members, workload, RESTARTS if count == 3 else 1)
+        restart_all(env.members, workload, RESTARTS if count == 3 else 1)
         workload.run_until(writes=max(0, WRITES_MIN - workload.acknowledged()))
 
-    judge(workload)
+    assert_linearizable(workload)
 
 
-def order(chance: Random) -> list[str]:
-    """Return all faults, in another order in each round."""
-    return [name for _ in range(ROUNDS) for name in chance.sample(list(FAULTS), len(FAULTS))]
+def shuffled_faults(rng: Random) -> list[str]:
+    """Return the fault names for all rounds, shuffled within each round."""
+    return [name for _ in range(ROUNDS) for name in rng.sample(list(FAULTS), len(FAULTS))]
 
 
-def judge(workload: Workload) -> None:
+def assert_linearizable(workload: Workload) -> None:
     """Print the report and check that the history is linearizable."""
     print(workload.report())
     workload.assert_linearizable(WRITES_MIN)
 
 
-def restarts(members: Cluster, workload: Workload, count: int) -> None:
-    """Kill all at once and start all at once, again and again under load (PySyncObj #84, #201)."""
+def restart_all(members: Cluster, workload: Workload, count: int) -> None:
+    """Kill and restart all members together `count` times under load (PySyncObj #84, #201)."""
     for number in range(count):
         with workload.fault(f"restart {number + 1} of all") as fault, killed(*members.members):
             pass
         workload.await_recovery(fault)
         workload.run_until(writes=WRITES)
-    members.wait_until_all_agree()
+    members.wait_for_catch_up()
 
 
 @contextlib.contextmanager
-def world_of(count: int, chance: Random, folder: Path) -> Iterator[World]:
+def create_environment(count: int, rng: Random, folder: Path) -> Iterator[Environment]:
     library = compile_shim(folder)
     disks = {n: BadDisk(library, folder / f"order-{n}") for n in range(1, count + 1)}
     environments = {number: disk.environment for number, disk in disks.items()}
     with (
         network(count) as net,
         cluster(
-            count, places=net.places, programs=net.programs, environments=environments
+            count,
+            member_addresses=net.member_addresses,
+            programs=net.programs,
+            environments=environments,
         ) as members,
     ):
-        yield World(members, net, disks, chance)
+        yield Environment(members, net, disks, rng)
 
 
-def workload_of(members: Cluster, seed: int) -> Workload:
-    return Workload([member.place.endpoint for member in members.members], seed=seed)
+def create_workload(members: Cluster, seed: int) -> Workload:
+    return Workload([member.address.endpoint for member in members.members], seed=seed)

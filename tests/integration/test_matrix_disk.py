@@ -1,9 +1,11 @@
-"""Disks that fail at the n-th call, and bytes that change while a member is stopped.
+"""Disk I/O errors at arbitrary calls, and corruption of a stopped member's files.
 
-A member with a failing disk ends and says so; the others go on. A member whose bytes changed has
-everything that was acknowledged, or refuses with a reason, and can be replaced. What can be proven
-about a damaged directory is asked of many copies of two real ones, one of a member that stopped
-cleanly and one of a member that was killed: `MATRIX_DAMAGES=3000` makes more.
+A member with a failing disk must exit with an I/O error while the others continue. A member with
+corrupt files must either recover every acknowledged write or refuse to start with a reason, and
+must then be replaceable.
+
+The corruption tests damage many copies of two real data directories, one from a clean shutdown and
+one from SIGKILL. `MATRIX_DAMAGES=3000` raises the number of copies.
 """
 
 import contextlib
@@ -24,7 +26,7 @@ from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR
 from kind_test_helpers.bad_disk import BadDisk, Call, compile_shim, failing
 from support.e2e.workload import Workload
 from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
-from support.process.damage import KINDS, Found, damage, file_of, probe
+from support.process.damage import FILE_KINDS, ProbeResult, damage, pick_file, probe
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 DAMAGES = int(os.environ.get("MATRIX_DAMAGES", "150"))
@@ -39,7 +41,7 @@ MAY_REFUSE = {
     "newest segment",
     "older segment",
     "state",
-}  # all else can be done without
+}  # recovery can do without all other files
 FAILING: tuple[tuple[Call, str], ...] = (
     ("sync", "/wal/"),
     ("write", "/wal/"),
@@ -47,33 +49,36 @@ FAILING: tuple[tuple[Call, str], ...] = (
 )
 
 
-def test_failing_at_the_nth_call(tmp_path: Path) -> None:
-    """EIO from the n-th write or fsync on: the member ends with 74, and no answer is lost."""
-    chance, library = Random(SEED), compile_shim(tmp_path)
+def test_io_error_stops_member_without_losing_writes(tmp_path: Path) -> None:
+    """Writes or fsyncs fail with EIO from a random call on, and the member exits with 74."""
+    rng, library = Random(SEED), compile_shim(tmp_path)
     disks = {n: BadDisk(library, tmp_path / f"order-{n}") for n in (1, 2, 3)}
     environments = {number: disk.environment for number, disk in disks.items()}
     with (
         cluster(3, environments=environments) as members,
-        Workload([m.place.endpoint for m in members.members], seed=SEED) as workload,
+        Workload([m.address.endpoint for m in members.members], seed=SEED) as workload,
     ):
         for call, part in FAILING * FAILURES:
-            hurt = chance.choice([members.leader(), *members.followers()])
-            order = failing(call, part, nth=chance.randrange(1, NTH_MAX))
-            with workload.fault(f"{order} of {hurt.place.id}"), disks[hurt.place.id].obeys(order):
-                assert IO_ERROR == hurt.exit_code()
+            victim = rng.choice([members.leader(), *members.followers()])
+            fault = failing(call, part, nth=rng.randrange(1, NTH_MAX))
+            with (
+                workload.fault(f"{fault} of {victim.address.id}"),
+                disks[victim.address.id].obeys(fault),
+            ):
+                assert IO_ERROR == victim.exit_code()
                 workload.run_until(writes=WRITES)
-            hurt.start()
-            members.wait_until_all_agree()
+            victim.start()
+            members.wait_for_catch_up()
         workload.run_until(writes=max(WRITES, 1000 - workload.acknowledged()))
     print(workload.report())
     workload.assert_linearizable()
 
 
-# ---------------------------------------------------------------- bytes that change
+# ---------------------------------------------------------------- corruption
 
 
-class Kept:
-    """Copies of the directories of two stopped members of one cluster."""
+class SavedDirectories:
+    """Copies of the data directories of a cleanly stopped member and a killed member."""
 
     def __init__(self, folder: Path, members: Cluster) -> None:
         self.folder, self.members = folder, members
@@ -96,91 +101,93 @@ class Kept:
 
 
 @pytest.fixture(scope="module")
-def kept() -> Iterator[Kept]:
-    """Directories with a log, two snapshots and a state; the leader and the cluster go on."""
+def saved() -> Iterator[SavedDirectories]:
+    """Directories with a WAL, two snapshots and a state. The leader keeps running."""
     with (
         tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="damage-") as folder,
         cluster(4, formed=False) as members,
     ):
         members[4].kill()
-        trio = Cluster(members.members[:3], members.folder, members.cluster_id)
-        trio.form()
-        assert trio.leader().query('Collection.create({name: "Proof"})').status == 200
-        found = Kept(Path(folder), trio)
+        voters = Cluster(members.members[:3], members.folder, members.cluster_id)
+        voters.form()
+        assert voters.leader().query('Collection.create({name: "Proof"})').status == 200
+        directories = SavedDirectories(Path(folder), voters)
         for number in range(3):
-            found.write(DOCUMENTS)
-            for member in (found.clean, found.killed):
+            directories.write(DOCUMENTS)
+            for member in (directories.clean, directories.killed):
                 assert number == 2 or member.admin("/snapshot?fresh=true").status == 200
             if number == 0:  # so that there is a sealed segment
-                found.killed.kill()
-                found.killed.start()
-            trio.wait_until_all_agree()
-        found.clean.signal(signal.SIGTERM)
-        assert found.clean.exit_code() == 0
-        found.killed.kill()
-        for name, member in (("clean", found.clean), ("killed", found.killed)):
-            _copy(member.data_dir, found.folder / name)
-        found.members.members.append(members[4])
-        yield found
+                directories.killed.kill()
+                directories.killed.start()
+            voters.wait_for_catch_up()
+        directories.clean.signal(signal.SIGTERM)
+        assert directories.clean.exit_code() == 0
+        directories.killed.kill()
+        for name, member in (("clean", directories.clean), ("killed", directories.killed)):
+            _copy(member.data_dir, directories.folder / name)
+        directories.members.members.append(members[4])
+        yield directories
 
 
 @pytest.mark.parametrize("name", ["clean", "killed"])
-def test_changed_bytes(kept: Kept, name: str) -> None:
-    """Everything that was acknowledged is there, or the member refuses and says which file it is.
+def test_corruption_is_repaired_or_reported(saved: SavedDirectories, name: str) -> None:
+    """Recovery finds every acknowledged write, or refuses to start with a precise reason.
 
-    A state that kills its reader is found dead here; `test_a_torn_state_heals` is what follows.
+    A corrupt state may crash the probe. `test_torn_state_is_rebuilt` covers the next start.
     """
-    chance, boot = Random(f"{SEED}-{name}"), NEXT_BOOT if name == "clean" else current_boot(None)
-    everything = frozenset(range(1, kept.written + 1))
+    rng, boot = Random(f"{SEED}-{name}"), NEXT_BOOT if name == "clean" else current_boot(None)
+    all_markers = frozenset(range(1, saved.written + 1))
     counts: dict[str, int] = {}
-    with probe() as opener:
-        assert everything == opener.open(kept.copy(name), boot).markers
+    with probe() as prober:
+        assert all_markers == prober.open(saved.copy(name), boot).markers
         for number in range(DAMAGES):
-            kind = list(KINDS)[number % len(KINDS)]
-            folder = kept.copy(name)
-            path = file_of(folder, kind, chance)
+            kind = list(FILE_KINDS)[number % len(FILE_KINDS)]
+            folder = saved.copy(name)
+            path = pick_file(folder, kind, rng)
             if path is None:
                 continue
-            how = damage(path, chance)
-            found = opener.open(folder, boot)
-            verdict = judge(found, kind, everything, tail_may_go=name == "killed")
-            assert verdict, f"{how}: {found}"
+            how = damage(path, rng)
+            result = prober.open(folder, boot)
+            verdict = classify(result, kind, all_markers, may_lose_tail=name == "killed")
+            assert verdict, f"{how}: {result}"
             counts[f"{kind}: {verdict}"] = counts.get(f"{kind}: {verdict}", 0) + 1
     print(name, dict(sorted(counts.items())))
 
 
-def judge(found: Found, kind: str, everything: frozenset[int], *, tail_may_go: bool) -> str:
-    """Return how a damage ended, "" when it must not end so."""
-    if found.died:
-        return f"died of {found.died}" if kind == "state" and "SIG" in found.died else ""
-    if found.refused:
-        is_precise = re.match("[a-z]+: .{10}", found.refused) is not None
+def classify(
+    result: ProbeResult, kind: str, all_markers: frozenset[int], *, may_lose_tail: bool
+) -> str:
+    """Return a label for the outcome, or "" if the outcome is not acceptable."""
+    if result.died:
+        return f"died of {result.died}" if kind == "state" and "SIG" in result.died else ""
+    if result.refused:
+        is_precise = re.match("[a-z]+: .{10}", result.refused) is not None
         return "refused" if is_precise and kind in MAY_REFUSE else ""
-    missing = everything - found.markers
+    missing = all_markers - result.markers
     if not missing:
         return "all there"
-    is_tail = missing == {max(everything)}
-    return "the last frame is gone" if tail_may_go and is_tail and "segment" in kind else ""
+    is_tail = missing == {max(all_markers)}
+    return "the last frame is gone" if may_lose_tail and is_tail and "segment" in kind else ""
 
 
 @pytest.mark.parametrize("how", ["torn", "no head"])
-def test_a_torn_state_heals(kept: Kept, how: str) -> None:
-    """A process that dies of its state builds it anew at the next start, and has everything."""
-    member = kept.clean
-    with put_back(member, kept.folder / "clean"):
+def test_torn_state_is_rebuilt(saved: SavedDirectories, how: str) -> None:
+    """A member that crashes on its state rebuilds it at the next start and loses nothing."""
+    member = saved.clean
+    with restored_directory(member, saved.folder / "clean"):
         data = next(member.data_dir.glob("state-*/data.mdb"))
         if how == "torn":
             os.truncate(data, 3 * 4096)
         else:
             data.write_bytes(bytes(2 * 4096) + data.read_bytes()[2 * 4096 :])
-        starts = until_it_serves(member, kept)
+        starts = restart_until_serving(member, saved)
 
     assert starts <= 2
     assert "rebuilding" in member.log.read_text()
 
 
-def until_it_serves(member: MemberProcess, kept: Kept) -> int:
-    """Start it until it serves all documents by itself; return how often it had to be started."""
+def restart_until_serving(member: MemberProcess, saved: SavedDirectories) -> int:
+    """Restart the member until it serves all documents, and return the number of starts."""
     starts = 1
     member.start()
 
@@ -190,17 +197,17 @@ def until_it_serves(member: MemberProcess, kept: Kept) -> int:
         if member.process.poll() is not None:
             starts += 1
             member.start()
-        return bool(member.status().get("applied", 0) >= kept.written)
+        return bool(member.status().get("applied", 0) >= saved.written)
 
-    wait_until(serves, "it has applied everything")
-    assert kept.written == member.query("Proof.all().count()").data
+    wait_until(serves, "the member has applied all writes")
+    assert saved.written == member.query("Proof.all().count()").data
     return starts
 
 
-def test_what_cannot_be_healed_is_replaced(kept: Kept) -> None:
-    """A broken frame is exit code 78 with its reason at every start; a new member takes over."""
-    member, fresh = kept.clean, kept.members.members[-1]
-    with put_back(member, kept.folder / "clean"):
+def test_member_with_corrupt_wal_exits_and_can_be_replaced(saved: SavedDirectories) -> None:
+    """A corrupt frame causes exit code 78 at every start."""
+    member, fresh = saved.clean, saved.members.members[-1]
+    with restored_directory(member, saved.folder / "clean"):
         segment = max(member.data_dir.glob("wal/0*.wal"))
         block = bytearray(segment.read_bytes())
         block[block.index(b"PROOF-")] ^= 1
@@ -209,30 +216,30 @@ def test_what_cannot_be_healed_is_replaced(kept: Kept) -> None:
             member.start()
             assert IDENTITY_OR_CORRUPTION == member.exit_code()
             assert "frame" == member.last_line()["reason"]
-        kept.killed.start()
+        saved.killed.start()
         fresh.start()
-        wait_until(fresh.status, "the new member answers")
-        kept.members.grow([fresh])
-        leader = kept.members.leader()
+        wait_until(fresh.status, "the new member responds")
+        saved.members.add_voters([fresh])
+        leader = saved.members.leader()
         body = {
             "op": "remove",
-            "member": {"id": member.place.id},
+            "member": {"id": member.address.id},
             "if": leader.status()["configuration"]["id"],
         }
         removed = leader.admin("/cluster/membership", body)
-        kept.members.wait_until_all_agree()
+        saved.members.wait_for_catch_up()
 
     assert removed.status == 200, removed.body
-    assert kept.written == fresh.query("Proof.all().count()").data
+    assert saved.written == fresh.query("Proof.all().count()").data
 
 
 @contextlib.contextmanager
-def put_back(member: MemberProcess, kept: Path) -> Iterator[None]:
-    """Give a member its directory as it was kept, before and after; it ends stopped."""
+def restored_directory(member: MemberProcess, saved: Path) -> Iterator[None]:
+    """Stop the member and restore its saved directory, both on entry and on exit."""
     member.kill()
     for last in (False, True):
         shutil.rmtree(member.data_dir)
-        _copy(kept, member.data_dir)
+        _copy(saved, member.data_dir)
         if not last:
             yield
             member.kill()

@@ -1,4 +1,4 @@
-"""What the operator puts into its Jobs works on real members: words, leaf, last line."""
+"""The operator's backup Jobs against real members: arguments, certificates and result parsing."""
 
 import json
 import subprocess
@@ -30,9 +30,11 @@ NOW = 1_800_000_000.0
 
 
 @pytest.fixture
-def begun(three: Cluster) -> tuple[Backup, SourceCluster]:
-    """A backup of the three members that has begun, and what the operator saw of the cluster."""
-    source = SourceCluster("orders", three.cluster_id, 1, hosts=("stands for its members",))
+def started_backup(shared_cluster: Cluster) -> tuple[Backup, SourceCluster]:
+    """A started backup of the shared cluster, and the operator's view of that cluster."""
+    source = SourceCluster(
+        "orders", shared_cluster.cluster_id, 1, hosts=("stands for its members",)
+    )
     backup = Backup.from_resource(
         {
             "metadata": {
@@ -48,7 +50,7 @@ def begun(three: Cluster) -> tuple[Backup, SourceCluster]:
     )
     record = Record(
         backup_id=backup.backup_id,
-        cluster_id=three.cluster_id,
+        cluster_id=shared_cluster.cluster_id,
         image="faunadb",
         storage=BackupStore(pvc=VolumeStore("nas", "orders")),
         started_at="2027-01-15T08:00:01Z",
@@ -56,93 +58,96 @@ def begun(three: Cluster) -> tuple[Backup, SourceCluster]:
     return msgspec.structs.replace(backup, record=record), source
 
 
-def leaf(three: Cluster, folder: Path) -> Path:
-    """Issue what the Secret `{cluster}-backup-tls` holds, by the cluster's own authority."""
-    tls = three.folder / "tls"
-    authority = pki.KeyPair((tls / "ca.crt").read_bytes(), (tls / "ca.key").read_bytes())
+def issue_backup_certificate(shared_cluster: Cluster, folder: Path) -> Path:
+    """Write the contents of the Secret `{cluster}-backup-tls`, signed by the cluster's CA."""
+    tls = shared_cluster.folder / "tls"
+    ca = pki.KeyPair((tls / "ca.crt").read_bytes(), (tls / "ca.key").read_bytes())
     issued = pki.issue(
-        authority, cluster_id=three.cluster_id, names=(), now=time.time(), role="backup"
+        ca, cluster_id=shared_cluster.cluster_id, names=(), now=time.time(), role="backup"
     )
-    made = folder / "leaf"
-    made.mkdir()
-    (made / "ca.crt").write_bytes(authority.certificate)
-    (made / "tls.crt").write_bytes(issued.certificate)
-    (made / "tls.key").write_bytes(issued.key)
-    return made
+    tls_dir = folder / "leaf"
+    tls_dir.mkdir()
+    (tls_dir / "ca.crt").write_bytes(ca.certificate)
+    (tls_dir / "tls.crt").write_bytes(issued.certificate)
+    (tls_dir / "tls.key").write_bytes(issued.key)
+    return tls_dir
 
 
-def run(
-    job: dict[str, Any], three: Cluster, folder: Path, tls: Path
+def run_job(
+    job: dict[str, Any], shared_cluster: Cluster, folder: Path, tls: Path
 ) -> subprocess.CompletedProcess[str]:
-    """Run the words of a Job here, where its mounts are folders."""
-    addresses = ",".join(f"{m.place.host}:{m.place.admin_port}" for m in three.members)
+    """Run a Job's command locally, with its volume mounts replaced by directories."""
+    addresses = ",".join(f"{m.address.host}:{m.address.admin_port}" for m in shared_cluster.members)
     (container,) = job["spec"]["template"]["spec"]["containers"]
-    words = []
-    for word in container["args"]:
-        if word.startswith("--members="):
-            words.append(f"--members={addresses}")
+    args = []
+    for arg in container["args"]:
+        if arg.startswith("--members="):
+            args.append(f"--members={addresses}")
         else:
-            there = word.replace("file:///backups", f"file://{folder}/backups")
-            there = there.replace("=/etc/faunadb/tls", f"={tls}")
-            words.append(there.replace("=/scratch", f"={folder}/scratch"))
-    return run_program(*words, check=False)
+            local = arg.replace("file:///backups", f"file://{folder}/backups")
+            local = local.replace("=/etc/faunadb/tls", f"={tls}")
+            args.append(local.replace("=/scratch", f"={folder}/scratch"))
+    return run_program(*args, check=False)
 
 
-def ended(job: dict[str, Any], done: subprocess.CompletedProcess[str]) -> Any:
-    """Return what the operator reads of a Job that ended like this command."""
-    said = (done.stdout or done.stderr).rstrip().rpartition("\n")[2]
-    state = {"terminated": {"exitCode": done.returncode, "message": said}}
+def observe_job(job: dict[str, Any], completed: subprocess.CompletedProcess[str]) -> Any:
+    """Return the operator's view of a Job whose container exited like `completed`."""
+    last_line = (completed.stdout or completed.stderr).rstrip().rpartition("\n")[2]
+    state = {"terminated": {"exitCode": completed.returncode, "message": last_line}}
     metadata = {**job["metadata"], "uid": "job", "resourceVersion": "2"}
     pod = {
         "metadata": {"name": "pod", "ownerReferences": [{"uid": "job"}]},
         "status": {"phase": "Succeeded", "containerStatuses": [{"state": state}]},
     }
-    kind = "Failed" if done.returncode else "Complete"
+    kind = "Failed" if completed.returncode else "Complete"
     status = {"conditions": [{"type": kind, "status": "True"}]}
     return parse_job({**job, "metadata": metadata, "status": status}, [pod], UID)
 
 
-def test_a_jobs_words_make_a_backup_that_the_operator_believes(
-    three: Cluster, begun: tuple[Backup, SourceCluster], tmp_path: Path
+def test_backup_job_creates_backup_and_delete_job_removes_it(
+    shared_cluster: Cluster, started_backup: tuple[Backup, SourceCluster], tmp_path: Path
 ) -> None:
-    """Made with a leaf that may only read, verified as asked, and gone by the other words."""
-    backup, source = begun
-    assert three.leader().query('Collection.create({name: "Thing"})').status == 200
-    tls = leaf(three, tmp_path)
+    """The backup uses a read-only certificate and is verified as the spec requires."""
+    backup, source = started_backup
+    assert shared_cluster.leader().query('Collection.create({name: "Thing"})').status == 200
+    tls = issue_backup_certificate(shared_cluster, tmp_path)
     (tmp_path / "scratch").mkdir()
     (tmp_path / "backups").mkdir()
-    made = backup_job(backup, source, 60)
+    job = backup_job(backup, source, 60)
 
-    done = run(made, three, tmp_path, tls)
-    assert 0 == done.returncode, done.stderr
-    [action] = plan(backup, Observation(cluster=source, job=ended(made, done)), NOW).actions
+    completed = run_job(job, shared_cluster, tmp_path, tls)
+    assert 0 == completed.returncode, completed.stderr
+    [action] = plan(
+        backup, Observation(cluster=source, job=observe_job(job, completed)), NOW
+    ).actions
 
     assert isinstance(action, PersistRecord)
     assert ("Completed", "Restore") == (action.record.phase, action.record.verified)
     assert action.record.snapshot_index > 0
-    assert json.loads(done.stdout.splitlines()[-1])["state_hash"] == action.record.state_hash
-    folder = tmp_path / "backups/orders" / three.cluster_id / backup.backup_id
+    assert json.loads(completed.stdout.splitlines()[-1])["state_hash"] == action.record.state_hash
+    folder = tmp_path / "backups/orders" / shared_cluster.cluster_id / backup.backup_id
     assert (folder / "manifest.json").exists()
 
-    gone = run(delete_job(backup), three, tmp_path, tls)
-    assert 0 == gone.returncode, gone.stderr
+    deleted = run_job(delete_job(backup), shared_cluster, tmp_path, tls)
+    assert 0 == deleted.returncode, deleted.stderr
     assert not folder.exists() or not list(folder.iterdir())
 
 
-def test_a_job_that_cannot_reach_its_store_fails_in_its_own_words(
-    three: Cluster, begun: tuple[Backup, SourceCluster], tmp_path: Path
+def test_failed_backup_job_reports_reason_and_detail(
+    shared_cluster: Cluster, started_backup: tuple[Backup, SourceCluster], tmp_path: Path
 ) -> None:
-    """The operator shows reason and detail of the last line."""
-    backup, source = begun
-    tls = leaf(three, tmp_path)
+    backup, source = started_backup
+    tls = issue_backup_certificate(shared_cluster, tmp_path)
     (tmp_path / "backups").write_text("no folder")
     (tmp_path / "scratch").mkdir()
-    made = backup_job(backup, source, 60)
+    job = backup_job(backup, source, 60)
 
-    done = run(made, three, tmp_path, tls)
-    [action] = plan(backup, Observation(cluster=source, job=ended(made, done)), NOW).actions
+    completed = run_job(job, shared_cluster, tmp_path, tls)
+    [action] = plan(
+        backup, Observation(cluster=source, job=observe_job(job, completed)), NOW
+    ).actions
 
     assert isinstance(action, PersistRecord)
     assert "Failed" == action.record.phase
-    said = json.loads(done.stderr.rstrip().rpartition("\n")[2])
-    assert f"{said['reason']}: {said['detail']}" == action.record.error
+    last_line = json.loads(completed.stderr.rstrip().rpartition("\n")[2])
+    assert f"{last_line['reason']}: {last_line['detail']}" == action.record.error

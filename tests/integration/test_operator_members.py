@@ -1,7 +1,7 @@
-"""The operator's loop moves real members: Kubernetes is a model, Raft and disks are not.
+"""The cluster reconciler against real members and a fake Kubernetes.
 
-What only real members know is judged here: when a learner has caught up, what becomes of a leader
-that is swapped out, whether a read replica answers. Pods are processes, volumes are directories.
+These tests cover behaviour that only real members have: learner catch-up, replacement of the
+leader, and read replicas. Pods are processes and volumes are directories.
 """
 
 import asyncio
@@ -22,57 +22,60 @@ from fauna_operator.model import MemberResponse
 from fauna_operator.render import names
 from faunadb_sim.linearizable import check
 from support.k8s.fake_cluster import NAME, NAMESPACE, ClusterEnvironment, conditions, resource
-from support.process.cluster import NO_ANSWER, Cluster, MemberProcess, cluster
+from support.process.cluster import CONNECTION_ERRORS, Cluster, MemberProcess, cluster
 from support.process.load import load
 
 pytestmark = pytest.mark.process
-MEMBERS = 9  # serials that a test may use up
-HANG_S = 240.0  # each process takes a second of a CPU to start
+MEMBERS = 9  # member IDs available to a test
+TIMEOUT_S = 240.0  # each process needs a second of CPU time to start
 
 
-class Machines(ClusterEnvironment):
-    """The model of Kubernetes, with real members behind its pods."""
+class ProcessEnvironment(ClusterEnvironment):
+    """A fake Kubernetes whose pods run real member processes."""
 
     def __init__(self, members: Cluster, replicas: int) -> None:
         super().__init__()
         self.members = members
-        self.running: dict[int, str] = {}  # serial -> uid of the pod that its process stands for
-        wanted = resource(replicas=replicas, selfHealing={"maxReplacementsPerHour": 10})
-        drawn = {"clusterID": members.cluster_id, "incarnation": 1, "bootstrapped": False}
-        wanted["status"] = {**drawn, "bootstrapMemberID": 1, "nextMemberID": replicas + 1}
-        self.put(wanted)
+        self.running: dict[int, str] = {}  # member ID -> pod UID
+        manifest = resource(replicas=replicas, selfHealing={"maxReplacementsPerHour": 10})
+        identity = {"clusterID": members.cluster_id, "incarnation": 1, "bootstrapped": False}
+        manifest["status"] = {**identity, "bootstrapMemberID": 1, "nextMemberID": replicas + 1}
+        self.put(manifest)
 
     async def get_status(self, address: Address) -> MemberResponse:
-        told = await asyncio.to_thread(self.members[address.member_id].status)
-        if not told or address.member_id not in self.running:
-            raise Unreachable("no answer")
-        return msgspec.convert(told, MemberResponse)
+        status = await asyncio.to_thread(self.members[address.member_id].status)
+        if not status or address.member_id not in self.running:
+            raise Unreachable("no response")
+        return msgspec.convert(status, MemberResponse)
 
     async def post(self, address: Address, path: str, body: Mapping[str, Any]) -> None:
         self._begin_write(f"{path} {msgspec.json.encode(body).decode()}")
-        member, sent = self.members[address.member_id], dict(body)
-        if "name" in sent.get("member", {}):  # there is no DNS here
-            sent["member"] = {**sent["member"], "name": self.place(sent["member"]["id"])}
+        member, request = self.members[address.member_id], dict(body)
+        if "name" in request.get("member", {}):  # pod DNS names do not resolve here
+            request["member"] = {
+                **request["member"],
+                "name": self.peer_name(request["member"]["id"]),
+            }
         try:
-            answer = await asyncio.to_thread(member.admin, path, sent)
-        except NO_ANSWER as error:
+            response = await asyncio.to_thread(member.admin, path, request)
+        except CONNECTION_ERRORS as error:
             raise Unreachable(str(error)) from error
-        if answer.status == 200:
+        if response.status == 200:
             return
-        fault = answer.body["error"]
-        if fault["code"] in ("configuration_changed", "not_leader"):
-            raise Stale(fault["message"])
-        raise (Unreachable if answer.status >= 500 else Refused)(fault["message"])
+        failure = response.body["error"]
+        if failure["code"] in ("configuration_changed", "not_leader"):
+            raise Stale(failure["message"])
+        raise (Unreachable if response.status >= 500 else Refused)(failure["message"])
 
-    def place(self, member_id: int) -> str:
-        return self.members[member_id].place.name
+    def peer_name(self, member_id: int) -> str:
+        return self.members[member_id].address.name
 
     def alive(self) -> set[int]:
         return {s for s in (*self.voters, *self.learners) if s in self.running}
 
     def run_kubelets(self) -> None:
-        """Bind claims; start, stop and start again what pods stand for; look at the truth."""
-        self._bind()
+        """Bind PVCs, start and stop processes to match the pods, and read the membership."""
+        self._bind_pvcs()
         pods = {int(name.rpartition("-")[2]): name for name in self.pods()}
         uids = {s: self.objects["Pod", name]["metadata"]["uid"] for s, name in pods.items()}
         for member_id in [s for s, uid in self.running.items() if uids.get(s) != uid]:
@@ -81,32 +84,32 @@ class Machines(ClusterEnvironment):
             status = self.objects["Pod", pods[member_id]].setdefault("status", {})
             status |= self._run(self.members[member_id], fresh=self.running.get(member_id) != uid)
             self.running[member_id] = uid
-        self._look()
+        self._refresh_configuration()
 
     def _run(self, member: MemberProcess, *, fresh: bool) -> dict[str, Any]:
-        """Start a member that does not run, and return what a kubelet says of it."""
-        found: dict[str, Any] = {"phase": "Running", "podIP": member.place.host}
+        """Start the member if it is not running, and return its pod status."""
+        found: dict[str, Any] = {"phase": "Running", "podIP": member.address.host}
         code = member.process.poll() if member.process is not None else 0
         if member.process is None or code is not None:
             if not fresh and code:
-                ended = {"exitCode": code, "message": member.log.read_text().strip()}
-                found["containerStatuses"] = [{"lastState": {"terminated": ended}}]
+                terminated = {"exitCode": code, "message": member.log.read_text().strip()}
+                found["containerStatuses"] = [{"lastState": {"terminated": terminated}}]
             member.start()
         ready = False
-        with contextlib.suppress(*NO_ANSWER):
+        with contextlib.suppress(*CONNECTION_ERRORS):
             ready = member.admin("/readyz").status == 200
         found["conditions"] = [{"type": "Ready", "status": "True" if ready else "False"}]
         return found
 
     def stop(self, member_id: int) -> None:
-        """End a member as a kubelet does, and wait for it."""
+        """Send SIGTERM, as a kubelet does, and wait for the member to exit."""
         member = self.members[member_id]
         if member.process is not None and member.process.poll() is None:
             member.signal(signal.SIGTERM)
             member.exit_code()
         self.running.pop(member_id, None)
 
-    def _bind(self) -> None:
+    def _bind_pvcs(self) -> None:
         for (kind, name), item in list(self.objects.items()):
             if kind == "PersistentVolumeClaim":
                 item.setdefault("status", {})["phase"] = "Bound"
@@ -116,113 +119,115 @@ class Machines(ClusterEnvironment):
                 ):
                     del self.objects[kind, name]
 
-    def _look(self) -> None:
+    def _refresh_configuration(self) -> None:
         for member_id in self.running:
-            known = self.members[member_id].status().get("configuration")
-            if known:
-                self.voters = {peer["id"]: peer["nonce"] for peer in known["voters"]}
-                self.learners = {peer["id"]: "" for peer in known["learners"]}
-                self.highest_member_id = known["highest_member_id"]
+            configuration = self.members[member_id].status().get("configuration")
+            if configuration:
+                self.voters = {peer["id"]: peer["nonce"] for peer in configuration["voters"]}
+                self.learners = {peer["id"]: "" for peer in configuration["learners"]}
+                self.highest_member_id = configuration["highest_member_id"]
 
-    def leading(self) -> MemberProcess:
+    def leader_process(self) -> MemberProcess:
         return self.members.leader()
 
 
 @contextlib.contextmanager
-def operated(replicas: int = 3) -> Iterator[tuple[Machines, Callable[[], None]]]:
-    """Form a cluster by the operator; gives its world, and how to let everything settle."""
+def operated_cluster(replicas: int = 3) -> Iterator[tuple[ProcessEnvironment, Callable[[], None]]]:
+    """Let the operator form a cluster. Yield the environment and a function that converges it."""
     with cluster(MEMBERS, formed=False) as members, asyncio.Runner() as runner:
-        members.end()
-        world = Machines(members, replicas)
-        operator = ClusterReconciler(world, world, (NAMESPACE, NAME))
+        members.kill_all()
+        env = ProcessEnvironment(members, replicas)
+        operator = ClusterReconciler(env, env, (NAMESPACE, NAME))
 
-        def settle() -> None:
-            quiet, give_up_s = 0, time.monotonic() + HANG_S
-            while quiet < 2 or conditions(world)["Ready"] != ("True", "AllMembersReady"):
-                assert time.monotonic() < give_up_s, "\n".join(world.log[-20:])
-                before = len(world.log)
+        def converge() -> None:
+            quiet, deadline_s = 0, time.monotonic() + TIMEOUT_S
+            while quiet < 2 or conditions(env)["Ready"] != ("True", "AllMembersReady"):
+                assert time.monotonic() < deadline_s, "\n".join(env.log[-20:])
+                before = len(env.log)
                 with contextlib.suppress(OperatorError):
                     runner.run(operator.reconcile())
-                world.run_kubelets()
-                quiet = quiet + 1 if len(world.log) == before else 0
+                env.run_kubelets()
+                quiet = quiet + 1 if len(env.log) == before else 0
 
-        settle()
-        yield world, settle
+        converge()
+        yield env, converge
 
 
-def ask(world: Machines, **spec: object) -> None:
-    found = world.objects[names.KIND, NAME]
+def update_spec(env: ProcessEnvironment, **spec: object) -> None:
+    found = env.objects[names.KIND, NAME]
     found["spec"] |= spec
     found["metadata"]["generation"] += 1
-    world._bump_version(found)
+    env._bump_version(found)
 
 
-def test_scaled_under_load() -> None:
-    """3 to 5, 3, 1, 3, 4: every answer fits one order, and a read replica answers, too."""
+def test_scaling_under_load_is_linearizable() -> None:
+    """The cluster scales from 3 to 5, 3, 1, 3 and 4. The fourth member is a read replica."""
     shapes = {1: (1, 0), 3: (3, 0), 4: (3, 1), 5: (5, 0)}
-    with operated() as (world, settle):
-        with load(world.members) as running:
+    with operated_cluster() as (env, converge):
+        with load(env.members) as running:
             for count in (5, 3, 1, 3, 4):
                 running.wait_for_writes(30)
-                ask(world, replicas=count)
-                settle()
-                assert shapes[count] == (len(world.voters), len(world.learners))
+                update_spec(env, replicas=count)
+                converge()
+                assert shapes[count] == (len(env.voters), len(env.learners))
             running.wait_for_writes(100)
-        [replica] = world.learners
-        assert 2 == world.members[replica].query("1 + 1").data
-        assert "Late" == world.members[replica].query('Collection.create({name: "Late"}).name').data
+        [replica] = env.learners
+        assert 2 == env.members[replica].query("1 + 1").data
+        assert "Late" == env.members[replica].query('Collection.create({name: "Late"}).name').data
         assert check(running.history) is None
 
 
-def test_volumes_lost_under_load() -> None:
-    """A follower's directory emptied, a claim deleted under its pod, also the leader's: swapped."""
-    with operated() as (world, settle), load(world.members) as running:
+def test_members_with_lost_volumes_are_replaced_under_load() -> None:
+    """A follower's directory is wiped, then the leader's PVC is deleted twice."""
+    with operated_cluster() as (env, converge), load(env.members) as running:
         running.wait_for_writes(100)
-        leader = world.leading().place.id
-        emptied = min(set(world.voters) - {leader})
-        world.members[emptied].kill()
-        shutil.rmtree(world.members[emptied].data_dir)
-        settle()
-        assert emptied not in world.voters
+        leader = env.leader_process().address.id
+        emptied = min(set(env.voters) - {leader})
+        env.members[emptied].kill()
+        shutil.rmtree(env.members[emptied].data_dir)
+        converge()
+        assert emptied not in env.voters
         for _ in range(2):
-            victim = world.leading().place.id
-            claim = world.objects["PersistentVolumeClaim", f"data-{NAME}-{victim}"]
-            claim["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-            settle()
-            assert victim not in world.voters
+            victim = env.leader_process().address.id
+            pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-{victim}"]
+            pvc["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+            converge()
+            assert victim not in env.voters
             running.wait_for_writes(30)
-        assert 3 == len(world.voters)
-        swaps = [line for line in world.log if '"op":"swap"' in line]
-        assert 3 == len({line.partition('"outgoing":')[2] for line in swaps}), "some asked twice"
+        assert 3 == len(env.voters)
+        swaps = [line for line in env.log if '"op":"swap"' in line]
+        assert 3 == len({line.partition('"outgoing":')[2] for line in swaps}), (
+            "not counting retries"
+        )
     assert check(running.history) is None
 
 
-def test_a_single_member_whose_claim_is_deleted() -> None:
-    """Its data moves to a new member while it lives: the only voter is swapped out."""
-    with operated(replicas=1) as (world, settle), load(world.members) as running:
+def test_only_voter_is_replaced_when_its_pvc_is_deleted() -> None:
+    """The data is copied to a new member while the old one is still running."""
+    with operated_cluster(replicas=1) as (env, converge), load(env.members) as running:
         running.wait_for_writes(50)
-        claim = world.objects["PersistentVolumeClaim", f"data-{NAME}-1"]
-        claim["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-        settle()
+        pvc = env.objects["PersistentVolumeClaim", f"data-{NAME}-1"]
+        pvc["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+        converge()
         running.wait_for_writes(50)
-        assert [2] == list(world.voters)
+        assert [2] == list(env.voters)
     assert check(running.history) is None
 
 
-def test_rolled_out_under_load() -> None:
-    """Every process is another one afterwards; who hands over is the last, and nothing is lost."""
-    with operated() as (world, settle), load(world.members) as running:
+def test_rolling_update_under_load_restarts_leader_last() -> None:
+    """Every process is replaced and the history stays linearizable."""
+    with operated_cluster() as (env, converge), load(env.members) as running:
         for tag in ("next", "later", "latest"):
             running.wait_for_writes(100)
-            began = len(world.log)
-            before = {member_id: world.members[member_id].pid for member_id in world.voters}
-            ask(world, image={"tag": tag})
-            settle()
-            assert before.keys() == world.voters.keys()
-            assert all(before[member_id] != world.members[member_id].pid for member_id in before)
-            after = "\n".join(world.log[began:]).partition("/cluster/transfer")[2]
+            log_start = len(env.log)
+            before = {member_id: env.members[member_id].pid for member_id in env.voters}
+            update_spec(env, image={"tag": tag})
+            converge()
+            assert before.keys() == env.voters.keys()
+            assert all(before[member_id] != env.members[member_id].pid for member_id in before)
+            after = "\n".join(env.log[log_start:]).partition("/cluster/transfer")[2]
             if after:
-                break  # else an election moved leadership first, to a member that was new already
+                break  # otherwise an election moved leadership to an updated member first
         assert 1 == after.count("delete Pod")
         running.wait_for_writes(50)
     assert check(running.history) is None

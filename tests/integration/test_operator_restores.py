@@ -1,6 +1,7 @@
-"""The operator's rules of a lost majority on what real members say, and its words to the survivor.
+"""The operator's quorum-loss recovery rules, applied to the status of real members.
 
-Kubernetes is a drawing here: pods and claims are values; what members answer is real.
+Pods and PVCs are plain values here. The members' responses are real, and the survivor is restarted
+with the recovery arguments that the operator renders.
 """
 
 import msgspec
@@ -21,7 +22,7 @@ from fauna_operator.model import (
     RestoreRequest,
     UpdateRestoreStatus,
 )
-from fauna_operator.render import pod as rendered
+from fauna_operator.render import member_pod
 from support.process.cluster import Cluster, MemberProcess, wait_until
 
 pytestmark = pytest.mark.process
@@ -43,20 +44,22 @@ RESOURCE = {
 }
 
 
-def seen(members: list[MemberProcess], identity: ClusterIdentity, request: RestoreRequest) -> View:
-    """What a look finds: a pod and a claim for each member that still has a folder."""
+def observe(
+    members: list[MemberProcess], identity: ClusterIdentity, request: RestoreRequest
+) -> View:
+    """Build the planner's view, with a pod and a PVC for each of `members`."""
     responses = {}
     for member in members:
-        said = member.status()
-        if said:
-            responses[member.place.id] = msgspec.convert(said, MemberResponse)
-    ids = [member.place.id for member in members]
+        status = member.status()
+        if status:
+            responses[member.address.id] = msgspec.convert(status, MemberResponse)
+    ids = [member.address.id for member in members]
     pods = tuple(
         Pod(n, f"orders-{n}", f"p{n}", "1", node=f"n{n}", incarnation=identity.incarnation)
         for n in ids
     )
     pvcs = tuple(Pvc(n, f"data-orders-{n}", f"c{n}", "1", "u1", identity) for n in ids)
-    found = Observed(
+    observed = Observed(
         "1",
         Inventory(pods=pods, pvcs=pvcs, nodes=tuple(Node(f"n{n}", ready=True) for n in ids)),
         status={"voters": 3},
@@ -66,15 +69,15 @@ def seen(members: list[MemberProcess], identity: ClusterIdentity, request: Resto
         restore_requests=(request,),
         leaderless_s=60.0,
     )
-    return View(DESIRED, found.believed(), 1_000.0)
+    return View(DESIRED, observed.without_stale_incarnations(), 1_000.0)
 
 
-def test_real_members_are_judged_and_recovered(three: Cluster) -> None:
-    """Refused while they lead; then the survivor is chosen, told, and believed again."""
-    members, request = list(three.members), RestoreRequest.from_resource(RESOURCE)
-    identity = ClusterIdentity(three.cluster_id, 1, 1, 4, bootstrapped=True)
-    three.leader().query('Collection.create({name: "Kept"})')
-    refused = recover(seen(members, identity, request))
+def test_operator_recovers_real_cluster_from_survivor(shared_cluster: Cluster) -> None:
+    """Recovery is refused while there is a leader, and completes after the quorum is lost."""
+    members, request = list(shared_cluster.members), RestoreRequest.from_resource(RESOURCE)
+    identity = ClusterIdentity(shared_cluster.cluster_id, 1, 1, 4, bootstrapped=True)
+    shared_cluster.leader().query('Collection.create({name: "Kept"})')
+    refused = recover(observe(members, identity, request))
     assert "is the leader and has a quorum" in str(refused.actions[0])
 
     survivor, *lost = members
@@ -82,31 +85,34 @@ def test_real_members_are_judged_and_recovered(three: Cluster) -> None:
         member.kill()
 
     def chosen() -> RestoreRequest | None:
-        [action] = recover(seen([survivor], identity, request)).actions
+        [action] = recover(observe([survivor], identity, request)).actions
         assert isinstance(action, UpdateRestoreStatus)
-        asked = msgspec.structs.replace(request, status=action.status)
-        return asked if action.status.phase == "Fencing" else None
+        updated = msgspec.structs.replace(request, status=action.status)
+        return updated if action.status.phase == "Fencing" else None
 
-    asked = wait_until(chosen, "the survivor is chosen")
-    known = survivor.status()
-    assert ("orders-1", known["last"]) == (asked.status.survivor, asked.status.restored_index)
-    assert known["last_term"] > 0
+    updated = wait_until(chosen, "the survivor is chosen")
+    survivor_status = survivor.status()
+    assert ("orders-1", survivor_status["last"]) == (
+        updated.status.survivor,
+        updated.status.restored_index,
+    )
+    assert survivor_status["last_term"] > 0
 
-    [commit] = recover(seen([survivor], identity, asked)).actions
+    [commit] = recover(observe([survivor], identity, updated)).actions
     assert isinstance(commit, PersistIdentity)
     survivor.kill()
-    words = rendered(DESIRED, commit.identity, 1)["spec"]["containers"][0]["args"]
-    plain = list(survivor.arguments)
-    plain[plain.index("--incarnation") + 1] = "2"
-    survivor.arguments = [*plain, *words[-4:]]
+    pod_args = member_pod(DESIRED, commit.identity, 1)["spec"]["containers"][0]["args"]
+    args = list(survivor.arguments)
+    args[args.index("--incarnation") + 1] = "2"
+    survivor.arguments = [*args, *pod_args[-4:]]
     survivor.start()
-    wait_until(survivor.leads, "the survivor leads")
+    wait_until(survivor.is_leader, "the survivor is the leader")
 
-    done = wait_until(
-        lambda: complete_restore(seen([survivor], commit.identity, asked)).actions,
-        "the beginning is over",
+    actions = wait_until(
+        lambda: complete_restore(observe([survivor], commit.identity, updated)).actions,
+        "the restore is complete",
     )
-    [last] = done
+    [last] = actions
     assert isinstance(last, PersistIdentity)
     assert last.identity.restore_origin is not None
     assert last.identity.restore_origin.completed

@@ -1,11 +1,14 @@
-"""Every command of `docs/tutorials/local-cluster.md` and its kin, from the pages' own text.
+"""Runs the shell commands of the tutorials and how-to guides, taken from the pages themselves.
 
-The pages name fixed addresses, so each runs in a network namespace of its own; it gets a process
-namespace too, which ends all that a page started.
+The pages use fixed addresses, so each runs in its own network namespace. A PID namespace ensures
+that every process it started is killed at the end.
 
-A block of `sh` belongs to the terminal that the comment before it names; what comes `first` needs
-the network and runs outside. What stays (a server) is
-the last command of a terminal's block and begins with `faunadb serve`, `dev` or `archive`.
+An HTML comment before each `sh` block controls how the block runs:
+- `<!-- terminal N -->` runs it in terminal N. A block that starts with `faunadb serve`, `dev` or
+  `archive` keeps running in the background.
+- `<!-- first -->` runs it beforehand, outside the namespaces, because it needs the network.
+
+`<!-- stop N -->` and `<!-- start N -->` interrupt and restart the server in terminal N.
 """
 
 import json
@@ -18,16 +21,16 @@ from pathlib import Path
 
 import pytest
 
-from support.process.cluster import ROOT, TIED
+from support.process.cluster import DIE_WITH_PARENT, ROOT
 
 pytestmark = pytest.mark.process
 PAGE_S_MAX = 400.0  # a fresh installation may take a minute
-STEP = re.compile(  # what, which terminal, and its commands
+STEP = re.compile(  # the action, the terminal number and the commands
     r"<!-- (?P<what>terminal|stop|start) (?P<number>\d) -->"
     r"(?:\n```sh\n(?P<block>.*?)```)?",
     re.DOTALL,
 )
-FIRST = re.compile(r"<!-- first -->\n```sh\n(.*?)```", re.DOTALL)
+SETUP_BLOCK = re.compile(r"<!-- first -->\n```sh\n(.*?)```", re.DOTALL)
 SERVER = re.compile(r"^faunadb (serve|dev|archive)\b")
 NAMESPACES = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 LOOPBACK_UP = """
@@ -36,12 +39,14 @@ with socket.socket() as any_socket:
     fcntl.ioctl(any_socket, 0x8914, struct.pack("16sh", b"lo", 1))  # SIOCSIFFLAGS, IFF_UP
 os.execvp("bash", ["bash", *sys.argv[1:]])
 """
-FAR = 'for n in $(seq 600); do grep -q "$1" "$2" && return; sleep 0.1; done; echo "no $1"; return 1'
+AWAIT_LOG_LINE = (
+    'for n in $(seq 600); do grep -q "$1" "$2" && return; sleep 0.1; done; echo "no $1"; return 1'
+)
 
 
-def script_of(page: str, folder: Path) -> str:
-    """Return a shell script that does what a reader of the page does."""
-    lines = ["set -eu -o pipefail", f"await() {{ {FAR}; }}"]
+def build_script(page: str, folder: Path) -> str:
+    """Return a shell script that runs the page's commands in order."""
+    lines = ["set -eu -o pipefail", f"await() {{ {AWAIT_LOG_LINE}; }}"]
     servers: dict[str, str] = {}
     for step in STEP.finditer(page):
         number, block = step["number"], step["block"]
@@ -62,23 +67,27 @@ def script_of(page: str, folder: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
-def run_page(name: str, folder: Path, *then: str) -> str:
-    """Run a page, `then` those that go on where it ends; return what their commands printed."""
-    page = "\n".join((ROOT / "docs" / each).read_text() for each in (name, *then))
+def run_page(name: str, folder: Path, *continuations: str) -> str:
+    """Run a page, then the pages that continue it, and return their combined output."""
+    page = "\n".join((ROOT / "docs" / each).read_text() for each in (name, *continuations))
     script = folder / "page.sh"
-    script.write_text(script_of(page, folder))
-    outside = [[*TIED, "bash", "-eu", "-c", block] for block in FIRST.findall(page)]
-    inside = [*TIED, *NAMESPACES, sys.executable, "-c", LOOPBACK_UP, str(script)]
-    said = "".join(run_to_end(command, folder) for command in [*outside, inside])
-    assert len(STEP.findall(page)) + len(outside) >= page.count("```sh"), "a block has no place"
-    return said
+    script.write_text(build_script(page, folder))
+    outside = [
+        [*DIE_WITH_PARENT, "bash", "-eu", "-c", block] for block in SETUP_BLOCK.findall(page)
+    ]
+    inside = [*DIE_WITH_PARENT, *NAMESPACES, sys.executable, "-c", LOOPBACK_UP, str(script)]
+    output = "".join(run_command(command, folder) for command in [*outside, inside])
+    assert len(STEP.findall(page)) + len(outside) >= page.count("```sh"), (
+        "an sh block has no marker"
+    )
+    return output
 
 
-def run_to_end(command: list[str], folder: Path) -> str:
-    """Run one command as a reader would, with what the page installed before all else."""
+def run_command(command: list[str], folder: Path) -> str:
+    """Run a command with the page's virtual environment first on PATH, and return its output."""
     path = f"{folder}/venv/bin:{Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin"
     environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
-    done = subprocess.run(
+    completed = subprocess.run(
         command,
         cwd=folder,
         capture_output=True,
@@ -87,96 +96,96 @@ def run_to_end(command: list[str], folder: Path) -> str:
         check=False,
         env={**environment, "PATH": path},
     )
-    said = done.stdout + done.stderr
+    output = completed.stdout + completed.stderr
     logs = "".join(log.read_text()[-2000:] for log in folder.glob("terminal-*.log"))
-    assert 0 == done.returncode, said[-4000:] + logs
-    return said
+    assert 0 == completed.returncode, output[-4000:] + logs
+    return output
 
 
-def test_local_cluster(tmp_path: Path) -> None:
-    """Three members in three terminals form a cluster, lose one, and take it back."""
-    said = run_page("tutorials/local-cluster.md", tmp_path)
+def test_local_cluster_tutorial(tmp_path: Path) -> None:
+    """Three members form a cluster. One is stopped and then rejoins."""
+    output = run_page("tutorials/local-cluster.md", tmp_path)
 
-    assert '"open": true' in said
-    assert '"Ada"' in said
-    assert '"state": "member"' in said
-    assert 2 <= said.count("Ada Lovelace")
+    assert '"open": true' in output
+    assert '"Ada"' in output
+    assert '"state": "member"' in output
+    assert 2 <= output.count("Ada Lovelace")
 
 
-def test_recovery(tmp_path: Path) -> None:
-    """The same cluster loses two folders and goes on from the third."""
-    said = run_page(
+def test_quorum_loss_guide(tmp_path: Path) -> None:
+    """The tutorial's cluster loses two data directories and recovers from the third."""
+    output = run_page(
         "tutorials/local-cluster.md", tmp_path, "how-to/quorum-loss-without-kubernetes.md"
     )
 
-    assert 2 <= said.count('"open": true')
-    assert '"Grace"' in said
-    assert "Ada Lovelace" in said.rpartition("Grace")[2]
+    assert 2 <= output.count('"open": true')
+    assert '"Grace"' in output
+    assert "Ada Lovelace" in output.rpartition("Grace")[2]
 
 
-def test_point_in_time(tmp_path: Path) -> None:
-    """The log is archived, and what was deleted is there in a cluster of the time before."""
-    said = run_page("how-to/point-in-time-without-kubernetes.md", tmp_path)
+def test_point_in_time_guide(tmp_path: Path) -> None:
+    """A deleted document is recovered by restoring to a time before its deletion."""
+    output = run_page("how-to/point-in-time-without-kubernetes.md", tmp_path)
 
-    assert '"archived_index":' in said
-    assert '"beyond_archive"' in said or '"lost_after_index"' in said
-    assert "Ada" in said.rpartition('"state_hash"')[2]
+    assert '"archived_index":' in output
+    assert '"beyond_archive"' in output or '"lost_after_index"' in output
+    assert "Ada" in output.rpartition('"state_hash"')[2]
 
 
-def test_security(tmp_path: Path) -> None:
-    """Keys, roles, logins and scopes do what the page says of them."""
-    said = run_page("how-to/access-control.md", tmp_path).splitlines()
+def test_access_control_guide(tmp_path: Path) -> None:
+    """Keys, roles, logins and scopes behave as documented."""
+    output = run_page("how-to/access-control.md", tmp_path).splitlines()
 
-    answers = [json.loads(line) for line in said if line[:1] == "{"]
+    responses = [json.loads(line) for line in output if line[:1] == "{"]
     assert ["permission_denied", "permission_denied", "invalid_secret", "unauthorized",
             "permission_denied", "unauthorized"] == [
-        answer["error"]["code"] for answer in answers if "error" in answer
+        response["error"]["code"] for response in responses if "error" in response
     ]  # fmt: skip
-    assert [[3, 7], [12]] == [a["data"] for a in answers if isinstance(a.get("data"), list)]
-    assert [3, 0, 12, 3, 1] == [a["data"] for a in answers if isinstance(a.get("data"), int)]
+    assert [[3, 7], [12]] == [a["data"] for a in responses if isinstance(a.get("data"), list)]
+    assert [3, 0, 12, 3, 1] == [a["data"] for a in responses if isinstance(a.get("data"), int)]
 
 
-def test_databases(tmp_path: Path) -> None:
-    """Tenants see their own, and nothing when theirs is deleted."""
-    said = run_page("how-to/databases.md", tmp_path).splitlines()
+def test_databases_guide(tmp_path: Path) -> None:
+    """Each tenant sees only its own data and loses access when its database is deleted."""
+    output = run_page("how-to/databases.md", tmp_path).splitlines()
 
-    answers = [json.loads(line) for line in said if line[:1] == "{"]
+    responses = [json.loads(line) for line in output if line[:1] == "{"]
     assert ["unbound_variable", "unauthorized"] == [
-        answer["error"]["code"] for answer in answers if "error" in answer
+        response["error"]["code"] for response in responses if "error" in response
     ]
-    values = [answer["data"] for answer in answers if "data" in answer]
+    values = [response["data"] for response in responses if "data" in response]
     assert ["north", "south", "Order", 3, 1, 0, "tests", "Order", "west", ["north", "west"]] == [
         value for value in values if value is not None
     ]
 
 
-def test_schema(tmp_path: Path) -> None:
-    """A schema is pushed, changed by a query, and comes back with the change."""
-    said = run_page("how-to/schema.md", tmp_path)
+def test_schema_guide(tmp_path: Path) -> None:
+    """A schema is pushed, changed by a query and pulled with the change."""
+    output = run_page("how-to/schema.md", tmp_path)
 
-    assert "* Adding collection `Customer` to main.fsl:1:1" in said
-    assert '"data":"hello Ada"' in said
-    assert "// Registered customers.\\ncollection Customer {\\n  name: String" in said
-    assert "-   history_days 2" in said
+    assert "* Adding collection `Customer` to main.fsl:1:1" in output
+    assert '"data":"hello Ada"' in output
+    assert "// Registered customers.\\ncollection Customer {\\n  name: String" in output
+    assert "-   history_days 2" in output
 
 
-def test_development(tmp_path: Path) -> None:
-    """`pip install` alone gives a `faunadb dev` that answers."""
+def test_single_node_tutorial(tmp_path: Path) -> None:
+    """`pip install` is enough to get a working `faunadb dev`."""
     for name in ("database", "operator"):
         ignore = shutil.ignore_patterns("__pycache__")
         shutil.copytree(ROOT / name, tmp_path / name, ignore=ignore)
     for name in ("pyproject.toml", "constraints.txt", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path / name)
-    said = run_page("tutorials/single-node.md", tmp_path)
+    output = run_page("tutorials/single-node.md", tmp_path)
 
-    assert '"data":"hello"' in said
-    assert '"state": "member"' in said
+    assert '"data":"hello"' in output
+    assert '"state": "member"' in output
 
 
-def test_streams(tmp_path: Path) -> None:
-    """A feed and a stream show the same two events, by curl."""
-    said = run_page("how-to/streams.md", tmp_path)
+def test_streams_guide(tmp_path: Path) -> None:
+    """A feed and a stream, read with curl, return the same two events."""
+    output = run_page("how-to/streams.md", tmp_path)
 
-    assert 2 == said.count('"type":"add"')
-    assert 2 == said.count('"type":"remove"')
-    assert '{"type":"status"' in said
+    assert 2 == output.count('"type":"add"')
+    assert 2 == output.count('"type":"remove"')
+    assert '{"type":"status"' in output

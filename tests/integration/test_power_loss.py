@@ -1,11 +1,12 @@
-"""Power is lost at any moment of a recorded life, on real files: what was told is there afterwards.
+"""Crash consistency of one member's storage under simulated power loss, on real files.
 
-As ALICE and CrashMonkey do: all that the program wrote, renamed, removed and synced was recorded
-(`recorder.c`); it is played back up to a point, any subset of what was not synced is laid down,
-and the product's own recovery opens the folder. Power loss is no excuse: nothing may be refused.
+The method follows ALICE and CrashMonkey. `recorder.c` records every write, rename, removal and
+fsync. The test replays the recording up to some point, writes out a random subset of the unsynced
+changes, and runs the real recovery code on the result. Recovery must always succeed and must find
+everything that was reported as durable.
 
-`POWER_LOSS_POINTS=20000` runs more points, `POWER_LOSS_SEED` others. The controls take syncs out
-of a recording and must be found out.
+`POWER_LOSS_POINTS=20000` tests more crash points, and `POWER_LOSS_SEED` selects different ones. The
+negative controls remove fsyncs from a recording and must be detected.
 """
 
 import os
@@ -25,134 +26,144 @@ from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from support.disk.member import StoredMember
-from support.process.recorded_run import Before, Told
-from support.process.recording import Event, Platter, Recorder, Tree, compile_recorder, read_events
+from support.process.recorded_run import Expectation, InitialState
+from support.process.recording import (
+    DiskModel,
+    Event,
+    Recorder,
+    Tree,
+    compile_recorder,
+    read_events,
+)
 
 pytestmark = pytest.mark.process
 POINTS = int(os.environ.get("POWER_LOSS_POINTS", "400"))
 SEED = int(os.environ.get("POWER_LOSS_SEED", "1"))
-POINTS_EACH = 60  # of a life that begins with a recovery
-LIVES = max(2, POINTS // 350)  # of those
-PROCESS_ALONE = 0.15  # of the crashes leave the machine running
+POINTS_PER_RECOVERY = 60  # crash points in each run that starts with recovery
+RECOVERY_RUNS = max(2, POINTS // 350)
+PROCESS_CRASH_PROBABILITY = 0.15  # only the process crashes, so unsynced data survives
 
 
-class Life(msgspec.Struct, frozen=True):
-    """A recording: what the folder held at first, what was done to it, and what was told."""
+class Recording(msgspec.Struct, frozen=True):
+    """A recorded run: the initial disk, the events, and the expected log for each marker."""
 
-    platter: Platter
+    disk: DiskModel
     events: list[Event]
-    told: list[Told]
-    before: Before
+    expectations: list[Expectation]
+    initial: InitialState
 
 
 class Crash(msgspec.Struct, frozen=True):
-    """What is to be laid down, what was told until then, and the next life of the machine."""
+    """The expected log, the files that survive a crash, and the boot ID afterwards."""
 
-    told: Told
+    expected: Expectation
     tree: Tree
     boot: Boot
 
 
 @pytest.fixture
-def memory() -> Iterator[Path]:
-    """A folder in memory: syncs cost nothing there, and here they prove nothing."""
+def tmpfs_dir() -> Iterator[Path]:
+    """A directory in memory, because real fsyncs would only slow the replay down."""
     with tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="power-loss-") as folder:
         yield Path(folder)
 
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The library that records."""
+    """The compiled recorder library."""
     return compile_recorder(tmp_path_factory.mktemp("recorder"))
 
 
-def test_storage_at_any_moment(tmp_path: Path, memory: Path, library: Path) -> None:
-    """Whatever is left of what was not synced, recovery refuses nothing and misses nothing.
+def test_storage_recovers_from_power_loss_at_any_point(
+    tmp_path: Path, tmpfs_dir: Path, library: Path
+) -> None:
+    """For some crashes the recovery is recorded as well, and is itself interrupted."""
+    rng, to_record = Random(SEED), []
+    for number, crash in enumerate(crashes(record_first_run(tmp_path / "0", library), rng, POINTS)):
+        check_recovery(crash, tmpfs_dir / "data")
+        if crash.expected.reported.last_index and number % (POINTS // RECOVERY_RUNS) == 7:
+            to_record.append(crash)
+    for number, crash in enumerate(to_record, 1):
+        recording = record_recovery(tmp_path / f"{number}", library, crash)
+        for second_crash in crashes(recording, rng, POINTS_PER_RECOVERY):
+            check_recovery(second_crash, tmpfs_dir / "data")
 
-    Of some of the crashes the recovery is recorded too, and power is lost during it.
-    """
-    chance, later = Random(SEED), []
-    for number, crash in enumerate(crashes(first_life(tmp_path / "0", library), chance, POINTS)):
-        survive(crash, memory / "data")
-        if crash.told.reported.last_index and number % (POINTS // LIVES) == 7:
-            later.append(crash)
-    for number, crash in enumerate(later, 1):
-        recording = next_life(tmp_path / f"{number}", library, crash)
-        for again in crashes(recording, chance, POINTS_EACH):
-            survive(again, memory / "data")
-
-    assert len(later) >= LIVES // 2
+    assert len(to_record) >= RECOVERY_RUNS // 2
 
 
-@pytest.mark.parametrize("what", ["files", "directories"])
-def test_the_proof_can_fail(tmp_path: Path, memory: Path, library: Path, what: str) -> None:
-    """A program that would not sync its files, or its directories, is found out."""
-    recording = first_life(tmp_path / "0", library)
+@pytest.mark.parametrize("unsynced", ["files", "directories"])
+def test_missing_fsyncs_are_detected(
+    tmp_path: Path, tmpfs_dir: Path, library: Path, unsynced: str
+) -> None:
+    """Negative control: a recording without file or directory fsyncs fails the check."""
+    recording = record_first_run(tmp_path / "0", library)
     folders = {event.inode for event in recording.events if event.kind == "M"}
     folders.add((tmp_path / "0" / "data").stat().st_ino)
     events = [
         event
         for event in recording.events
-        if event.kind not in "BE" or (event.inode in folders) != (what == "directories")
+        if event.kind not in "BE" or (event.inode in folders) != (unsynced == "directories")
     ]
-    found = 0
+    failures = 0
     for crash in crashes(msgspec.structs.replace(recording, events=events), Random(SEED), 100):
         try:
-            survive(crash, memory / "data")
+            check_recovery(crash, tmpfs_dir / "data")
         except (AssertionError, Corrupt):
-            found += 1
+            failures += 1
 
-    assert found
+    assert failures
 
 
-def first_life(folder: Path, library: Path) -> Life:
-    """Let a member's storage live from its first day on."""
+def record_first_run(folder: Path, library: Path) -> Recording:
+    """Record the full workload, starting from an empty directory."""
     (folder / "data").mkdir(parents=True)
     (folder / "leader").mkdir()
-    return recorded(folder, library, Before(Told(), Boot("the first life", "pod")))
+    return record(folder, library, InitialState(Expectation(), Boot("first boot", "pod")))
 
 
-def next_life(folder: Path, library: Path, crash: Crash) -> Life:
-    """Let it go on after a crash."""
+def record_recovery(folder: Path, library: Path, crash: Crash) -> Recording:
+    """Record a short run that starts from the files left by `crash`."""
     folder.mkdir()
     crash.tree.write_to(folder / "data")
-    return recorded(folder, library, Before(crash.told, crash.boot))
+    return record(folder, library, InitialState(crash.expected, crash.boot))
 
 
-def recorded(folder: Path, library: Path, before: Before) -> Life:
-    platter, recorder = Platter(folder / "data"), Recorder(library, folder / "data", folder / "log")
-    (folder / "before").write_bytes(msgspec.msgpack.encode(before))
-    words = [sys.executable, "-m", "support.process.recorded_run", str(folder), str(SEED)]
+def record(folder: Path, library: Path, initial: InitialState) -> Recording:
+    disk, recorder = DiskModel(folder / "data"), Recorder(library, folder / "data", folder / "log")
+    (folder / "initial-state").write_bytes(msgspec.msgpack.encode(initial))
+    command = [sys.executable, "-m", "support.process.recorded_run", str(folder), str(SEED)]
     paths = os.pathsep.join(sys.path)
     environment = {**os.environ, **recorder.environment, "PYTHONPATH": paths}
-    subprocess.run(words, env=environment, check=True, timeout=120)
-    told = msgspec.msgpack.decode((folder / "told").read_bytes(), type=list[Told])
-    return Life(platter, list(read_events(recorder.log)), told, before)
+    subprocess.run(command, env=environment, check=True, timeout=120)
+    expectations = msgspec.msgpack.decode(
+        (folder / "expectations").read_bytes(), type=list[Expectation]
+    )
+    return Recording(disk, list(read_events(recorder.log)), expectations, initial)
 
 
-def crashes(recording: Life, chance: Random, count: int) -> Iterator[Crash]:
-    """Yield so many crashes, spread evenly over all points of a life."""
-    platter, known, drawn = recording.platter, recording.before.told, 0
-    boot = recording.before.boot
+def crashes(recording: Recording, rng: Random, count: int) -> Iterator[Crash]:
+    """Yield `count` crashes, spread evenly over the recording."""
+    disk, expected, generated = recording.disk, recording.initial.expected, 0
+    boot = recording.initial.boot
     next_boot = Boot(f"after {boot.boot_id}", boot.pod)
     for number, event in enumerate(recording.events, 1):
-        platter.take(event)
+        disk.apply(event)
         if event.kind == "O":
-            known = recording.told[event.marker]
-        while drawn < count * number // len(recording.events):
-            drawn += 1
-            if chance.random() < PROCESS_ALONE:
-                yield Crash(known, platter.seen(), boot)
+            expected = recording.expectations[event.marker]
+        while generated < count * number // len(recording.events):
+            generated += 1
+            if rng.random() < PROCESS_CRASH_PROBABILITY:
+                yield Crash(expected, disk.after_process_crash(), boot)
             else:
-                yield Crash(known, platter.left(chance), next_boot)
+                yield Crash(expected, disk.after_power_loss(rng), next_boot)
 
 
-def survive(crash: Crash, folder: Path) -> None:
-    """Lay down what is left and open it: the model says what must be there, `check` compares."""
+def check_recovery(crash: Crash, folder: Path) -> None:
+    """Write out the surviving files and recover. `StoredMember` checks them against its model."""
     crash.tree.write_to(folder)
     files = DirectoryFiles(folder)
     member = StoredMember(files, LmdbEngines(folder), lambda: crash.boot, Random(SEED))
-    member.reported, member.pending = crash.told.reported, crash.told.pending
+    member.reported, member.pending = crash.expected.reported, crash.expected.pending
     try:
         member.open()
         member.vote()

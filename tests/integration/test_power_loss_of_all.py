@@ -1,12 +1,13 @@
-"""Power is lost for all three members at one moment: what a client was told outlives it.
+"""Simultaneous power loss on all three members. Acknowledged writes must survive.
 
-The members are real processes, each recorded (`recorder.c`). While clients write, one is killed and
-started, the leader too, and one takes a snapshot and stops cleanly. Then, for many moments, what
-each disk may hold is laid down; the product's recovery opens it, and whoever could be elected among
-any two of them must hold every document that was acknowledged until then. At one moment the three
-are started again as processes, and asked.
+The members are real processes, each recorded by `recorder.c`. While clients write, a follower and
+the leader are killed and restarted, and one member takes a snapshot and shuts down cleanly. For
+many points in time, the test then generates a possible state of each disk and runs the real
+recovery code on it. In every pair of members, the one that would win an election must have all
+documents acknowledged so far. For the last point, the three processes are also restarted and
+queried.
 
-`POWER_LOSS_MOMENTS=2000` looks at more moments.
+`POWER_LOSS_MOMENTS=2000` tests more points in time.
 """
 
 import copy
@@ -33,8 +34,15 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
 from faunadb.raft.entries import EntryId
 from faunadb.server.bootstrap import describe
-from support.process.cluster import NO_ANSWER, Cluster, MemberProcess, cluster, wait_until
-from support.process.recording import Event, Platter, Recorder, Tree, compile_recorder, read_events
+from support.process.cluster import CONNECTION_ERRORS, Cluster, MemberProcess, cluster, wait_until
+from support.process.recording import (
+    DiskModel,
+    Event,
+    Recorder,
+    Tree,
+    compile_recorder,
+    read_events,
+)
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 MOMENTS = int(os.environ.get("POWER_LOSS_MOMENTS", "40"))
@@ -45,8 +53,8 @@ MARKER = re.compile(rb"PROOF-([0-9]{8})")
 NEXT_BOOT = Boot("the machines were started again", "pod")
 
 
-class Held(msgspec.Struct, frozen=True):
-    """What a member holds after its recovery: where its log ends, markers, its entries."""
+class RecoveredState(msgspec.Struct, frozen=True):
+    """A member's last entry ID, document markers and log entries after recovery."""
 
     last: EntryId
     markers: frozenset[int]
@@ -54,7 +62,7 @@ class Held(msgspec.Struct, frozen=True):
 
 
 class Writers:
-    """Clients that create documents with markers, each asking any member."""
+    """Client threads that create documents with markers through random members."""
 
     def __init__(self, members: Cluster) -> None:
         self._members, self._stop = members, threading.Event()
@@ -64,8 +72,8 @@ class Writers:
             thread.start()
 
     def wait_for(self, count: int) -> None:
-        wanted = len(self.acknowledged) + count
-        wait_until(lambda: len(self.acknowledged) >= wanted, f"{count} more writes")
+        target = len(self.acknowledged) + count
+        wait_until(lambda: len(self.acknowledged) >= target, f"{count} more writes")
 
     def stop(self) -> None:
         self._stop.set()
@@ -73,72 +81,79 @@ class Writers:
             thread.join()
 
     def _run(self, client: int) -> None:
-        chance, number = Random(client), client * 1_000_000
+        rng, number = Random(client), client * 1_000_000
         while not self._stop.is_set():
             number += 1
-            member = chance.choice(self._members.members)
+            member = rng.choice(self._members.members)
             text = f'Proof.create({{marker: "PROOF-{number:08}"}}).marker'
             try:
                 if member.query(text).status == 200:
                     self.acknowledged.append(number)
-            except NO_ANSWER:
+            except CONNECTION_ERRORS:
                 self._stop.wait(0.02)
 
 
 @pytest.fixture
-def memory() -> Iterator[Path]:
-    """A folder in memory, see `test_power_loss`."""
+def tmpfs_dir() -> Iterator[Path]:
+    """A directory in memory, because real fsyncs would only slow the replay down."""
     with tempfile.TemporaryDirectory(dir=SHARED_MEMORY, prefix="power-loss-") as folder:
         yield Path(folder)
 
 
-class Lived(msgspec.Struct, frozen=True):
-    """A cluster that has lived, and what was recorded of it; `platters` as they were at first."""
+class RecordedCluster(msgspec.Struct, frozen=True):
+    """A cluster after its recorded run. `disks` are the models as of the start of the run."""
 
     members: Cluster
     recorders: dict[int, Recorder]
-    platters: dict[int, Platter]
+    disks: dict[int, DiskModel]
 
 
 @pytest.fixture(scope="module")
-def lived(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lived]:
-    """Three members that lived through ends of every kind while clients wrote."""
+def recorded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RecordedCluster]:
+    """Three members that were recorded through crashes and a clean shutdown under load."""
     logs = tmp_path_factory.mktemp("recorded")
     folder = logs / f"power-loss-{uuid.uuid4().hex[:8]}"
-    recorders = prepared(folder, logs)
-    platters = {number: Platter(recorders[number].root) for number in MEMBERS}
+    recorders = create_recorders(folder, logs)
+    disks = {number: DiskModel(recorders[number].root) for number in MEMBERS}
     environments = {number: recorder.environment for number, recorder in recorders.items()}
     with cluster(len(MEMBERS), environments=environments, folder=folder) as members:
-        live(members)
-        yield Lived(members, recorders, platters)
+        run_workload(members)
+        yield RecordedCluster(members, recorders, disks)
 
 
-def test_all_lose_power_at_any_moment(lived: Lived, memory: Path) -> None:
-    """Any two of three hold, and would elect somebody with, all that was acknowledged."""
-    known, seen = Known(), 0
-    for trees, told in moments(lived, Random(SEED), MOMENTS):
-        known.check({n: recovered(tree, memory / f"{n}") for n, tree in trees.items()}, told)
-        seen += 1
-    start_again(lived.members, trees, told)
+def test_acknowledged_writes_survive_power_loss_of_all_members(
+    recorded: RecordedCluster, tmpfs_dir: Path
+) -> None:
+    checker, checked = HistoryChecker(), 0
+    for trees, acknowledged in crash_states(recorded, Random(SEED), MOMENTS):
+        checker.check(
+            {n: recover(tree, tmpfs_dir / f"{n}") for n, tree in trees.items()}, acknowledged
+        )
+        checked += 1
+    check_restart(recorded.members, trees, acknowledged)
 
-    assert seen == MOMENTS
-    assert len(told) >= WRITES_MIN
+    assert checked == MOMENTS
+    assert len(acknowledged) >= WRITES_MIN
 
 
-def test_the_proof_can_fail(lived: Lived, memory: Path) -> None:
-    """Members whose syncs of files did nothing are found out."""
-    known, found = Known(), 0
-    for trees, told in moments(lived, Random(SEED), MOMENTS // 4, without_syncs=True):
+def test_missing_file_fsyncs_are_detected(recorded: RecordedCluster, tmpfs_dir: Path) -> None:
+    """Negative control: the check fails if file fsyncs have no effect."""
+    checker, found = HistoryChecker(), 0
+    for trees, acknowledged in crash_states(
+        recorded, Random(SEED), MOMENTS // 4, without_syncs=True
+    ):
         try:
-            known.check({n: recovered(tree, memory / f"{n}") for n, tree in trees.items()}, told)
+            checker.check(
+                {n: recover(tree, tmpfs_dir / f"{n}") for n, tree in trees.items()}, acknowledged
+            )
         except (AssertionError, Corrupt):
             found += 1
 
     assert found
 
 
-def prepared(folder: Path, logs: Path) -> dict[int, Recorder]:
-    """Make the members' directories, empty, and a recorder for each."""
+def create_recorders(folder: Path, logs: Path) -> dict[int, Recorder]:
+    """Create an empty data directory and a recorder for each member."""
     library = compile_recorder(logs)
     recorders = {n: Recorder(library, folder / f"data-{n}", logs / f"log-{n}") for n in MEMBERS}
     for recorder in recorders.values():
@@ -146,8 +161,8 @@ def prepared(folder: Path, logs: Path) -> dict[int, Recorder]:
     return recorders
 
 
-def live(members: Cluster) -> None:
-    """Let the cluster live through ends of every kind while clients write; end with kill -9."""
+def run_workload(members: Cluster) -> None:
+    """Crash and restart members while clients write, then kill all of them."""
     assert members.leader().query('Collection.create({name: "Proof"})').status == 200
     writers = Writers(members)
     try:
@@ -156,7 +171,7 @@ def live(members: Cluster) -> None:
             member.kill()
             writers.wait_for(WRITES_MIN // 4)
             member.start()
-            members.wait_until_all_agree()
+            members.wait_for_catch_up()
         stopped = members.followers()[1]
         assert stopped.admin("/snapshot?fresh=true").status == 200
         stopped.signal(signal.SIGTERM)
@@ -170,35 +185,43 @@ def live(members: Cluster) -> None:
             member.kill()
 
 
-def moments(
-    lived: Lived, chance: Random, moments_count: int, *, without_syncs: bool = False
+def crash_states(
+    recorded: RecordedCluster, rng: Random, moments_count: int, *, without_syncs: bool = False
 ) -> Iterator[tuple[dict[int, Tree], frozenset[int]]]:
-    """Yield what the three disks may hold at moments of the life, the last one its end."""
-    platters = copy.deepcopy(lived.platters)
+    """Yield possible disk states, by member, and the markers acknowledged by then.
+
+    The points are spread evenly over the run, and the last one is its end.
+    """
+    disks = copy.deepcopy(recorded.disks)
     logs = [
         [(event.at_ns, number, event) for event in read_events(recorder.log)]
-        for number, recorder in lived.recorders.items()
+        for number, recorder in recorded.recorders.items()
     ]
-    count, drawn, told = sum(map(len, logs)), 0, set[int]()
-    founded = _number_of_founding(logs)
+    count, generated, acknowledged = sum(map(len, logs)), 0, set[int]()
+    first_ack = _events_before_first_ack(logs)
     for at, (_, number, event) in enumerate(heapq.merge(*logs, key=lambda found: found[0]), 1):
-        if not (without_syncs and event.kind == "E" and platters[number].is_file(event.inode)):
-            platters[number].take(event)
+        if not (without_syncs and event.kind == "E" and disks[number].is_file(event.inode)):
+            disks[number].apply(event)
         if event.kind == "O":
-            told.add(event.marker)
-        if at >= founded and drawn < moments_count * (at - founded + 1) // (count - founded + 1):
-            drawn += 1
-            yield {n: platter.left(chance) for n, platter in platters.items()}, frozenset(told)
+            acknowledged.add(event.marker)
+        if at >= first_ack and generated < moments_count * (at - first_ack + 1) // (
+            count - first_ack + 1
+        ):
+            generated += 1
+            yield (
+                {n: disk.after_power_loss(rng) for n, disk in disks.items()},
+                frozenset(acknowledged),
+            )
 
 
-def _number_of_founding(logs: list[list[tuple[int, int, Event]]]) -> int:
-    """Return after how many events the first marker left: before it nothing was promised."""
+def _events_before_first_ack(logs: list[list[tuple[int, int, Event]]]) -> int:
+    """Return the number of events before the first marker was sent to a client."""
     first_ns = min(at_ns for log in logs for at_ns, _, event in log if event.kind == "O")
     return sum(1 for log in logs for at_ns, _, _ in log if at_ns < first_ns)
 
 
-def recovered(tree: Tree, folder: Path) -> Held:
-    """Open what is left as a member does at its start. Power loss is no reason to refuse."""
+def recover(tree: Tree, folder: Path) -> RecoveredState:
+    """Write out `tree` and recover it as a starting member does. Recovery must succeed."""
     tree.write_to(folder)
     files = DirectoryFiles(folder)
     try:
@@ -219,47 +242,49 @@ def recovered(tree: Tree, folder: Path) -> Held:
                 markers.update(map(int, MARKER.findall(value)))
         directory.close()
         last = found.entries[-1].id if found.entries else found.state_applied
-        return Held(last, frozenset(markers), {entry.id: entry.raw for entry in found.entries})
+        return RecoveredState(
+            last, frozenset(markers), {entry.id: entry.raw for entry in found.entries}
+        )
     finally:
         files.close()
         shutil.rmtree(folder)
 
 
-class Known:
-    """All entries that any member held at any moment."""
+class HistoryChecker:
+    """Checks recovered states, and remembers every log entry across all of them."""
 
     def __init__(self) -> None:
         self._entries: dict[EntryId, bytes] = {}
 
-    def check(self, held: dict[int, Held], told: frozenset[int]) -> None:
-        """Judge one moment: nothing told is missing, and one id is one entry for ever."""
-        for found in held.values():
+    def check(self, states: dict[int, RecoveredState], acknowledged: frozenset[int]) -> None:
+        """Assert that no acknowledged write is lost and that an entry ID never changes content."""
+        for found in states.values():
             for id_, raw in found.entries.items():
                 assert self._entries.setdefault(id_, raw) == raw
-        for pair in combinations(held.values(), 2):
+        for pair in combinations(states.values(), 2):
             elected = max(pair, key=lambda found: (found.last.term, found.last.index))
-            assert told <= elected.markers
+            assert acknowledged <= elected.markers
 
 
-def start_again(members: Cluster, trees: dict[int, Tree], told: frozenset[int]) -> None:
-    """Start the processes on what is left, without the recorder, and ask for all documents."""
+def check_restart(members: Cluster, trees: dict[int, Tree], acknowledged: frozenset[int]) -> None:
+    """Start the members on the surviving files, without the recorder, and read all documents."""
     for member in members.members:
         shutil.rmtree(member.data_dir)
-        trees[member.place.id].write_to(member.data_dir)
+        trees[member.address.id].write_to(member.data_dir)
         for mark in member.data_dir.glob("state-*/VALID"):
-            mark.unlink()  # it is of this boot, in which the power was not really lost
+            mark.unlink()  # it names the current boot, and the machine did not really reboot
         member.environment = {}
         member.start()
-    members.wait_until_all_agree()
-    found = wait_until(lambda: markers_of(members.leader()), "all documents are read")
-    assert told <= {int(marker.removeprefix("PROOF-")) for marker in found}
+    members.wait_for_catch_up()
+    found = wait_until(lambda: read_markers(members.leader()), "all documents are read")
+    assert acknowledged <= {int(marker.removeprefix("PROOF-")) for marker in found}
 
 
-def markers_of(leader: MemberProcess) -> list[str]:
-    """Return the markers of all documents; none when it lost its leadership over the question."""
+def read_markers(leader: MemberProcess) -> list[str]:
+    """Return the markers of all documents, or [] if the query fails, as during an election."""
     try:
-        answer = leader.query("Proof.all().pageSize(10000).map(.marker)")
-    except NO_ANSWER:
+        response = leader.query("Proof.all().pageSize(10000).map(.marker)")
+    except CONNECTION_ERRORS:
         return []
-    markers: list[str] = answer.data["data"] if answer.status == 200 else []
+    markers: list[str] = response.data["data"] if response.status == 200 else []
     return markers

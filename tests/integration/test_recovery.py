@@ -1,4 +1,7 @@
-"""Two of three members are lost for ever: the survivor goes on alone, and the cluster regrows."""
+"""Recovery from a single survivor after two of three members are permanently lost.
+
+Rule numbers refer to `docs/internals/safety.md`.
+"""
 
 import json
 import shutil
@@ -10,7 +13,7 @@ import pytest
 
 from faunadb.backup.archive_format import parse_listing
 from faunadb_sim.linearizable import check
-from integration.test_archive import ArchiveProcess, archive_of
+from integration.test_archive import ArchiveProcess, running_archiver
 from support.process.cluster import Cluster, MemberProcess, cluster, run_program, wait_until
 from support.process.load import load
 
@@ -21,166 +24,175 @@ RECOVERY = ("--recover-single", "--from-incarnation", "1", "--to-incarnation", "
 
 
 @pytest.fixture
-def five() -> Iterator[Cluster]:
-    """Members 1 to 3 are a cluster; 4 and 5 are not started yet."""
-    with cluster(5, formed=False) as made:
-        for member in made.members[3:]:
+def members() -> Iterator[Cluster]:
+    """Five members. Members 1 to 3 form a cluster, and 4 and 5 are stopped."""
+    with cluster(5, formed=False) as created:
+        for member in created.members[3:]:
             member.kill()
-        Cluster(made.members[:3], made.folder, made.cluster_id).form()
-        yield made
+        Cluster(created.members[:3], created.folder, created.cluster_id).form()
+        yield created
 
 
-def inspected(data_dir: Path) -> dict[str, Any]:
+def inspect(data_dir: Path) -> dict[str, Any]:
     found: dict[str, Any] = json.loads(run_program("inspect", str(data_dir)).stdout)
     return found
 
 
 def last_entry(member: MemberProcess) -> tuple[int, int]:
-    """Return how far a stopped member's log goes, as the operator compares it."""
-    last = inspected(member.data_dir)["log"]["last"]
+    """Return the (term, index) of a stopped member's last log entry."""
+    last = inspect(member.data_dir)["log"]["last"]
     return last["term"], last["index"]
 
 
-def of_incarnation(member: MemberProcess, number: int, *more: str) -> list[str]:
-    words = list(member.arguments)
-    words[words.index("--incarnation") + 1] = str(number)
-    return [*words, *more]
+def args_with_incarnation(member: MemberProcess, number: int, *extra_args: str) -> list[str]:
+    args = list(member.arguments)
+    args[args.index("--incarnation") + 1] = str(number)
+    return [*args, *extra_args]
 
 
-def lose_two(five: Cluster) -> tuple[MemberProcess, MemberProcess, Path]:
-    """Kill all three at once; return the survivor, a lost member, and the folder it had."""
-    trio = five.members[:3]
-    for member in trio:
+def lose_majority(members: Cluster) -> tuple[MemberProcess, MemberProcess, Path]:
+    """Kill all three voters and remove the data of the two that are furthest behind.
+
+    Returns the survivor, one lost member, and the path to which its data was moved.
+    """
+    voters = members.members[:3]
+    for member in voters:
         assert member.process is not None
         member.process.kill()
-    for member in trio:
+    for member in voters:
         member.kill()
-    survivor = max(trio, key=last_entry)
-    first, second = (member for member in trio if member is not survivor)
-    kept = first.data_dir.with_name("put-aside")
-    first.data_dir.rename(kept)
+    survivor = max(voters, key=last_entry)
+    first, second = (member for member in voters if member is not survivor)
+    saved_dir = first.data_dir.with_name("saved")
+    first.data_dir.rename(saved_dir)
     shutil.rmtree(second.data_dir)
-    return survivor, first, kept
+    return survivor, first, saved_dir
 
 
-def regrow(five: Cluster, survivor: MemberProcess) -> None:
-    for member in five.members[3:]:
-        member.arguments = of_incarnation(member, 2)
+def scale_up(members: Cluster, survivor: MemberProcess) -> None:
+    for member in members.members[3:]:
+        member.arguments = args_with_incarnation(member, 2)
         member.start()
-        wait_until(member.status, "a new member answers")
-    five.grow(five.members[3:])
-    five.open(3)
-    voters = [found["id"] for found in five.leader().status()["configuration"]["voters"]]
-    assert [survivor.place.id, 4, 5] == voters
+        wait_until(member.status, "a new member responds")
+    members.add_voters(members.members[3:])
+    members.enable_writes(3)
+    voters = [found["id"] for found in members.leader().status()["configuration"]["voters"]]
+    assert [survivor.address.id, 4, 5] == voters
 
 
-def test_a_survivor_is_recovered_and_the_cluster_regrows(five: Cluster, tmp_path: Path) -> None:
-    """Nothing that the survivor holds is lost, and one history goes through it all.
+def test_cluster_recovers_from_survivor_and_scales_up(members: Cluster, tmp_path: Path) -> None:
+    """The history stays linearizable across the recovery.
 
-    The survivor is the one with the highest last entry of all three, therefore it has every
-    write that was acknowledged, and the checker must find the whole history linearizable.
-    An archive that runs beside it all has the log of both incarnations, each in its folder.
+    The survivor has the most up-to-date log of the three, so it has every acknowledged write. An
+    archiver that runs throughout stores each incarnation's log in a separate folder.
     """
-    with archive_of(five, tmp_path, five.members[:3]) as archive, load(five) as running:
+    with (
+        running_archiver(members, tmp_path, members.members[:3]) as archive,
+        load(members) as running,
+    ):
         wait_until(archive.is_ready, "the archive is ready")
         running.wait_for_writes(WRITES_MIN)
-        before = max(member.status().get("txn_ts", 0) for member in five.members[:3])
-        cursor = a_cursor(five.leader())
-        survivor, former, kept = lose_two(five)
-        old = inspected(survivor.data_dir)
-        survivor.arguments = of_incarnation(survivor, 2, *RECOVERY)
+        before = max(member.status().get("txn_ts", 0) for member in members.members[:3])
+        cursor = create_cursor(members.leader())
+        survivor, former, saved_dir = lose_majority(members)
+        old = inspect(survivor.data_dir)
+        survivor.arguments = args_with_incarnation(survivor, 2, *RECOVERY)
         survivor.start()
-        wait_until(survivor.leads, "the survivor leads")
+        wait_until(survivor.is_leader, "the survivor is the leader")
         alone = survivor.status()
-        check_alone(survivor, alone, old)
+        check_single_voter(survivor, alone, old)
         refused = survivor.query('Collection.create({name: "TooEarly"})')
-        assert 429 == refused.status, "one disk holds everything (SAFETY 26)"
+        assert 429 == refused.status, "writes require full redundancy (safety rule 26)"
 
-        regrow(five, survivor)
+        scale_up(members, survivor)
         running.wait_for_writes(WRITES_MIN)
-        former_comes_back(five, former, kept)
+        check_old_member_is_fenced(members, former, saved_dir)
         running.wait_for_writes(WRITES_MIN)
-        late = five.leader().query(f'Set.paginate("{cursor}")')
-        check_archive(five, archive, tmp_path)
+        late = members.leader().query(f'Set.paginate("{cursor}")')
+        check_archive(members, archive, tmp_path)
     former.kill()
-    five.wait_until_all_agree()
+    members.wait_for_catch_up()
 
     assert (400, "invalid_cursor") == (late.status, late.body["error"]["code"])
-    assert before < five.leader().status()["txn_ts"]
+    assert before < members.leader().status()["txn_ts"]
     assert check(running.history) is None
-    restart_without_the_options(five, survivor)
+    check_restart_without_recovery_flags(members, survivor)
 
 
-def check_archive(five: Cluster, archive: ArchiveProcess, store: Path) -> None:
-    """What the survivor kept is archived again, in the folder of the incarnation that began."""
-    archive.wait_for(five.leader().status()["commit"])
+def check_archive(members: Cluster, archive: ArchiveProcess, store: Path) -> None:
+    """Check that the survivor's whole log is archived again under the new incarnation."""
+    archive.wait_for(members.leader().status()["commit"])
     assert (2, []) == (archive.status()["incarnation"], archive.status()["gaps"])
-    folders = sorted((store / five.cluster_id / "log").iterdir())
+    folders = sorted((store / members.cluster_id / "log").iterdir())
     assert 2 == len(folders)
     for folder in folders:
         found = parse_listing(str(path) for path in folder.iterdir())
         assert (1, []) == (found.segments[0].first, found.holes())
 
 
-def a_cursor(leader: MemberProcess) -> str:
-    """Return the cursor behind the first page of a set."""
+def create_cursor(leader: MemberProcess) -> str:
+    """Return the cursor for the second page of a set."""
     page = leader.query("Set.sequence(0, 10).pageSize(2)")
     return str(page.data["after"])
 
 
-def check_alone(survivor: MemberProcess, alone: dict[str, Any], old: dict[str, Any]) -> None:
-    """The survivor is the only voter of incarnation 2, under the same nonce and a fresh salt."""
-    configuration = alone["configuration"]
-    assert [survivor.place.id] == [found["id"] for found in configuration["voters"]]
+def check_single_voter(
+    survivor: MemberProcess, status: dict[str, Any], old: dict[str, Any]
+) -> None:
+    """Check that the survivor is the only voter, with its old nonce and a new salt."""
+    configuration = status["configuration"]
+    assert [survivor.address.id] == [found["id"] for found in configuration["voters"]]
     assert ([], 3) == (configuration["learners"], configuration["highest_member_id"])
-    assert (2, old["nonce"]) == (alone["incarnation"], alone["nonce"])
-    assert old["incarnation_salt"] != alone["incarnation_salt"]
-    assert not alone["open"]
-    kept = old["log"]["last"]["index"]
-    assert f"everything up to {kept} is kept" in survivor.log.read_text()
+    assert (2, old["nonce"]) == (status["incarnation"], status["nonce"])
+    assert old["incarnation_salt"] != status["incarnation_salt"]
+    assert not status["open"]
+    last_index = old["log"]["last"]["index"]
+    assert f"everything up to {last_index} is kept" in survivor.log.read_text()
 
 
-def former_comes_back(five: Cluster, former: MemberProcess, kept: Path) -> None:
-    """A member of the former incarnation is refused by everybody, and changes nothing."""
-    before = five.leader().status()["configuration"]["id"]
-    kept.rename(former.data_dir)
-    shown = inspected(former.data_dir)
+def check_old_member_is_fenced(members: Cluster, former: MemberProcess, saved_dir: Path) -> None:
+    """Check that a member of the old incarnation is rejected and has no effect."""
+    before = members.leader().status()["configuration"]["id"]
+    saved_dir.rename(former.data_dir)
+    shown = inspect(former.data_dir)
     former.start()
-    wait_until(lambda: former.log.read_text().count("wrong incarnation") >= 3, "it is refused")
+    wait_until(lambda: former.log.read_text().count("wrong incarnation") >= 3, "it is rejected")
     status = former.status()
     assert (1, shown["nonce"]) == (status["incarnation"], status["nonce"])
     assert "leader" != status["role"]
     assert 200 != former.query("1 + 1", timeout_s=20).status
-    assert before == five.leader().status()["configuration"]["id"]
+    assert before == members.leader().status()["configuration"]["id"]
 
 
-def restart_without_the_options(five: Cluster, survivor: MemberProcess) -> None:
-    """A recovered member is a member like any other; the former incarnation is over for it."""
+def check_restart_without_recovery_flags(members: Cluster, survivor: MemberProcess) -> None:
+    """Check that the survivor restarts normally, but not in the old incarnation."""
     salt = survivor.status()["incarnation_salt"]
     survivor.kill()
-    old = run_program(*of_incarnation(survivor, 1)[:-5], check=False)
-    survivor.arguments = of_incarnation(survivor, 2)[:-5]
+    old = run_program(*args_with_incarnation(survivor, 1)[:-5], check=False)
+    survivor.arguments = args_with_incarnation(survivor, 2)[:-5]
     survivor.start()
-    five.wait_until_all_agree()
-    wait_until(survivor.status, "the survivor answers")
+    members.wait_for_catch_up()
+    wait_until(survivor.status, "the survivor responds")
     assert IDENTITY == old.returncode
     assert salt == survivor.status()["incarnation_salt"]
 
 
-def test_what_recovery_refuses(five: Cluster) -> None:
-    """Options that contradict each other are 64; a directory of another incarnation is 78."""
-    member = five[2]
+def test_recovery_rejects_invalid_flags_and_directories(members: Cluster) -> None:
+    """Contradictory flags exit with 64. An empty or mismatched directory exits with 78."""
+    member = members[2]
     member.kill()
     wrong = [
-        of_incarnation(member, 2, "--recover-single"),
-        of_incarnation(member, 2, "--from-incarnation", "1"),
-        of_incarnation(member, 1, *RECOVERY),
-        of_incarnation(member, 2, "--recover-single", "--from-incarnation", "2", *RECOVERY[3:]),
+        args_with_incarnation(member, 2, "--recover-single"),
+        args_with_incarnation(member, 2, "--from-incarnation", "1"),
+        args_with_incarnation(member, 1, *RECOVERY),
+        args_with_incarnation(
+            member, 2, "--recover-single", "--from-incarnation", "2", *RECOVERY[3:]
+        ),
     ]
-    assert [USAGE] * len(wrong) == [run_program(*words, check=False).returncode for words in wrong]
-    other = of_incarnation(
+    assert [USAGE] * len(wrong) == [run_program(*args, check=False).returncode for args in wrong]
+    other = args_with_incarnation(
         member, 4, "--recover-single", "--from-incarnation", "3", "--to-incarnation", "4"
     )
-    empty = of_incarnation(five[4], 2, *RECOVERY)
+    empty = args_with_incarnation(members[4], 2, *RECOVERY)
     assert [IDENTITY] * 2 == [run_program(*w, check=False).returncode for w in (other, empty)]
-    assert 1 == inspected(member.data_dir)["incarnation"]
+    assert 1 == inspect(member.data_dir)["incarnation"]

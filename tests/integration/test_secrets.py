@@ -1,4 +1,4 @@
-"""Keys, roles, logins and scopes through the official driver, on every member of a cluster."""
+"""Keys, roles, logins and scoped secrets, through the official driver on every member."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -11,71 +11,71 @@ from fauna.encoding import QuerySuccess
 from fauna.errors import AuthenticationError, QueryRuntimeError
 from fauna.query.models import NullDocument
 
-from support.process.cluster import HANG_S, SECRET, Cluster
+from support.process.cluster import SECRET, TIMEOUT_S, Cluster
 
 pytestmark = pytest.mark.process
-PATIENCE = timedelta(seconds=HANG_S)  # passwords are hashed where a busy machine has time last
+QUERY_TIMEOUT = timedelta(seconds=TIMEOUT_S)  # password hashing has the lowest CPU priority
 
 
-class Door:
-    """The official driver on every member with one secret; `ask` goes round them."""
+class Session:
+    """One driver per member, all with the same secret. `query` uses them in rotation."""
 
     def __init__(self, cluster: Cluster, secret: str) -> None:
-        places = [member.place for member in cluster.members]
+        member_addresses = [member.address for member in cluster.members]
         self.clients = [
-            Client(endpoint=place.endpoint, secret=secret, query_timeout=PATIENCE)
-            for place in places
+            Client(endpoint=address.endpoint, secret=secret, query_timeout=QUERY_TIMEOUT)
+            for address in member_addresses
         ]
-        self._asked = 0
+        self._request_count = 0
 
-    def ask(self, text: str, **values: Any) -> Any:
-        self._asked += 1
-        client = self.clients[self._asked % len(self.clients)]
-        answer: QuerySuccess = client.query(fql(text, **values))
-        return answer.data
+    def query(self, text: str, **values: Any) -> Any:
+        self._request_count += 1
+        client = self.clients[self._request_count % len(self.clients)]
+        response: QuerySuccess = client.query(fql(text, **values))
+        return response.data
 
-    def refused(self, text: str) -> str:
-        """Return the code of the error that a query gives."""
+    def error_code(self, text: str) -> str:
+        """Run a query that must fail and return its error code."""
         with pytest.raises(QueryRuntimeError) as error:
-            self.ask(text)
+            self.query(text)
         return str(error.value.code)
 
-    def is_shut(self) -> bool:
-        """Return whether no member lets this secret in (assertion: all agree)."""
-        said = []
+    def is_unauthorized(self) -> bool:
+        """Return whether the secret is rejected. Asserts that all members agree."""
+        rejected = []
         for client in self.clients:
             try:
                 client.query(fql("1"))
             except AuthenticationError:
-                said.append(True)
+                rejected.append(True)
             else:
-                said.append(False)
-        assert 1 == len(set(said)), said
-        return said[0]
+                rejected.append(False)
+        assert 1 == len(set(rejected)), rejected
+        return rejected[0]
 
 
-class Doors:
+class Sessions:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self.opened: list[Door] = []
+        self.opened: list[Session] = []
         self.root = self.open(SECRET)
 
-    def open(self, secret: str) -> Door:
-        door = Door(self._cluster, secret)
-        self.opened.append(door)
-        return door
+    def open(self, secret: str) -> Session:
+        session = Session(self._cluster, secret)
+        self.opened.append(session)
+        return session
 
 
 @pytest.fixture(scope="module")
-def doors(three: Cluster) -> Iterator[Doors]:
-    """A shop: customers who see their own orders, and a login that anybody may call."""
-    doors = Doors(three)
-    doors.root.ask(
+def sessions(shared_cluster: Cluster) -> Iterator[Sessions]:
+    """A shop schema with a login function, in which customers see only their own orders."""
+    sessions = Sessions(shared_cluster)
+    sessions.root.query(
         """Collection.create({ name: "Customer", indexes: {
              byEmail: { terms: [{ field: "email" }] } } })
            Collection.create({ name: "Order" })"""
     )
-    doors.root.ask(
+    sessions.root.query(
         """Role.create({ name: "login", privileges: [
              { resource: "Customer", actions: { read: true } },
              { resource: "Credential", actions: { read: true } },
@@ -88,7 +88,7 @@ def doors(three: Cluster) -> Iterator[Doors]:
                write: "(old, new) => old.customer == Query.identity() && new.total == old.total"
              } }] })"""
     )
-    doors.root.ask(
+    sessions.root.query(
         """Function.create({ name: "logIn", role: "login", body: <<-END
              (email, password) => {
                let customer = Customer.byEmail(email).first()
@@ -99,27 +99,28 @@ def doors(three: Cluster) -> Iterator[Doors]:
            Role.create({ name: "visitor", privileges: [
              { resource: "logIn", actions: { call: true } }] })"""
     )
-    doors.root.ask(
+    sessions.root.query(
         """[["1", "ada"], ["2", "bob"]].forEach(each => {
              let c = Customer.create({ id: each[0], email: each[1], blocked: false })
              Order.create({ customer: c, total: 10 })
              Credential.create({ document: c, password: "pw of " + each[1] })
            })"""
     )
-    yield doors
-    for door in doors.opened:
-        for client in door.clients:
+    yield sessions
+    for session in sessions.opened:
+        for client in session.clients:
             client.close()
 
 
-def test_a_key_opens_and_shuts_on_all_members_at_once(doors: Doors) -> None:
-    """From the answer to its creation until the answer to its deletion, thirty times."""
+def test_key_creation_and_deletion_take_effect_on_all_members_immediately(
+    sessions: Sessions,
+) -> None:
     for _ in range(30):
-        made = doors.root.ask('Key.create({ role: "server" })')
-        door = doors.open(made["secret"])
-        assert not door.is_shut()
-        doors.root.ask("Key.byId(${id})!.delete()", id=made.id)
-        assert door.is_shut()
+        key = sessions.root.query('Key.create({ role: "server" })')
+        session = sessions.open(key["secret"])
+        assert not session.is_unauthorized()
+        sessions.root.query("Key.byId(${id})!.delete()", id=key.id)
+        assert session.is_unauthorized()
 
 
 @pytest.mark.parametrize(
@@ -131,69 +132,70 @@ def test_a_key_opens_and_shuts_on_all_members_at_once(doors: Doors) -> None:
         ("client", False, False, False, False),
     ],
 )
-def test_built_in_roles(
-    doors: Doors, role: str, *, reads: bool, writes: bool, defines: bool, makes_keys: bool
+def test_built_in_role_permissions(
+    sessions: Sessions, role: str, *, reads: bool, writes: bool, defines: bool, makes_keys: bool
 ) -> None:
-    """Each through its key, and as a scope of the root secret."""
-    secret = doors.root.ask("Key.create({ role: ${role} }).secret", role=role)
-    for door in (doors.open(secret), doors.open(f"{SECRET}:{role}")):
-        assert reads == (door.ask("Order.all().count()") > 0)
+    """Each role is tested both with its own key and as a scope of the root secret."""
+    secret = sessions.root.query("Key.create({ role: ${role} }).secret", role=role)
+    for session in (sessions.open(secret), sessions.open(f"{SECRET}:{role}")):
+        assert reads == (session.query("Order.all().count()") > 0)
         for allowed, text in (
             (writes, 'Order.create({ total: 1 })!.delete()\n"done"'),
             (defines, 'Collection.create({ name: "New" })!.delete()\n"done"'),
             (makes_keys, 'Key.create({ role: "client" })!.delete()\n"done"'),
         ):
             if allowed:
-                assert "done" == door.ask(text)
+                assert "done" == session.query(text)
             else:
-                assert "permission_denied" == door.refused(text)
+                assert "permission_denied" == session.error_code(text)
 
 
-def test_a_login_gives_a_token_with_the_rights_of_its_document(doors: Doors) -> None:
-    """Own orders only; logging out is deleting the token."""
-    visitor = doors.open(doors.root.ask('Key.create({ role: "visitor" }).secret'))
-    assert "invalid_secret" == visitor.refused('logIn("ada", "pw of bob")')
-    assert isinstance(visitor.ask('Customer.byId("1")'), NullDocument)
-    ada = doors.open(visitor.ask('logIn("ada", "pw of ada")'))
+def test_login_token_has_privileges_of_its_document(sessions: Sessions) -> None:
+    """A customer can access only their own orders, and deleting the token logs them out."""
+    visitor = sessions.open(sessions.root.query('Key.create({ role: "visitor" }).secret'))
+    assert "invalid_secret" == visitor.error_code('logIn("ada", "pw of bob")')
+    assert isinstance(visitor.query('Customer.byId("1")'), NullDocument)
+    ada = sessions.open(visitor.query('logIn("ada", "pw of ada")'))
     for _ in range(3):
-        assert ["1"] == ada.ask("Order.all().map(o => o.customer.id.toString()).toArray()")
-        assert "1" == ada.ask("Query.identity().id")
-    assert 20 == ada.ask("Order.create({ customer: Query.identity(), total: 20 }).total")
-    dear = "Order.create({ customer: Query.identity(), total: 200 })"
-    assert "permission_denied" == ada.refused(dear)
-    assert "permission_denied" == ada.refused("Order.all().first()!.update({ total: 1 })")
-    assert "yes" == ada.ask('Order.all().first()!.update({ paid: "yes" }).paid')
-    assert "permission_denied" == ada.refused("Order.all().first()!.delete()")
-    ada.ask("Query.token()!.delete()")
-    assert ada.is_shut()
+        assert ["1"] == ada.query("Order.all().map(o => o.customer.id.toString()).toArray()")
+        assert "1" == ada.query("Query.identity().id")
+    assert 20 == ada.query("Order.create({ customer: Query.identity(), total: 20 }).total")
+    over_limit = "Order.create({ customer: Query.identity(), total: 200 })"
+    assert "permission_denied" == ada.error_code(over_limit)
+    assert "permission_denied" == ada.error_code("Order.all().first()!.update({ total: 1 })")
+    assert "yes" == ada.query('Order.all().first()!.update({ paid: "yes" }).paid')
+    assert "permission_denied" == ada.error_code("Order.all().first()!.delete()")
+    ada.query("Query.token()!.delete()")
+    assert ada.is_unauthorized()
 
 
-def test_a_role_follows_its_document(doors: Doors) -> None:
-    """Who is blocked sees nothing from the next request on."""
-    bob = doors.open(doors.root.ask('Token.create({ document: Customer("2") }).secret'))
-    for blocked, seen in ((False, 1), (True, 0), (False, 1)):
-        doors.root.ask('Customer("2")!.update({ blocked: ${blocked} })', blocked=blocked)
+def test_role_membership_is_reevaluated_on_every_request(sessions: Sessions) -> None:
+    bob = sessions.open(sessions.root.query('Token.create({ document: Customer("2") }).secret'))
+    for blocked, visible_count in ((False, 1), (True, 0), (False, 1)):
+        sessions.root.query('Customer("2")!.update({ blocked: ${blocked} })', blocked=blocked)
         for _ in range(3):
-            assert seen == bob.ask("Order.all().count()")
+            assert visible_count == bob.query("Order.all().count()")
 
 
 @pytest.mark.parametrize(
-    ("scope", "opens"),
+    ("scope", "is_valid"),
     [
         ("server", True),
         ("@role/customer", True),
         ("@doc/Customer/1", True),
-        ("@role/nobody", False),
+        ("@role/missing", False),
         ("@doc/Customer/9", False),
         ("@doc/Nothing/1", False),
         ("sever", False),
         ("child:admin", False),
     ],
 )
-def test_scopes(doors: Doors, scope: str, *, opens: bool) -> None:
-    """Of the root secret and of an admin key; what does not exist opens nothing."""
-    admin = doors.root.ask('Key.create({ role: "admin" }).secret')
+def test_scoped_secret_requires_existing_target(
+    sessions: Sessions, scope: str, *, is_valid: bool
+) -> None:
+    """The root secret and admin keys accept any valid scope. Server keys accept only `@doc`."""
+    admin = sessions.root.query('Key.create({ role: "admin" }).secret')
     for secret in (SECRET, admin):
-        assert opens != doors.open(f"{secret}:{scope}").is_shut()
-    server = doors.root.ask('Key.create({ role: "server" }).secret')
-    assert (scope == "@doc/Customer/1") != doors.open(f"{server}:{scope}").is_shut()
+        assert is_valid != sessions.open(f"{secret}:{scope}").is_unauthorized()
+    server = sessions.root.query('Key.create({ role: "server" }).secret')
+    assert (scope == "@doc/Customer/1") != sessions.open(f"{server}:{scope}").is_unauthorized()

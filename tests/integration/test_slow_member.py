@@ -1,7 +1,8 @@
-"""What one member costs the others that is slow, that hangs, or that goes in the middle of a copy.
+"""The effect of a slow or paused member on the others, and shutdown during a snapshot transfer.
 
-Trap: the machine has few processors and much else to do; figures with and without the slow member
-are taken in turn, and of the ratios the best is judged: what a slow member costs, it costs always.
+Note: the test machine has few CPUs and other load. Measurements with and without the fault
+therefore alternate, and only the best ratio is asserted. A real slowdown would appear in every
+round.
 """
 
 import http.client
@@ -22,17 +23,17 @@ from support.process.cluster import SECRET, Cluster, MemberProcess, cluster, wai
 
 pytestmark = [pytest.mark.process, pytest.mark.extended]
 
-CLIENTS, WRITES, ROUNDS = 8, 300, 5  # writes of half a round
-SLOW_S = 0.2  # of one sync
-RATE_MIN, P99_MAX = 0.8, 2.0  # of those without a slow member; the aim is 0.9 in the median
-STOP_S_MAX = 10.0  # what SIGTERM may take
-DOCUMENT_BYTES, DOCUMENTS = 1024 * 1024, 70  # more than the log keeps for a short absence
+CLIENTS, WRITES, ROUNDS = 8, 300, 5  # each round runs WRITES twice
+SLOW_S = 0.2  # per fsync
+RATE_MIN, P99_MAX = 0.8, 2.0  # relative to a healthy cluster (the target median rate is 0.9)
+STOP_S_MAX = 10.0  # time allowed for a graceful shutdown
+DOCUMENT_BYTES, DOCUMENTS = 1024 * 1024, 70  # more than the log retains for a lagging member
 
-Slowed = Callable[[], AbstractContextManager[None]]
+Fault = Callable[[], AbstractContextManager[None]]
 
 
 @contextmanager
-def hangs(member: MemberProcess) -> Iterator[None]:
+def paused(member: MemberProcess) -> Iterator[None]:
     member.signal(signal.SIGSTOP)
     try:
         yield
@@ -40,24 +41,23 @@ def hangs(member: MemberProcess) -> Iterator[None]:
         member.signal(signal.SIGCONT)
 
 
-@pytest.mark.parametrize("how", ["hangs", "its disk is slow"])
-def test_one_slow_member_costs_little(how: str, tmp_path: Path) -> None:
-    """Writes go on about as fast without one of three, and their tail is about as long."""
+@pytest.mark.parametrize("how", ["paused", "its disk is slow"])
+def test_slow_follower_barely_affects_throughput_and_latency(how: str, tmp_path: Path) -> None:
     library = compile_shim(tmp_path)
     disks = {number: BadDisk(library, tmp_path / f"order-{number}") for number in (1, 2, 3)}
     environments = {number: disk.environment for number, disk in disks.items()}
-    with cluster(3, environments=environments) as made:
-        assert made.leader().query('Collection.create({ name: "Thing" })').status == 200
+    with cluster(3, environments=environments) as members:
+        assert members.leader().query('Collection.create({ name: "Thing" })').status == 200
         rounds = []
         for _ in range(ROUNDS):
-            leader, follower = made.leader(), made.followers()[0]
-            times_s, took_s = written(leader, None)
-            made.wait_until_all_agree()
-            slow_times_s, slow_took_s = written(leader, slowed_by(how, follower, disks))
-            made.wait_until_all_agree()
-            rounds.append((took_s / slow_took_s, p99_of(slow_times_s) / p99_of(times_s)))
+            leader, follower = members.leader(), members.followers()[0]
+            times_s, took_s = timed_writes(leader, None)
+            members.wait_for_catch_up()
+            slow_times_s, slow_took_s = timed_writes(leader, fault_for(how, follower, disks))
+            members.wait_for_catch_up()
+            rounds.append((took_s / slow_took_s, p99(slow_times_s) / p99(times_s)))
 
-    rates, p99s = sorted(rate for rate, _ in rounds), sorted(p99 for _, p99 in rounds)
+    rates, p99s = sorted(rate for rate, _ in rounds), sorted(ratio for _, ratio in rounds)
     print(
         f"one member {how}: {rates[ROUNDS // 2]:.2f} of the writes/s,"
         f" {p99s[ROUNDS // 2]:.2f} of the p99 (medians of {ROUNDS})"
@@ -66,73 +66,73 @@ def test_one_slow_member_costs_little(how: str, tmp_path: Path) -> None:
     assert p99s[0] <= P99_MAX
 
 
-def slowed_by(how: str, follower: MemberProcess, disks: dict[int, BadDisk]) -> Slowed:
+def fault_for(how: str, follower: MemberProcess, disks: dict[int, BadDisk]) -> Fault:
     if how == "hangs":
-        return lambda: hangs(follower)
-    return lambda: disks[follower.place.id].obeys(slow(SLOW_S, "/wal/"))
+        return lambda: paused(follower)
+    return lambda: disks[follower.address.id].obeys(slow(SLOW_S, "/wal/"))
 
 
-def written(leader: MemberProcess, slowed: Slowed | None) -> tuple[list[float], float]:
-    """Write `WRITES` documents; return the seconds of each, and of all."""
-    if slowed is not None:
-        with slowed():
-            return written(leader, None)
-    left, times_s = count(1), list[float]()
+def timed_writes(leader: MemberProcess, fault: Fault | None) -> tuple[list[float], float]:
+    """Write `WRITES` documents and return their latencies and the total time, in seconds."""
+    if fault is not None:
+        with fault():
+            return timed_writes(leader, None)
+    counter, times_s = count(1), list[float]()
 
     def client() -> None:
-        place = leader.place
-        link = http.client.HTTPConnection(place.host, place.client_port, timeout=60)
-        while next(left) <= WRITES:
-            began_s = time.monotonic()
+        address = leader.address
+        connection = http.client.HTTPConnection(address.host, address.client_port, timeout=60)
+        while next(counter) <= WRITES:
+            started_s = time.monotonic()
             body = json.dumps({"query": 'Thing.create({ text: "some text" }).id'})
-            link.request("POST", "/query/1", body, {"authorization": f"Bearer {SECRET}"})
-            response = link.getresponse()
+            connection.request("POST", "/query/1", body, {"authorization": f"Bearer {SECRET}"})
+            response = connection.getresponse()
             response.read()
             assert response.status == 200
-            times_s.append(time.monotonic() - began_s)
-        link.close()
+            times_s.append(time.monotonic() - started_s)
+        connection.close()
 
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     threads = [threading.Thread(target=client) for _ in range(CLIENTS)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join()
     assert WRITES == len(times_s)
-    return times_s, time.monotonic() - began_s
+    return times_s, time.monotonic() - started_s
 
 
-def p99_of(times_s: list[float]) -> float:
+def p99(times_s: list[float]) -> float:
     return sorted(times_s)[len(times_s) * 99 // 100]
 
 
-@pytest.mark.parametrize("who", ["sender", "receiver"])
-def test_a_member_stops_in_the_middle_of_a_transfer(who: str) -> None:
-    """A snapshot that is stuck on its way delays no stop, and goes on after it."""
-    with cluster(2, formed=False) as made:
-        sender, receiver = made.members
-        begin_with_much(made, sender)
-        wait_until(receiver.status, "the second member answers")
-        added = {"id": 2, "name": receiver.place.name}
-        made._change("add_learner", lambda _: added)
-        wait_until(lambda: is_receiving(sender), "a snapshot is on its way")
-        stopped, stuck = (sender, receiver) if who == "sender" else (receiver, sender)
-        with hangs(stuck):
+@pytest.mark.parametrize("role", ["sender", "receiver"])
+def test_stalled_snapshot_transfer_does_not_delay_shutdown(role: str) -> None:
+    """The transfer completes after the member restarts."""
+    with cluster(2, formed=False) as members:
+        sender, receiver = members.members
+        bootstrap_with_compacted_log(members, sender)
+        wait_until(receiver.status, "the second member responds")
+        added = {"id": 2, "name": receiver.address.name}
+        members.change_membership("add_learner", lambda _: added)
+        wait_until(lambda: is_sending_snapshot(sender), "the snapshot transfer has started")
+        stopped, stuck = (sender, receiver) if role == "sender" else (receiver, sender)
+        with paused(stuck):
             stopped.signal(signal.SIGTERM)
             code = stopped.exit_code(STOP_S_MAX)
         stopped.start()
-        made.wait_until_all_agree()
-        wait_until(lambda: [DOCUMENTS] == count_on(receiver), "the receiver has all")
+        members.wait_for_catch_up()
+        wait_until(lambda: [DOCUMENTS] == document_count(receiver), "the receiver has caught up")
 
     assert 0 == code
 
 
-def begin_with_much(made: Cluster, first: MemberProcess) -> None:
-    """Found a cluster of one whose log no longer holds what its state holds."""
-    wait_until(first.status, "the first member answers")
-    body = {"cluster_id": made.cluster_id, "incarnation": 1}
+def bootstrap_with_compacted_log(members: Cluster, first: MemberProcess) -> None:
+    """Bootstrap one member with so much data that a new member needs a snapshot."""
+    wait_until(first.status, "the first member responds")
+    body = {"cluster_id": members.cluster_id, "incarnation": 1}
     assert first.admin("/cluster/init", body).status == 200
-    made.open(1)
+    members.enable_writes(1)
     assert first.query('Collection.create({ name: "Large" })').status == 200
     text = f'Large.create({{ text: "{"x" * DOCUMENT_BYTES}" }}).id'
     for _ in range(DOCUMENTS):
@@ -141,11 +141,11 @@ def begin_with_much(made: Cluster, first: MemberProcess) -> None:
         assert first.admin("/snapshot?fresh=true").status == 200
 
 
-def is_receiving(sender: MemberProcess) -> bool:
-    members: list[dict[str, Any]] = sender.status().get("members") or []
-    return any(member.get("receiving_snapshot") for member in members)
+def is_sending_snapshot(sender: MemberProcess) -> bool:
+    progress: list[dict[str, Any]] = sender.status().get("members") or []
+    return any(member.get("receiving_snapshot") for member in progress)
 
 
-def count_on(member: MemberProcess) -> list[int]:
-    answer = member.query("Large.all().count()")
-    return [answer.data] if answer.status == 200 else []
+def document_count(member: MemberProcess) -> list[int]:
+    response = member.query("Large.all().count()")
+    return [response.data] if response.status == 200 else []

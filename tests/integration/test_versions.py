@@ -1,4 +1,4 @@
-"""An upgrade, member by member, to a version whose leaders write what the old one cannot read."""
+"""A rolling upgrade to a version whose leader writes entries that the old version cannot read."""
 
 import os
 import time
@@ -12,9 +12,9 @@ from support.process.cluster import Cluster, MemberProcess, cluster, wait_until
 
 pytestmark = pytest.mark.process
 
-LEADS_S = 3.0  # long enough for what a leader does every second
+OBSERVATION_S = 3.0  # covers several of the leader's once-per-second checks
 CHECKOUT = Path(__file__).parents[2]
-CHANGES = [  # the next version: a level, and an entry that its leaders write every second
+CHANGES = [  # a higher feature level, and a new entry type proposed every second
     ("model/codec.py", "FEATURE_LEVEL = 1", "FEATURE_LEVEL = 2"),
     (
         "model/codec.py",
@@ -30,11 +30,11 @@ CHANGES = [  # the next version: a level, and an entry that its leaders write ev
         "state_machine.py",
         "            case HashPoint():\n",
         (
-            "            case Remark():\n                return Nothing(index)\n"
+            "            case Remark():\n                return NoopApplied(index)\n"
             "            case HashPoint():\n"
         ),
     ),
-    ("node/member.py", "import HashPoint,", "import Remark, HashPoint,"),
+    ("node/member.py", "import EnableWrites,", "import Remark, EnableWrites,"),
     (
         "node/member.py",
         "        if level is not None:\n",
@@ -48,8 +48,8 @@ CHANGES = [  # the next version: a level, and an entry that its leaders write ev
 
 
 @pytest.fixture(scope="module")
-def later(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """Return the environment in which `faunadb` is the next version."""
+def next_version(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """The environment variables that make `faunadb` run the patched next version."""
     copy = copy_database(CHECKOUT, tmp_path_factory.mktemp("later"))
     for file, old, new in CHANGES:
         apply_mutation(
@@ -59,46 +59,50 @@ def later(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 
 
 @pytest.fixture
-def three(later: dict[str, str]) -> Iterator[Cluster]:
-    """Two members of this version, and one of the next, which leads."""
-    with cluster(3, environments={1: later}) as members:
-        lead(members, members[1])
+def mixed_cluster(next_version: dict[str, str]) -> Iterator[Cluster]:
+    """A leader on the next version and two followers on the current one."""
+    with cluster(3, environments={1: next_version}) as members:
+        move_leadership(members, members[1])
         yield members
 
 
-def lead(members: Cluster, wanted: MemberProcess) -> None:
-    def asked() -> bool:
+def move_leadership(members: Cluster, target: MemberProcess) -> None:
+    def try_transfer() -> bool:
         leader = members.leader()
-        if leader is not wanted:
-            leader.admin("/cluster/transfer", {"to": wanted.place.id})
-        return leader is wanted
+        if leader is not target:
+            leader.admin("/cluster/transfer", {"to": target.address.id})
+        return leader is target
 
-    wait_until(asked, f"member {wanted.place.id} leads")
+    wait_until(try_transfer, f"member {target.address.id} is the leader")
 
 
 def level(member: MemberProcess) -> int:
     return int(member.status().get("cluster_feature_level", 0))
 
 
-def test_an_upgrade_member_by_member(three: Cluster, later: dict[str, str]) -> None:
-    """The old ones read everything until the last of them is gone; then none comes back."""
-    until_s = time.monotonic() + LEADS_S
+def test_feature_level_rises_only_after_all_members_upgrade(
+    mixed_cluster: Cluster, next_version: dict[str, str]
+) -> None:
+    """After the level has risen, the old version refuses to start."""
+    until_s = time.monotonic() + OBSERVATION_S
     while time.monotonic() < until_s:
-        assert 2 == three[1].query("1 + 1").data
-    assert [1, 1, 1] == [level(member) for member in three.members]
+        assert 2 == mixed_cluster[1].query("1 + 1").data
+    assert [1, 1, 1] == [level(member) for member in mixed_cluster.members]
 
-    for member in (three[2], three[3]):
-        assert 3 == len(three.alive)
+    for member in (mixed_cluster[2], mixed_cluster[3]):
+        assert 3 == len(mixed_cluster.alive)
         member.kill()
-        member.environment = later
+        member.environment = next_version
         member.start()
-        three.wait_until_all_agree()
-    wait_until(lambda: {2} == {level(member) for member in three.members}, "the level rises")
+        mixed_cluster.wait_for_catch_up()
+    wait_until(
+        lambda: {2} == {level(member) for member in mixed_cluster.members}, "the level rises"
+    )
 
-    three[3].kill()
-    three[3].environment = {}
-    three[3].start()
-    assert 78 == three[3].exit_code()
-    assert "too-new" == three[3].last_line()["reason"]
-    assert "start the later version again" in three[3].last_line()["detail"]
-    assert 2 == three[1].query("1 + 1").data
+    mixed_cluster[3].kill()
+    mixed_cluster[3].environment = {}
+    mixed_cluster[3].start()
+    assert 78 == mixed_cluster[3].exit_code()
+    assert "too-new" == mixed_cluster[3].last_line()["reason"]
+    assert "start the later version again" in mixed_cluster[3].last_line()["detail"]
+    assert 2 == mixed_cluster[1].query("1 + 1").data

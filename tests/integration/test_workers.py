@@ -1,6 +1,6 @@
-"""Real worker processes over a real LMDB directory.
+"""The worker pool, with real worker processes and a real LMDB directory.
 
-They get only the time that nobody else wants, so no other test may run beside them.
+Note: workers use only idle CPU time, so no other test may run at the same time.
 """
 
 import asyncio
@@ -27,50 +27,55 @@ from support.node.cluster import query
 
 pytestmark = pytest.mark.process
 STATE = "state-1"
-HANG_S = 30.0  # nothing here takes that long
-PLENTY_S = 25.0
-CROWDED_OUT_MAX = 4  # workers that begin anew because something else keeps the machine busy
+TIMEOUT_S = 30.0  # far above any expected duration
+DEADLINE_S = 25.0
+STARVATION_RESTARTS_MAX = 4  # restarts caused by other load on the machine
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 ENDLESS = "Set.sequence(0, 90000000).fold(0, (a, b) => a + b)"
-GREEDY = """
+MEMORY_HUNGRY = """
     let big = Set.sequence(0, 22).fold("x", (s, n) => s + s)
     Set.sequence(0, 400).fold([], (all, n) => [all, big + "y"])
 """
 
 
 class Pool:
-    """A pool over a state with one document; `ended` counts the workers that ended."""
+    """A worker pool on a state with one document. `exits` counts the workers that exited."""
 
     def __init__(self, root: Path, command: list[str] | None = None) -> None:
-        self.clock, self.state, self.ended = SystemClock(), STATE, 0
+        self.clock, self.state, self.exits = SystemClock(), STATE, 0
         command = command or [
             *(sys.executable, "-m", "faunadb", "worker", str(root)),
             *((b"i" * 24).hex(), str(os.getpid()), "text", "m1"),
         ]
         self.pool = WorkerPool(
-            command, b"k" * 32, lambda: (self.state, 9), self.clock, self._act, ended=self._end
+            command,
+            b"k" * 32,
+            lambda: (self.state, 9),
+            self.clock,
+            self._dispatch,
+            ended=self._on_exit,
         )
 
     @staticmethod
-    def _act(event: Callable[[], None]) -> None:
+    def _dispatch(event: Callable[[], None]) -> None:
         event()
 
-    def _end(self) -> None:
-        self.ended += 1
+    def _on_exit(self) -> None:
+        self.exits += 1
 
-    def begin(
-        self, text: str, *, ts: int = 2**62, seconds: float = PLENTY_S
+    def submit(
+        self, text: str, *, ts: int = 2**62, seconds: float = DEADLINE_S
     ) -> "asyncio.Future[QueryResponse | FaunaError]":
-        found: asyncio.Future[QueryResponse | FaunaError] = (
+        future: asyncio.Future[QueryResponse | FaunaError] = (
             asyncio.get_running_loop().create_future()
         )
         deadline_s = self.clock.monotonic_s() + seconds
-        self.pool.read(query(text), ts, deadline_s, found.set_result)
-        return found
+        self.pool.read(query(text), ts, deadline_s, future.set_result)
+        return future
 
-    async def read(self, text: str, *, ts: int = 2**62, seconds: float = PLENTY_S) -> object:
-        """Return the value, or the refusal."""
-        outcome = await asyncio.wait_for(self.begin(text, ts=ts, seconds=seconds), HANG_S)
+    async def read(self, text: str, *, ts: int = 2**62, seconds: float = DEADLINE_S) -> object:
+        """Return the query's result, or the error that rejected it."""
+        outcome = await asyncio.wait_for(self.submit(text, ts=ts, seconds=seconds), TIMEOUT_S)
         if isinstance(outcome, FaunaError):
             return outcome
         assert 200 == outcome.http_status, outcome
@@ -99,87 +104,87 @@ async def running(pool: Pool) -> AsyncIterator[Pool]:
             task.cancel()
 
 
-def test_a_long_query_is_evaluated_apart(root: Path) -> None:
-    """On the state's own file, and one worker serves many; what is refused is refused as such."""
+def test_worker_evaluates_queries_on_state_file(root: Path) -> None:
+    """The pool keeps working after a query exceeds the memory limit."""
 
     async def run() -> None:
         async with running(Pool(root)) as pool:
             assert 199_990_000 == await pool.read(LONG)
             assert [7] == await pool.read("A.all().map(.n).toArray()")
-            assert isinstance(await pool.read(GREEDY), InvalidRequest | TooManyPending)
+            assert isinstance(await pool.read(MEMORY_HUNGRY), InvalidRequest | TooManyPending)
             assert [7] == await pool.read("A.all().map(.n).toArray()")
 
     asyncio.run(run())
 
 
-def test_a_refusal_costs_no_worker(root: Path) -> None:
-    """Else whoever sends nonsense would have a process started for each piece of it."""
-    nonsense = Query(b'{"query":' + b"[" * 100_000)
+def test_invalid_request_does_not_restart_worker(root: Path) -> None:
+    """Otherwise a client could force a process start with every malformed request."""
+    malformed = Query(b'{"query":' + b"[" * 100_000)
 
     async def run() -> None:
         pool = Pool(root)
         async with running(pool):
             for _ in range(20):
                 refused: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-                deadline_s = pool.clock.monotonic_s() + PLENTY_S
-                pool.pool.read(nonsense, 2**62, deadline_s, refused.set_result)
+                deadline_s = pool.clock.monotonic_s() + DEADLINE_S
+                pool.pool.read(malformed, 2**62, deadline_s, refused.set_result)
                 assert isinstance(await refused, InvalidRequest)
-            assert pool.ended <= CROWDED_OUT_MAX
+            assert pool.exits <= STARVATION_RESTARTS_MAX
 
     asyncio.run(run())
 
 
-def test_a_worker_is_killed_at_the_deadline(root: Path) -> None:
-    """And LMDB is told, because its reader would keep every page of the file for ever."""
+def test_worker_is_killed_at_deadline(root: Path) -> None:
+    """The exit is reported, because a stale LMDB reader would prevent page reuse forever."""
 
     async def run() -> None:
         pool = Pool(root)
-        own = LmdbEngine(root, STATE)
+        engine = LmdbEngine(root, STATE)
         async with running(pool):
             await asyncio.gather(pool.read(LONG), pool.read(LONG))  # both have the state open
-            late = pool.begin("A.all().first()!.n\n" + ENDLESS, seconds=5.0)
+            late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=5.0)
             other = await pool.read(LONG)
             assert isinstance(await late, DeadlineExceeded)
             assert 199_990_000 == other
-            assert 1 <= pool.ended <= 1 + CROWDED_OUT_MAX
-            assert own.reader_check() > 0
+            assert 1 <= pool.exits <= 1 + STARVATION_RESTARTS_MAX
+            assert engine.reader_check() > 0
             assert [7] == await pool.read("A.all().map(.n).toArray()")
-        own.close()
+        engine.close()
 
     asyncio.run(run())
 
 
-def test_workers_get_what_others_leave(root: Path) -> None:
-    """They are in the class for what is idle: whoever wakes up need not wait for their slice."""
+def test_workers_run_with_idle_priority(root: Path) -> None:
+    """Under SCHED_IDLE, any other runnable process preempts a worker immediately."""
 
     async def run() -> list[tuple[int, set[int]]]:
         async with running(Pool(root)) as pool:
             await asyncio.gather(pool.read(LONG), pool.read(LONG))
-            pids = workers_of(root)
+            pids = worker_pids(root)
             return [(os.sched_getscheduler(pid), os.sched_getaffinity(pid)) for pid in pids]
 
-    theirs = worker_cpus(os.sched_getaffinity(0))
-    assert [(os.SCHED_IDLE, theirs)] * 2 == asyncio.run(run())
+    cpus = worker_cpus(os.sched_getaffinity(0))
+    assert [(os.SCHED_IDLE, cpus)] * 2 == asyncio.run(run())
     assert os.SCHED_OTHER == os.sched_getscheduler(0)
 
 
-@pytest.mark.parametrize("bytes_more", [0, 2_000_000])
-def test_a_machine_that_is_never_idle_answers_all_the_same(root: Path, bytes_more: int) -> None:
-    """Who is kept from the processors for a second begins anew, with a share like others'.
+@pytest.mark.parametrize("padding_bytes", [0, 2_000_000])
+def test_starved_worker_restarts_with_normal_priority(root: Path, padding_bytes: int) -> None:
+    """A worker that gets no CPU time for a second is replaced, and the query completes.
 
-    Also when the job is larger than what fits between the processes, and nobody reads it.
+    This must also work when the job exceeds the pipe buffer and the worker never reads it.
     """
-    text = f"'{'x' * bytes_more}'\n{LONG}"
+    text = f"'{'x' * padding_bytes}'\n{LONG}"
 
     async def run() -> object:
         async with running(Pool(root)) as pool:
             return await pool.read(text)
 
-    theirs = worker_cpus(os.sched_getaffinity(0))
-    hogs = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in theirs]
+    cpus = worker_cpus(os.sched_getaffinity(0))
+    hogs = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in cpus]
     try:
-        for hog, processor in zip(hogs, theirs, strict=True):
-            os.sched_setaffinity(hog.pid, {processor})
+        for hog, cpu in zip(hogs, cpus, strict=True):
+            os.sched_setaffinity(hog.pid, {cpu})
         assert 199_990_000 == asyncio.run(run())
     finally:
         for hog in hogs:
@@ -187,32 +192,32 @@ def test_a_machine_that_is_never_idle_answers_all_the_same(root: Path, bytes_mor
             hog.wait()
 
 
-def workers_of(root: Path) -> list[int]:
-    """Return the processes that were started to evaluate over `root`."""
-    found = []
+def worker_pids(root: Path) -> list[int]:
+    """Return the PIDs of the worker processes for the data directory `root`."""
+    pids = []
     for folder in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # it ended meanwhile
+        with contextlib.suppress(OSError):  # the process has exited
             if f"\0worker\0{root}\0".encode() in (folder / "cmdline").read_bytes():
-                found.append(int(folder.name))
-    return found
+                pids.append(int(folder.name))
+    return pids
 
 
-def test_a_job_that_is_late_before_it_begins_costs_no_worker(root: Path) -> None:
-    """Else a queue of late jobs would start a process for each of them."""
+def test_expired_job_does_not_restart_worker(root: Path) -> None:
+    """Otherwise a queue of expired jobs would start one process for each."""
 
     async def run() -> None:
         pool = Pool(root)
         async with running(pool):
             assert [7] == await pool.read("A.all().map(.n).toArray()")
-            late = [pool.begin(LONG, seconds=-1.0) for _ in range(50)]
+            late = [pool.submit(LONG, seconds=-1.0) for _ in range(50)]
             assert {DeadlineExceeded} == {type(outcome) for outcome in await asyncio.gather(*late)}
-            assert pool.ended <= CROWDED_OUT_MAX
+            assert pool.exits <= STARVATION_RESTARTS_MAX
 
     asyncio.run(run())
 
 
-def test_a_state_that_was_replaced_is_not_made_anew(root: Path) -> None:
-    """A worker that opened it would find it empty, and answer from that."""
+def test_worker_does_not_recreate_replaced_state(root: Path) -> None:
+    """Otherwise it would evaluate the query against an empty database."""
 
     async def run() -> None:
         pool = Pool(root)
@@ -232,10 +237,10 @@ def test_a_state_that_was_replaced_is_not_made_anew(root: Path) -> None:
         [sys.executable, "-c", "print('a stray line that is much too long to be a length')"],
         [sys.executable, "-c", "import sys; sys.stdout.buffer.write(bytes([2, 0, 0, 0, 9, 9]))"],
     ],
-    ids=["none", "ends at once", "talks", "not an outcome"],
+    ids=["missing program", "exits immediately", "stray output", "malformed result"],
 )
-def test_a_worker_that_is_none_harms_nobody(root: Path, command: list[str]) -> None:
-    """The query is refused, and the next one gets another worker."""
+def test_broken_worker_fails_only_its_query(root: Path, command: list[str]) -> None:
+    """The query is rejected, and the next one gets a new worker."""
 
     async def run() -> None:
         async with running(Pool(root, command)) as pool:
@@ -245,20 +250,19 @@ def test_a_worker_that_is_none_harms_nobody(root: Path, command: list[str]) -> N
     asyncio.run(run())
 
 
-def test_so_many_jobs_may_wait(root: Path) -> None:
-    """One more is refused at once."""
+def test_full_job_queue_rejects_immediately(root: Path) -> None:
 
     async def run() -> None:
         pool = Pool(root)
-        waiting = [pool.begin(LONG) for _ in range(JOBS_WAITING_MAX)]
+        waiting = [pool.submit(LONG) for _ in range(JOBS_WAITING_MAX)]
         assert isinstance(await pool.read(LONG), TooManyPending)
         assert not any(future.done() for future in waiting)
 
     asyncio.run(run())
 
 
-def test_frames_are_whole_or_malformed() -> None:
-    """A worker may be killed at any byte."""
+def test_truncated_frame_is_malformed() -> None:
+    """A worker can be killed after writing any number of bytes."""
     job = Job(Query(b"{}"), 1, 2, STATE, 3, 1)
     body = encode_frame(job)[4:]
 

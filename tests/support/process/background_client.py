@@ -1,9 +1,10 @@
-"""A client that writes and reads small things on one connection, in a process of its own.
+"""A background client that measures the latency of small reads and writes on one connection.
 
-    python beside.py HOST PORT SECRET
+    python background_client.py HOST PORT SECRET
 
-It asks until standard input ends, at least `OPERATIONS_MIN` times, and prints the 99th percentile
-of its times in seconds. In the process of the test it would wait for that one's threads.
+It sends queries until standard input closes, and at least `OPERATIONS_MIN` of them. It then prints
+the 99th percentile latency in seconds. It runs as a separate process so that the test's threads do
+not delay it.
 """
 
 import http.client
@@ -14,50 +15,50 @@ import threading
 import time
 
 OPERATIONS_MIN = 1000
-MADE = 'if (!Collection.byName("Beside").exists()) Collection.create({name: "Beside"})'
+CREATE_COLLECTION = 'if (!Collection.byName("Beside").exists()) Collection.create({name: "Beside"})'
 WRITE, READ = "Beside.create({n: 1}).n", "Beside.all().take(1).count()"
 
 
-class Beside:
-    """Such a process, from now to `p99_s`."""
+class BackgroundClient:
+    """A background client process, which runs until `p99_s` is called."""
 
     def __init__(self, host: str, port: int, secret: str) -> None:
-        words = (sys.executable, __file__, host, str(port), secret)
+        command = (sys.executable, __file__, host, str(port), secret)
         self._process = subprocess.Popen(
-            words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
     def p99_s(self) -> float:
-        """End it and return what it found."""
-        said, _ = self._process.communicate(timeout=120)
+        """Stop the client and return its 99th percentile latency."""
+        output, _ = self._process.communicate(timeout=120)
         assert 0 == self._process.returncode
-        return float(said)
+        return float(output)
 
 
 def main(host: str, port: str, secret: str) -> None:
-    ended = threading.Event()
+    stdin_closed = threading.Event()
 
-    def listen() -> None:
+    def wait_for_eof() -> None:
         sys.stdin.read()
-        ended.set()
+        stdin_closed.set()
 
-    threading.Thread(target=listen, daemon=True).start()
-    link = http.client.HTTPConnection(host, int(port), timeout=60)
-    times: list[float] = []
+    threading.Thread(target=wait_for_eof, daemon=True).start()
+    connection = http.client.HTTPConnection(host, int(port), timeout=60)
+    latencies_s: list[float] = []
 
-    def ask(text: str) -> None:
+    def query(text: str) -> None:
         headers = {"authorization": f"Bearer {secret}"}
-        link.request("POST", "/query/1", json.dumps({"query": text}), headers)
-        response = link.getresponse()
-        answer = response.read()
-        assert 200 == response.status, answer
+        connection.request("POST", "/query/1", json.dumps({"query": text}), headers)
+        response = connection.getresponse()
+        body = response.read()
+        assert 200 == response.status, body
 
-    ask(MADE)
-    while len(times) < OPERATIONS_MIN or not ended.is_set():
-        began_s = time.monotonic()
-        ask(READ if len(times) % 2 else WRITE)
-        times.append(time.monotonic() - began_s)
-    sys.stdout.write(f"{sorted(times)[int(len(times) * 0.99)]}\n")
+    query(CREATE_COLLECTION)
+    while len(latencies_s) < OPERATIONS_MIN or not stdin_closed.is_set():
+        started_s = time.monotonic()
+        query(READ if len(latencies_s) % 2 else WRITE)
+        latencies_s.append(time.monotonic() - started_s)
+    sys.stdout.write(f"{sorted(latencies_s)[int(len(latencies_s) * 0.99)]}\n")
 
 
 if __name__ == "__main__":

@@ -1,15 +1,17 @@
-"""Members of a cluster as real processes on loopback addresses, for tests, pages and figures.
+"""A cluster of real member processes on loopback addresses, for tests and benchmarks.
 
-    with cluster(3) as members:      three voters, open for clients
-        members.leader().kill()      kill -9, by pid
-        members.wait_for_leader()
+    with cluster(3) as members:      # three voters that accept writes
+        members.leader().kill()      # SIGKILL
+        members.leader()             # waits for the next leader
 
-House rules: every process is started through `setpriv --pdeathsig KILL` and ended by its pid when
-the context ends, however it ends; conditions are waited for with hang limits that are far above
-what is expected; what members print is kept in `.run/logs/process/`.
+Invariants:
+- Every process is started through `setpriv --pdeathsig KILL` and is killed by PID when the context
+  exits, even after an exception.
+- Conditions are polled, with timeouts far above the expected duration.
+- The members' output is kept in `.run/logs/process/`.
 
-Trap: all members use the same three ports, each on an address of its own, because a member tells
-clients its own client port for every member.
+Note: all members use the same three ports, each on its own IP address. A member assumes that its
+own client port applies to every member when it reports their endpoints to clients.
 """
 
 import contextlib
@@ -36,48 +38,50 @@ from faunadb.net.tls import client_context
 ROOT = Path(__file__).parents[3]
 LOGS = ROOT / ".run" / "logs" / "process"
 PROGRAM = (sys.executable, "-P", "-m", "faunadb")
-TIED = ("setpriv", "--pdeathsig", "KILL", "--")  # dies with the thread that started it
-HANG_S = 60.0  # twenty times what anything here should take
-CALL_S = 20.0
-POLL_S = 0.02
+DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL", "--")  # killed when the starting thread exits
+TIMEOUT_S = 60.0  # about twenty times the longest expected wait
+REQUEST_TIMEOUT_S = 20.0
+POLL_INTERVAL_S = 0.02
 SECRET = "secret"
 T = TypeVar("T")
-NO_ANSWER = (OSError, http.client.HTTPException)
+CONNECTION_ERRORS = (OSError, http.client.HTTPException)
 
 
-class NeverHappened(Exception):
-    """A condition did not come true within its hang limit."""
+class WaitTimeout(Exception):
+    """A condition did not become true before its timeout."""
 
 
-def wait_until(condition: Callable[[], T | None], what: str, limit_s: float = HANG_S) -> T:
-    """Return the first true value of `condition`; raises `NeverHappened`."""
-    give_up_s = time.monotonic() + limit_s
+def wait_until(
+    condition: Callable[[], T | None], description: str, limit_s: float = TIMEOUT_S
+) -> T:
+    """Poll `condition` and return its first truthy value. Raises `WaitTimeout`."""
+    deadline_s = time.monotonic() + limit_s
     while True:
-        found = condition()
-        if found:
-            return found
-        if time.monotonic() > give_up_s:
-            raise NeverHappened(f"not within {limit_s:.0f} s: {what}")
-        time.sleep(POLL_S)
+        value = condition()
+        if value:
+            return value
+        if time.monotonic() > deadline_s:
+            raise WaitTimeout(f"timed out after {limit_s:.0f} s waiting until {description}")
+        time.sleep(POLL_INTERVAL_S)
 
 
 @dataclass(frozen=True)
-class Answer:
-    """What came back over HTTP."""
+class Response:
+    """An HTTP status and the decoded body."""
 
     status: int
     body: Any
 
     @property
     def data(self) -> Any:
-        """The result of a query that must have worked."""
+        """The query result. Asserts that the query succeeded."""
         assert self.status == 200, f"{self.status}: {self.body}"
         return self.body["data"]
 
 
 @dataclass(frozen=True)
-class Place:
-    """Where a member listens, and what the whole cluster shares."""
+class MemberAddress:
+    """A member's ID, IP address and ports."""
 
     id: int
     host: str
@@ -100,9 +104,9 @@ class Place:
 
 @dataclass
 class MemberProcess:
-    """One `faunadb serve`, running or not."""
+    """A `faunadb serve` process that can be started and stopped repeatedly."""
 
-    place: Place
+    address: MemberAddress
     data_dir: Path
     arguments: Sequence[str]
     operator_tls: Path
@@ -112,11 +116,13 @@ class MemberProcess:
     process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start it; it must not be running."""
-        assert self.process is None or self.process.poll() is not None, "it runs already"
+        """Start the process, which must not be running."""
+        assert self.process is None or self.process.poll() is not None, (
+            "the member is already running"
+        )
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
-                [*TIED, *self.program, *self.arguments],
+                [*DIE_WITH_PARENT, *self.program, *self.arguments],
                 stdout=log,
                 stderr=log,
                 stdin=subprocess.DEVNULL,
@@ -132,86 +138,97 @@ class MemberProcess:
         os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """End it with kill -9 and wait until it is gone."""
+        """Send SIGKILL if the process is running, and wait for it to exit."""
         if self.process is not None and self.process.poll() is None:
             self.process.kill()
             self.process.wait()
 
-    def exit_code(self, limit_s: float = HANG_S) -> int:
-        """Wait until it has ended by itself."""
+    def exit_code(self, limit_s: float = TIMEOUT_S) -> int:
+        """Wait for the process to exit and return its exit code."""
         assert self.process is not None
         return self.process.wait(limit_s)
 
     def last_line(self) -> dict[str, Any]:
-        """Return the last line of its log, which must be JSON."""
+        """Return the last line of the log, parsed as JSON."""
         line = self.log.read_text().rstrip().rpartition("\n")[2]
-        found: dict[str, Any] = json.loads(line)
-        return found
+        record: dict[str, Any] = json.loads(line)
+        return record
 
     def rss_bytes(self) -> int:
-        """Return the resident memory of the member's own process."""
+        """Return the resident memory of the main process, excluding workers."""
         pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGESIZE")
 
-    # ------------------------------------------------------------ what it says
+    # ------------------------------------------------------------ requests
 
     def query(
-        self, text: str, timeout_s: float = CALL_S, headers: Mapping[str, str] | None = None
-    ) -> Answer:
-        """Ask in plain JSON on a connection of its own. Raises the errors of `NO_ANSWER`."""
+        self,
+        text: str,
+        timeout_s: float = REQUEST_TIMEOUT_S,
+        headers: Mapping[str, str] | None = None,
+    ) -> Response:
+        """Run a query on a new connection. May raise `CONNECTION_ERRORS`."""
         body = json.dumps({"query": text}).encode()
         return self.post(body, timeout_s, headers)
 
     def post(
-        self, body: bytes, timeout_s: float = CALL_S, headers: Mapping[str, str] | None = None
-    ) -> Answer:
-        """Send any bytes as a query."""
-        place = self.place
-        link = http.client.HTTPConnection(place.host, place.client_port, timeout=timeout_s)
-        sent = {"authorization": f"Bearer {SECRET}", **(headers or {})}
+        self,
+        body: bytes,
+        timeout_s: float = REQUEST_TIMEOUT_S,
+        headers: Mapping[str, str] | None = None,
+    ) -> Response:
+        """Send `body` unchanged to the query endpoint."""
+        address = self.address
+        connection = http.client.HTTPConnection(
+            address.host, address.client_port, timeout=timeout_s
+        )
+        all_headers = {"authorization": f"Bearer {SECRET}", **(headers or {})}
         try:
-            link.request("POST", "/query/1", body, sent)
-            response = link.getresponse()
-            return Answer(response.status, json.loads(response.read()))
+            connection.request("POST", "/query/1", body, all_headers)
+            response = connection.getresponse()
+            return Response(response.status, json.loads(response.read()))
         finally:
-            link.close()
+            connection.close()
 
-    def admin(self, path: str, body: Any = None) -> Answer:
-        """Call the admin API as the operator does. Raises the errors of `NO_ANSWER`."""
-        link = http.client.HTTPSConnection(
-            self.place.host,
-            self.place.admin_port,
-            timeout=CALL_S,
+    def admin(self, path: str, body: Any = None) -> Response:
+        """Call the admin API with the operator's certificate. May raise `CONNECTION_ERRORS`.
+
+        The method is GET if `body` is None, and POST otherwise.
+        """
+        connection = http.client.HTTPSConnection(
+            self.address.host,
+            self.address.admin_port,
+            timeout=REQUEST_TIMEOUT_S,
             context=client_context(self.operator_tls),
         )
         try:
             method = "GET" if body is None else "POST"
-            link.request(method, path, None if body is None else json.dumps(body))
-            response = link.getresponse()
-            return Answer(response.status, _body_of(response))
+            connection.request(method, path, None if body is None else json.dumps(body))
+            response = connection.getresponse()
+            return Response(response.status, _decode_body(response))
         finally:
-            link.close()
+            connection.close()
 
     def status(self) -> dict[str, Any]:
-        """Return `GET /cluster`, {} while it does not answer."""
+        """Return the body of `GET /cluster`, or {} if the request fails."""
         try:
-            answer = self.admin("/cluster")
-        except NO_ANSWER:
+            response = self.admin("/cluster")
+        except CONNECTION_ERRORS:
             return {}
-        return answer.body if answer.status == 200 else {}
+        return response.body if response.status == 200 else {}
 
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return self.status().get("role") == "leader"
 
 
 class Cluster:
-    """Members that belong together; made by `cluster`."""
+    """The member processes of one cluster. Create it with `cluster`."""
 
     def __init__(self, members: list[MemberProcess], folder: Path, cluster_id: str) -> None:
         self.members, self.folder, self.cluster_id = members, folder, cluster_id
 
     def __getitem__(self, number: int) -> MemberProcess:
-        """Return the member with this id; ids begin at 1."""
+        """Return the member with this ID. IDs start at 1."""
         return self.members[number - 1]
 
     @property
@@ -219,8 +236,8 @@ class Cluster:
         return [m for m in self.members if m.process is not None and m.process.poll() is None]
 
     def leader(self) -> MemberProcess:
-        """Return the member that leads and knows that a majority follows it; waits for it."""
-        return wait_until(self._leader, "a leader")
+        """Wait for a leader that has confirmed its quorum, and return it."""
+        return wait_until(self._leader, "a leader is elected")
 
     def _leader(self) -> MemberProcess | None:
         for member in self.alive:
@@ -234,65 +251,71 @@ class Cluster:
         return [member for member in self.alive if member is not leader]
 
     def form(self) -> None:
-        """Make all members voters and let clients write."""
+        """Bootstrap the first member, add the others as voters and enable writes."""
         first = self.members[0]
-        wait_until(first.status, "the first member answers")
+        wait_until(first.status, "the first member responds")
         body = {"cluster_id": self.cluster_id, "incarnation": 1}
         assert first.admin("/cluster/init", body).status == 200
-        wait_until(first.leads, "the first member leads")
-        self.grow(self.members[1:])
-        self.open(len(self.members))
+        wait_until(first.is_leader, "the first member is the leader")
+        self.add_voters(self.members[1:])
+        self.enable_writes(len(self.members))
 
-    def grow(self, members: Sequence[MemberProcess]) -> None:
-        """Make these members, which run and wait, voters of the cluster."""
+    def add_voters(self, members: Sequence[MemberProcess]) -> None:
+        """Add running, empty members as learners, then promote them."""
         for member in members:
-            added = {"id": member.place.id, "name": member.place.name}
-            self._change("add_learner", partial(_as_it_is, added))
+            added = {"id": member.address.id, "name": member.address.name}
+            self.change_membership("add_learner", partial(_unchanged, added))
         for member in members:
-            self._change("promote", partial(_caught_up, member_id=member.place.id))
+            self.change_membership("promote", partial(_caught_up, member_id=member.address.id))
 
-    def open(self, voters: int) -> None:
-        """Let clients write, once there are so many voters."""
+    def enable_writes(self, voters: int) -> None:
+        """Enable client writes as soon as the cluster has `voters` voters."""
         wait_until(
             lambda: self.leader().admin("/cluster/open", {"voters": voters}).status == 200,
-            "clients may write",
+            "writes are enabled",
         )
 
-    def _change(self, op: str, of: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
-        """Ask whoever leads, until it is done; under load leadership may move meanwhile."""
+    def change_membership(
+        self, op: str, select_member: Callable[[dict[str, Any]], dict[str, Any]]
+    ) -> None:
+        """Retry a membership change until it is committed, following leadership changes.
 
-        def tried() -> bool:
+        `select_member` builds the request's `member` field from the leader's status. It returns {}
+        if the change is not possible yet.
+        """
+
+        def attempt() -> bool:
             leader = self.leader()
             status = leader.status()
-            member = of(status)
+            member = select_member(status)
             if not member or not status.get("configuration"):
                 return False
             body = {"op": op, "member": member, "if": status["configuration"]["id"]}
             try:
-                return leader.admin("/cluster/membership", body).status == 200 or self._has(
-                    op, member
-                )
-            except NO_ANSWER:
+                return leader.admin(
+                    "/cluster/membership", body
+                ).status == 200 or self._is_committed(op, member)
+            except CONNECTION_ERRORS:
                 return False
 
-        wait_until(tried, f"{op} is committed")
+        wait_until(attempt, f"{op} is committed")
 
-    def _has(self, op: str, member: dict[str, Any]) -> bool:
-        """Return whether a change whose answer was lost is committed."""
+    def _is_committed(self, op: str, member: dict[str, Any]) -> bool:
+        """Return whether a change is committed, in case its response was lost."""
         configuration = self.leader().status().get("configuration") or {}
         kind = "learners" if op == "add_learner" else "voters"
-        return member["id"] in {found["id"] for found in configuration.get(kind, ())}
+        return member["id"] in {peer["id"] for peer in configuration.get(kind, ())}
 
-    def wait_until_all_agree(self) -> None:
-        """Wait until every member that runs has applied what the leader has committed."""
+    def wait_for_catch_up(self) -> None:
+        """Wait until every running member has applied the leader's current commit index."""
         commit = self.leader().status()["commit"]
         for member in self.alive:
             wait_until(
                 partial(_has_applied, member, commit),
-                f"member {member.place.id} has applied {commit}",
+                f"member {member.address.id} has applied {commit}",
             )
 
-    def end(self) -> None:
+    def kill_all(self) -> None:
         for member in self.members:
             if member.process is not None and member.process.poll() is None:
                 with contextlib.suppress(ProcessLookupError):
@@ -300,8 +323,8 @@ class Cluster:
             member.kill()
 
 
-def _body_of(response: http.client.HTTPResponse) -> Any:
-    """Return JSON as what it says, text as text, and anything else as bytes."""
+def _decode_body(response: http.client.HTTPResponse) -> Any:
+    """Decode the body as JSON, text or bytes, according to its content type."""
     block, kind = response.read(), response.headers.get("content-type", "")
     if "json" in kind:
         return json.loads(block)
@@ -313,7 +336,7 @@ def _has_applied(member: MemberProcess, index: int) -> bool:
     return applied >= index
 
 
-def _as_it_is(member: dict[str, Any], status: dict[str, Any]) -> dict[str, Any]:
+def _unchanged(member: dict[str, Any], status: dict[str, Any]) -> dict[str, Any]:
     return member
 
 
@@ -331,97 +354,104 @@ def cluster(
     formed: bool = True,
     programs: Mapping[int, Sequence[str]] | None = None,
     environments: Mapping[int, Mapping[str, str]] | None = None,
-    places: Sequence[Place] | None = None,
+    member_addresses: Sequence[MemberAddress] | None = None,
     folder: Path | None = None,
     https: bool = False,
 ) -> Iterator[Cluster]:
-    """Run `count` members; `programs` and `environments` are by member id.
+    """Run `count` members. With `formed`, they are voters that accept writes.
 
-    `places` are found on loopback when they are not given; `folder` is removed at the end. With
-    `https` clients need `tls/ca.crt` in it.
+    `programs` and `environments` are keyed by member ID. `member_addresses` defaults to free
+    loopback addresses. `folder` is removed on exit. With `https`, clients must trust `tls/ca.crt`
+    in that folder.
     """
     folder = folder or Path(tempfile.mkdtemp(prefix="fauna-process-"))
-    made = Cluster([], folder, uuid.uuid4().hex)
-    places = places or find_places(count)
+    result = Cluster([], folder, uuid.uuid4().hex)
+    member_addresses = member_addresses or free_addresses(count)
     tls, secret = folder / "tls", folder / "root-secret"
     secret.write_text(SECRET)
-    make_certificates(tls, made.cluster_id, places)
+    make_certificates(tls, result.cluster_id, member_addresses)
     logs = LOGS / folder.name
     logs.mkdir(parents=True)
-    for place in places:
+    for address in member_addresses:
         member = MemberProcess(
-            place=place,
-            data_dir=folder / f"data-{place.id}",
+            address=address,
+            data_dir=folder / f"data-{address.id}",
             arguments=[
-                *serve_arguments(folder, made.cluster_id, place),
-                *(["--client-tls-dir", str(tls / f"m{place.id}")] if https else []),
+                *serve_arguments(folder, result.cluster_id, address),
+                *(["--client-tls-dir", str(tls / f"m{address.id}")] if https else []),
             ],
             operator_tls=tls / "operator",
-            log=logs / f"member-{place.id}.log",
-            program=(programs or {}).get(place.id, PROGRAM),
-            environment=(environments or {}).get(place.id, {}),
+            log=logs / f"member-{address.id}.log",
+            program=(programs or {}).get(address.id, PROGRAM),
+            environment=(environments or {}).get(address.id, {}),
         )
-        made.members.append(member)
+        result.members.append(member)
     try:
-        for member in made.members:
+        for member in result.members:
             member.start()
         if formed:
-            made.form()
-        yield made
+            result.form()
+        yield result
     finally:
-        made.end()
+        result.kill_all()
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def serve_arguments(folder: Path, cluster_id: str, place: Place) -> list[str]:
-    """Return the words after `faunadb`."""
+def serve_arguments(folder: Path, cluster_id: str, address: MemberAddress) -> list[str]:
+    """Return the `faunadb` arguments that start the member at `address`."""
     options = {
-        "--data-dir": folder / f"data-{place.id}",
+        "--data-dir": folder / f"data-{address.id}",
         "--cluster-id": cluster_id,
         "--incarnation": 1,
-        "--member-id": place.id,
-        "--name": place.name,
-        "--tls-dir": folder / "tls" / f"m{place.id}",
+        "--member-id": address.id,
+        "--name": address.name,
+        "--tls-dir": folder / "tls" / f"m{address.id}",
         "--root-secret-file": folder / "root-secret",
-        "--api-listen": f"{place.host}:{place.client_port}",
-        "--admin-listen": f"{place.host}:{place.admin_port}",
-        "--peer-listen": place.name,
+        "--api-listen": f"{address.host}:{address.client_port}",
+        "--admin-listen": f"{address.host}:{address.admin_port}",
+        "--peer-listen": address.name,
     }
-    return ["serve", *(str(word) for pair in options.items() for word in pair)]
+    return ["serve", *(str(arg) for pair in options.items() for arg in pair)]
 
 
-def make_certificates(folder: Path, cluster_id: str, places: Sequence[Place]) -> None:
-    members = [word for p in places for word in ("--member", f"m{p.id}={p.host}")]
+def make_certificates(
+    folder: Path, cluster_id: str, member_addresses: Sequence[MemberAddress]
+) -> None:
+    members = [arg for p in member_addresses for arg in ("--member", f"m{p.id}={p.host}")]
     run_program("dev-ca", str(folder), "--cluster-id", cluster_id, *members)
 
 
-def run_program(*words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
-    """Run `faunadb` to its end."""
-    done = subprocess.run(
-        [*TIED, *PROGRAM, *words], capture_output=True, text=True, timeout=HANG_S, check=False
+def run_program(*args: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+    """Run a `faunadb` command to completion. With `check`, assert that it succeeded."""
+    completed = subprocess.run(
+        [*DIE_WITH_PARENT, *PROGRAM, *args],
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+        check=False,
     )
-    assert not check or done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
-    return done
+    assert not check or completed.returncode == 0, f"{args}: {completed.stdout}{completed.stderr}"
+    return completed
 
 
-def find_places(count: int) -> list[Place]:
+def free_addresses(count: int) -> list[MemberAddress]:
     """Return loopback addresses on which the same three ports are free."""
     while True:
         net = f"127.{random.randint(64, 250)}.{random.randint(1, 250)}"
-        base = random.randint(20_000, 32_000)  # below what the system gives to outgoing connections
+        base = random.randint(20_000, 32_000)  # below the ephemeral port range
         hosts = [f"{net}.{number + 1}" for number in range(count)]
         if all(is_free(host, base + offset) for host in hosts for offset in range(3)):
             return [
-                Place(number + 1, host, base, base + 1, base + 2)
+                MemberAddress(number + 1, host, base, base + 1, base + 2)
                 for number, host in enumerate(hosts)
             ]
 
 
 def is_free(host: str, port: int) -> bool:
-    with socket.socket() as tried:
-        tried.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            tried.bind((host, port))
+            probe.bind((host, port))
         except OSError:
             return False
     return True

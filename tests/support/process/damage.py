@@ -1,11 +1,11 @@
-"""Bytes that change on the disk of a stopped member, and what its recovery says to them.
+"""Corruption of a stopped member's files, and a probe that reports how recovery reacts.
 
-`KINDS` names every kind of file in a data directory; `damage` tears, flips or misplaces bytes of
-one. `Probe` opens a directory as a member's start does, in a process of its own: broken trees may
-kill a process.
+`FILE_KINDS` lists every kind of file in a data directory. `damage` corrupts one file. `Probe` opens
+a directory as a starting member does. It uses a subprocess because a corrupt LMDB tree can crash
+the reader.
 
-Trap: the last frame of a log that ended with kill -9 cannot be told from one that was never
-synced; only there something may be missing.
+Note: after SIGKILL, a damaged last WAL frame is indistinguishable from a frame that was never
+synced. That is the only case in which recovery may drop data.
 """
 
 import contextlib
@@ -29,7 +29,7 @@ from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt, FaunaError
 from faunadb.server.bootstrap import describe
 
-KINDS = {
+FILE_KINDS = {
     "identity": "IDENTITY",
     "newest segment": "wal/0*.wal",
     "older segment": "wal/0*.wal",
@@ -41,90 +41,90 @@ KINDS = {
     "manifest": "snap-*/MANIFEST",
     "snapshot": "snap-*/data.mdb",
 }
-WAYS = ("flip", "tear", "zero", "misplace", "append")
+DAMAGE_TYPES = ("flip", "tear", "zero", "misplace", "append")
 SECTOR_BYTES, PAGE_BYTES = 512, 4096
 MARKER = re.compile(rb"PROOF-([0-9]{8})")
 
 
-class Found(msgspec.Struct, frozen=True):
-    """What a probe found: markers that are there, or why it refused, or how it died."""
+class ProbeResult(msgspec.Struct, frozen=True):
+    """The markers that were recovered, or the error that recovery raised, or how it crashed."""
 
     markers: frozenset[int] = frozenset()
     refused: str = ""
     died: str = ""
 
 
-def file_of(folder: Path, kind: str, chance: Random) -> Path | None:
-    """Return a file of a kind; None when there is none."""
-    found = sorted(folder.glob(KINDS[kind]))
+def pick_file(folder: Path, kind: str, rng: Random) -> Path | None:
+    """Return a random file of the given kind, or None if there is none."""
+    paths = sorted(folder.glob(FILE_KINDS[kind]))
     if kind == "newest segment":
-        found = found[-1:]
+        paths = paths[-1:]
     elif kind == "older segment":
-        found = found[:-1]
-    return chance.choice(found) if found else None
+        paths = paths[:-1]
+    return rng.choice(paths) if paths else None
 
 
-def damage(path: Path, chance: Random) -> str:
-    """Change a file; return in words how. Mostly where there is something to change."""
+def damage(path: Path, rng: Random) -> str:
+    """Corrupt the file in a random way and return a description of the damage."""
     with path.open("r+b") as file:
         size = file.seek(0, os.SEEK_END)
-        at = _offset(file, size, chance)
-        way = chance.choice(WAYS)
-        unit = chance.choice((SECTOR_BYTES, PAGE_BYTES))
-        start = at - at % unit
-        file.seek(at)
-        if way == "flip" and size:
-            byte = file.read(1)[0] ^ (1 << chance.randrange(8))
-            file.seek(at)
+        offset = _offset(file, size, rng)
+        damage_type = rng.choice(DAMAGE_TYPES)
+        unit = rng.choice((SECTOR_BYTES, PAGE_BYTES))
+        start = offset - offset % unit
+        file.seek(offset)
+        if damage_type == "flip" and size:
+            byte = file.read(1)[0] ^ (1 << rng.randrange(8))
+            file.seek(offset)
             file.write(bytes([byte]))
-        elif way == "tear":
-            file.truncate(at)
-        elif way == "append":
+        elif damage_type == "tear":
+            file.truncate(offset)
+        elif damage_type == "append":
             file.seek(size)
-            file.write(chance.randbytes(unit))
+            file.write(rng.randbytes(unit))
         elif size:
-            file.seek(chance.randrange(size) // unit * unit)
-            block = file.read(min(unit, size - start)) if way == "misplace" else b""
+            file.seek(rng.randrange(size) // unit * unit)
+            block = file.read(min(unit, size - start)) if damage_type == "misplace" else b""
             file.seek(start)
             file.write(block.ljust(min(unit, size - start), b"\0"))
-    return f"{way} of {path.name} at {at} of {size}"
+    return f"{damage_type} of {path.name} at {offset} of {size}"
 
 
-def _offset(file: Any, size: int, chance: Random) -> int:
-    """Return an offset, where the bytes are not zero if a few tries find one."""
-    at = 0
+def _offset(file: Any, size: int, rng: Random) -> int:
+    """Return a random offset, preferably that of a non-zero byte."""
+    offset = 0
     for _ in range(20):
-        at = chance.randrange(size) if size else 0
-        if chance.random() < 0.2:
-            at = min(at, chance.randrange(2 * PAGE_BYTES))  # heads
-        file.seek(at)
+        offset = rng.randrange(size) if size else 0
+        if rng.random() < 0.2:
+            offset = min(offset, rng.randrange(2 * PAGE_BYTES))  # file headers
+        file.seek(offset)
         if file.read(1) not in {b"", b"\0"}:
             break
-    return at
+    return offset
 
 
 class Probe:
-    """A process that opens directories, each in a fork of its own."""
+    """A client of the probe process, which forks once for each directory."""
 
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         self._process = process
 
-    def open(self, folder: Path, boot: Boot) -> Found:
+    def open(self, folder: Path, boot: Boot) -> ProbeResult:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         job = {"folder": str(folder), "boot_id": boot.boot_id, "pod": boot.pod}
         self._process.stdin.write(json.dumps(job) + "\n")
         self._process.stdin.flush()
-        return msgspec.json.decode(self._process.stdout.readline(), type=Found)
+        return msgspec.json.decode(self._process.stdout.readline(), type=ProbeResult)
 
 
 @contextlib.contextmanager
 def probe() -> Iterator[Probe]:
-    """Run a probe until the context ends."""
+    """Run a probe process for the duration of the context."""
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    words = [sys.executable, "-m", "support.process.damage"]
+    command = [sys.executable, "-m", "support.process.damage"]
     with subprocess.Popen(
-        words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment
     ) as process:
         yield Probe(process)
         assert process.stdin is not None
@@ -137,21 +137,21 @@ def main() -> None:
         source, sink = os.pipe()
         child = os.fork()
         if child == 0:
-            os.write(sink, msgspec.json.encode(opened(Path(job["folder"]), job)))
+            os.write(sink, msgspec.json.encode(open_and_scan(Path(job["folder"]), job)))
             os._exit(0)
         os.close(sink)
-        with open(source, "rb") as answer:  # noqa: PTH123 - a descriptor
-            block = answer.read()
+        with open(source, "rb") as pipe:  # noqa: PTH123 - a descriptor
+            block = pipe.read()
         _, status = os.waitpid(child, 0)
         if os.WIFSIGNALED(status) or not block:
             name = signal.Signals(os.WTERMSIG(status)).name if os.WIFSIGNALED(status) else "exit"
-            block = msgspec.json.encode(Found(died=name))
+            block = msgspec.json.encode(ProbeResult(died=name))
         sys.stdout.write(block.decode() + "\n")
         sys.stdout.flush()
 
 
-def opened(folder: Path, job: dict[str, str]) -> Found:
-    """Open as a start does and read everything, as the scrub does."""
+def open_and_scan(folder: Path, job: dict[str, str]) -> ProbeResult:
+    """Recover the directory as a starting member does, then read every value."""
     signal.alarm(60)
     files = DirectoryFiles(folder)
     try:
@@ -165,19 +165,19 @@ def opened(folder: Path, job: dict[str, str]) -> Found:
             pause=lambda: None,
         )
         if directory is None:
-            return Found(refused="empty")
-        found = {int(m) for e in directory.recovered.entries for m in MARKER.findall(e.raw)}
+            return ProbeResult(refused="empty")
+        markers = {int(m) for e in directory.recovered.entries for m in MARKER.findall(e.raw)}
         with directory.engine.read() as reader:
             for _, value in reader.scan(b"", None):
-                found.update(map(int, MARKER.findall(value)))
+                markers.update(map(int, MARKER.findall(value)))
         directory.close()
-    except Corrupt as problem:
-        return Found(refused=f"{problem.reason}: {problem.detail}")
-    except (FaunaError, OSError) as problem:
-        return Found(refused=f"{type(problem).__name__}: {problem}")
-    except Exception as problem:  # noqa: BLE001 - told to the caller
-        return Found(died=f"{type(problem).__name__}: {problem}")
-    return Found(markers=frozenset(found))
+    except Corrupt as error:
+        return ProbeResult(refused=f"{error.reason}: {error.detail}")
+    except (FaunaError, OSError) as error:
+        return ProbeResult(refused=f"{type(error).__name__}: {error}")
+    except Exception as error:  # noqa: BLE001 - reported in the result
+        return ProbeResult(died=f"{type(error).__name__}: {error}")
+    return ProbeResult(markers=frozenset(markers))
 
 
 if __name__ == "__main__":

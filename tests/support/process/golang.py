@@ -1,4 +1,4 @@
-"""The official Go driver: a program of ours that uses it, compiled with Go from the tool cache."""
+"""Builds the test program for the official Go driver, using Go from the tool cache."""
 
 from pathlib import Path
 
@@ -13,5 +13,5 @@ DRIVER = Recipe(
 
 
 def program() -> Path:
-    """Return the compiled program; it wants an endpoint and the name of a collection to make."""
+    """Return the compiled program. Its arguments are an endpoint and a new collection's name."""
     return ensure(DRIVER, {**BUILDERS, DRIVER: build_go_sources})

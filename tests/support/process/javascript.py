@@ -1,4 +1,4 @@
-"""The official JavaScript driver: Node from the tool cache, the package from npm beside it."""
+"""Runs scripts with the official JavaScript driver. Node and the driver are in the tool cache."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ INSTALL_S_MAX = 600.0
 
 
 def build_driver(recipe: Recipe, folder: Path) -> None:
-    """Install the driver into a folder of the cache; npm trusts whom the machine trusts."""
+    """Install the driver into `folder`. npm uses the system's CA certificates."""
     (folder / "package.json").write_text('{"private": true}\n')
     npm = NODE.folder / NPM
     run(
@@ -29,11 +29,11 @@ def build_driver(recipe: Recipe, folder: Path) -> None:
     )
 
 
-def run_script(script: Path, *words: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
+def run_script(script: Path, *args: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
     """Run a script that may `require("fauna")`."""
     modules = ensure(DRIVER, {**BUILDERS, DRIVER: build_driver})
     return subprocess.run(
-        [str(ensure(NODE)), str(script), *words],
+        [str(ensure(NODE)), str(script), *args],
         capture_output=True,
         text=True,
         timeout=timeout_s,

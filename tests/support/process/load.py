@@ -1,11 +1,11 @@
-"""Clients that read, write and compare-and-set registers through every member, and what they saw.
+"""A register workload: concurrent reads, writes and compare-and-sets through all members.
 
-Every operation is ok, surely failed or unknown, so that the checker of the simulator can judge a
-run of real processes.
+Each operation is recorded as ok, failed or unknown, so the simulator's linearizability checker can
+verify a history from real processes.
 
-Trap: an operation without an answer may have happened; only one that never left (connection
-refused), or whose refusal promises it (429, 440), is a failure. Many unknown ones make the checker
-slow.
+Note: an operation without a response may still have been applied. It counts as failed only if the
+connection was refused or the status (429, 440) guarantees that it was not applied. Many unknown
+operations make the checker slow.
 """
 
 import contextlib
@@ -18,20 +18,20 @@ import time
 from collections.abc import Iterator
 
 from faunadb_sim.history import Kind, Operation, Outcome
-from support.process.cluster import NO_ANSWER, SECRET, Cluster, Place
+from support.process.cluster import CONNECTION_ERRORS, SECRET, Cluster, MemberAddress
 
 KEYS_COUNT = 12
 CLIENTS_COUNT = 6
-ANSWER_S = 8.0  # an answer that takes longer is unknown
+RESPONSE_TIMEOUT_S = 8.0  # after this, the outcome is unknown
 NEVER_APPLIED = (429, 440)
 _names = itertools.count(1)
 
 
 class Load:
-    """A running load: `history` is complete once the context has ended."""
+    """A running workload. `history` is complete after the `load` context exits."""
 
-    def __init__(self, places: list[Place], collection: str) -> None:
-        self._places, self._collection = places, collection
+    def __init__(self, member_addresses: list[MemberAddress], collection: str) -> None:
+        self._addresses, self._collection = member_addresses, collection
         self._stop = threading.Event()
         self._lock = threading.Lock()
         self.history: list[Operation] = []
@@ -39,13 +39,13 @@ class Load:
 
     def wait_for_writes(self, count: int, limit_s: float = 60.0) -> None:
         """Wait until `count` more writes are acknowledged."""
-        wanted, give_up_s = self.acknowledged_writes + count, time.monotonic() + limit_s
-        while self.acknowledged_writes < wanted:
-            assert time.monotonic() < give_up_s, f"{count} writes took more than {limit_s} s"
+        target, deadline_s = self.acknowledged_writes + count, time.monotonic() + limit_s
+        while self.acknowledged_writes < target:
+            assert time.monotonic() < deadline_s, f"{count} writes took more than {limit_s} s"
             time.sleep(0.01)
 
     def longest_gap_s(self, since_ns: int) -> float:
-        """Return the longest time without an acknowledged write that ended after `since_ns`."""
+        """Return the longest gap between acknowledged writes that ended after `since_ns`."""
         ends = sorted(o.end for o in self.history if o.kind != "read" and o.outcome is Outcome.OK)
         gaps = (b - a for a, b in itertools.pairwise(ends) if b >= since_ns)
         return max(gaps, default=0) / 1e9
@@ -54,19 +54,19 @@ class Load:
         self._stop.set()
 
     def run_client(self, number: int) -> None:
-        """Ask until stopped; never the same value twice."""
-        chance, count = random.Random(number), 0
-        client = _Client(self._places, self._collection, chance)
+        """Run random operations until stopped. Every written value is unique."""
+        rng, count = random.Random(number), 0
+        client = _Client(self._addresses, self._collection, rng)
         while not self._stop.is_set():
             count += 1
-            key = f"{chance.randrange(KEYS_COUNT) + 1}"
-            kind: Kind = chance.choice(("read", "write", "write", "cas"))
+            key = f"{rng.randrange(KEYS_COUNT) + 1}"
+            kind: Kind = rng.choice(("read", "write", "write", "cas"))
             argument: int | list[int] | None = number * 1_000_000 + count
             if kind == "read":
                 argument = None
             elif kind == "cas":
-                argument = [client.seen.get(key, 0), number * 1_000_000 + count]
-            operation = client.ask(key, kind, argument, f"client {number}")
+                argument = [client.last_read.get(key, 0), number * 1_000_000 + count]
+            operation = client.execute(key, kind, argument, f"client {number}")
             with self._lock:
                 self.history.append(operation)
                 if kind != "read" and operation.outcome is Outcome.OK:
@@ -77,18 +77,22 @@ class Load:
 
 
 class _Client:
-    """One connection at a time, to another member after every failure."""
+    """A client with one connection. It reconnects to a random member after each failure."""
 
-    def __init__(self, places: list[Place], collection: str, chance: random.Random) -> None:
-        self._places, self._collection, self._chance = places, collection, chance
-        self._link: http.client.HTTPConnection | None = None
-        self.seen: dict[str, int] = {}
+    def __init__(
+        self, member_addresses: list[MemberAddress], collection: str, rng: random.Random
+    ) -> None:
+        self._addresses, self._collection, self._rng = member_addresses, collection, rng
+        self._connection: http.client.HTTPConnection | None = None
+        self.last_read: dict[str, int] = {}
 
-    def ask(self, key: str, kind: Kind, argument: int | list[int] | None, name: str) -> Operation:
+    def execute(
+        self, key: str, kind: Kind, argument: int | list[int] | None, name: str
+    ) -> Operation:
         start = time.monotonic_ns()
         outcome, result = Outcome.UNKNOWN, None
         try:
-            status, result = self._post(_text(self._collection, key, kind, argument))
+            status, result = self._post(_query_text(self._collection, key, kind, argument))
             if status == 200:
                 outcome = Outcome.OK
             elif status in NEVER_APPLIED:
@@ -96,12 +100,12 @@ class _Client:
             else:
                 assert status == 503, f"{status}: {result}"
         except ConnectionRefusedError:
-            outcome = Outcome.FAILED  # it never left
+            outcome = Outcome.FAILED  # the request was never sent
             self.close()
-        except NO_ANSWER:
+        except CONNECTION_ERRORS:
             self.close()
         if kind == "read" and outcome is Outcome.OK and result is not None:
-            self.seen[key] = result
+            self.last_read[key] = result
         if outcome is not Outcome.OK:
             result = None
             self.close()
@@ -117,43 +121,45 @@ class _Client:
         )
 
     def close(self) -> None:
-        if self._link is not None:
-            self._link.close()
-            self._link = None
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
 
     def _post(self, text: str) -> tuple[int, int | bool | None]:
-        if self._link is None:
-            place = self._chance.choice(self._places)
-            self._link = http.client.HTTPConnection(place.host, place.client_port, timeout=ANSWER_S)
+        if self._connection is None:
+            address = self._rng.choice(self._addresses)
+            self._connection = http.client.HTTPConnection(
+                address.host, address.client_port, timeout=RESPONSE_TIMEOUT_S
+            )
         headers = {"authorization": f"Bearer {SECRET}"}
-        self._link.request("POST", "/query/1", json.dumps({"query": text}), headers)
-        response = self._link.getresponse()
+        self._connection.request("POST", "/query/1", json.dumps({"query": text}), headers)
+        response = self._connection.getresponse()
         body = json.loads(response.read())
         return response.status, body.get("data")
 
 
-def _text(collection: str, key: str, kind: Kind, argument: int | list[int] | None) -> str:
-    found = f'let r = {collection}.byId("{key}")\n'
+def _query_text(collection: str, key: str, kind: Kind, argument: int | list[int] | None) -> str:
+    lookup = f'let r = {collection}.byId("{key}")\n'
     if kind == "read":
-        return found + "if (r.exists()) r!.v else null"
+        return lookup + "if (r.exists()) r!.v else null"
     if kind == "write":
         return (
-            f"{found}if (r.exists()) r!.update({{v: {argument}}}) "
+            f"{lookup}if (r.exists()) r!.update({{v: {argument}}}) "
             f'else {collection}.create({{id: "{key}", v: {argument}}})\ntrue'
         )
     assert isinstance(argument, list)
     expected, new = argument
-    does = f"{{ r!.update({{v: {new}}}); true }}"
-    return f"{found}if (r.exists() && r!.v == {expected}) {does} else false"
+    update = f"{{ r!.update({{v: {new}}}); true }}"
+    return f"{lookup}if (r.exists() && r!.v == {expected}) {update} else false"
 
 
 @contextlib.contextmanager
 def load(cluster: Cluster, clients_count: int = CLIENTS_COUNT) -> Iterator[Load]:
     """Run clients against all members, on a new collection, until the context ends."""
     collection = f"Register{next(_names)}"
-    made = f'Collection.create({{name: "{collection}"}})'
-    assert cluster.leader().query(made).status == 200
-    running = Load([member.place for member in cluster.members], collection)
+    create = f'Collection.create({{name: "{collection}"}})'
+    assert cluster.leader().query(create).status == 200
+    running = Load([member.address for member in cluster.members], collection)
     threads = [
         threading.Thread(target=running.run_client, args=(number + 1,), daemon=True)
         for number in range(clients_count)

@@ -1,14 +1,16 @@
-"""Members in network namespaces of their own, whose links can be cut, lossy or slow.
+"""Network fault injection. Each member runs in its own network namespace.
 
-    with network(3) as net, cluster(3, places=net.places, programs=net.programs) as members:
-        net.deafen(2)                what is sent to member 2 by the others is lost
-        net.heal()
+    with network(3) as net:
+        with cluster(3, member_addresses=net.member_addresses, programs=net.programs):
+            net.drop_inbound(2)      # member 2 receives nothing from its peers
+            net.heal()
 
-A hub, itself a namespace, joins them; while the context is open this thread is in the hub, and so
-is every thread that it starts. Nothing of the machine's own network is touched, and all is gone
-when the processes that hold the namespaces end, which they do with us.
+A bridge in a further namespace, the hub, connects the members. While the context is open, the
+calling thread and every thread it starts are in the hub. The host's network is not changed. Each
+namespace is kept alive by a holder process that exits with the test.
 
-Trap: this kernel has no netem: loss is a rule of iptables, slowness a bucket (`tbf`).
+Note: the test kernel has no netem, so packet loss uses iptables and slow links use a token bucket
+filter (`tbf`).
 """
 
 import contextlib
@@ -19,7 +21,7 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from support.process.cluster import PROGRAM, TIED, Place
+from support.process.cluster import DIE_WITH_PARENT, PROGRAM, MemberAddress
 
 NET, HUB = "10.77.0", 254
 PORT = 20_000
@@ -32,91 +34,95 @@ class Network:
 
     def __init__(self, hub: int, holders: Sequence[int]) -> None:
         self._hub, self._holders = hub, holders
-        self.places = [
-            Place(number, f"{NET}.{number}", PORT, PORT + 1, PORT + 2)
+        self.member_addresses = [
+            MemberAddress(number, f"{NET}.{number}", PORT, PORT + 1, PORT + 2)
             for number in range(1, len(holders) + 1)
         ]
 
     @property
     def programs(self) -> Mapping[int, Sequence[str]]:
-        """How each member is started, by id."""
+        """The command that starts each member in its namespace, by member ID."""
         return {
-            place.id: ("nsenter", f"--net=/proc/{pid}/ns/net", "--", *PROGRAM)
-            for place, pid in zip(self.places, self._holders, strict=True)
+            address.id: ("nsenter", f"--net=/proc/{pid}/ns/net", "--", *PROGRAM)
+            for address, pid in zip(self.member_addresses, self._holders, strict=True)
         }
 
-    def make(self) -> None:
-        """Join all namespaces by a bridge in the hub."""
+    def set_up(self) -> None:
+        """Connect all namespaces to a bridge in the hub."""
         hub = f"--net=/proc/{self._hub}/ns/net"
         _run("nsenter", hub, "ip", "link", "add", "hub", "type", "bridge")
         _run("nsenter", hub, "ip", "address", "add", f"{NET}.{HUB}/24", "dev", "hub")
         _run("nsenter", hub, "ip", "link", "set", "hub", "up")
-        for place, pid in zip(self.places, self._holders, strict=True):
-            port = f"member{place.id}"
+        for address, pid in zip(self.member_addresses, self._holders, strict=True):
+            port = f"member{address.id}"
             peer = ("peer", "name", "eth0", "netns", str(pid))
             _run("nsenter", hub, "ip", "link", "add", port, "type", "veth", *peer)
             _run("nsenter", hub, "ip", "link", "set", port, "master", "hub", "up")
-            self._in(place.id, "ip", "address", "add", f"{place.host}/24", "dev", "eth0")
-            self._in(place.id, "ip", "link", "set", "eth0", "up")
-            self._in(place.id, "ip", "link", "set", "lo", "up")
+            self._run_in(address.id, "ip", "address", "add", f"{address.host}/24", "dev", "eth0")
+            self._run_in(address.id, "ip", "link", "set", "eth0", "up")
+            self._run_in(address.id, "ip", "link", "set", "lo", "up")
 
-    # ------------------------------------------------------------ what is done to links
+    # ------------------------------------------------------------ link faults
 
-    def deafen(self, member: int, to: Sequence[int] = ()) -> None:
-        """Lose what the others, or those of `to`, send to a member; clients still reach it."""
-        for host in self._others(member, to):
-            self._in(member, "iptables", "-A", "INPUT", "-s", host, "-j", "DROP")
+    def drop_inbound(self, member: int, peers: Sequence[int] = ()) -> None:
+        """Drop packets from `peers` (default: all) to `member`. Clients can still reach it."""
+        for host in self._others(member, peers):
+            self._run_in(member, "iptables", "-A", "INPUT", "-s", host, "-j", "DROP")
 
-    def silence(self, member: int, to: Sequence[int] = ()) -> None:
-        """Lose what a member sends to the others."""
-        for host in self._others(member, to):
-            self._in(member, "iptables", "-A", "OUTPUT", "-d", host, "-j", "DROP")
+    def drop_outbound(self, member: int, peers: Sequence[int] = ()) -> None:
+        """Drop packets from `member` to `peers` (default: all)."""
+        for host in self._others(member, peers):
+            self._run_in(member, "iptables", "-A", "OUTPUT", "-d", host, "-j", "DROP")
 
-    def cut(self, member: int, to: Sequence[int] = ()) -> None:
-        """Lose both ways."""
-        self.deafen(member, to)
-        self.silence(member, to)
+    def isolate(self, member: int, peers: Sequence[int] = ()) -> None:
+        """Drop packets in both directions."""
+        self.drop_inbound(member, peers)
+        self.drop_outbound(member, peers)
 
-    def lose(self, member: int, share: float) -> None:
-        """Lose a share of the packets that the others send to a member."""
-        chance = ("-m", "statistic", "--mode", "random", "--probability", str(share))
+    def drop_randomly(self, member: int, probability: float) -> None:
+        """Drop each packet from a peer to `member` with the given probability."""
+        match_randomly = ("-m", "statistic", "--mode", "random", "--probability", str(probability))
         for host in self._others(member, ()):
-            self._in(member, "iptables", "-A", "INPUT", "-s", host, *chance, "-j", "DROP")
+            self._run_in(
+                member, "iptables", "-A", "INPUT", "-s", host, *match_randomly, "-j", "DROP"
+            )
 
-    def slow(self, member: int, bits: str) -> None:
-        """Bound what a member sends, as 2mbit; up to 0.4 s of it wait, the rest is lost."""
-        bucket = ("tbf", "rate", bits, "burst", "16kb", "latency", "400ms")
-        self._in(member, "tc", "qdisc", "add", "dev", "eth0", "root", *bucket)
+    def limit_bandwidth(self, member: int, rate: str) -> None:
+        """Limit outbound traffic to `rate`, such as "2mbit". Up to 0.4 s of traffic is queued."""
+        bucket = ("tbf", "rate", rate, "burst", "16kb", "latency", "400ms")
+        self._run_in(member, "tc", "qdisc", "add", "dev", "eth0", "root", *bucket)
 
     def heal(self) -> None:
-        """Make all links whole."""
-        for place in self.places:
-            self._in(place.id, "iptables", "-F")
-            self._in(place.id, "tc", "qdisc", "del", "dev", "eth0", "root", check=False)
+        """Remove all link faults."""
+        for address in self.member_addresses:
+            self._run_in(address.id, "iptables", "-F")
+            self._run_in(address.id, "tc", "qdisc", "del", "dev", "eth0", "root", check=False)
 
-    def _others(self, member: int, to: Sequence[int]) -> list[str]:
-        return [p.host for p in self.places if p.id != member and (not to or p.id in to)]
+    def _others(self, member: int, peers: Sequence[int]) -> list[str]:
+        return [
+            p.host for p in self.member_addresses if p.id != member and (not peers or p.id in peers)
+        ]
 
-    def _in(self, member: int, *words: str, check: bool = True) -> None:
-        _run("nsenter", f"--net=/proc/{self._holders[member - 1]}/ns/net", *words, check=check)
+    def _run_in(self, member: int, *command: str, check: bool = True) -> None:
+        _run("nsenter", f"--net=/proc/{self._holders[member - 1]}/ns/net", *command, check=check)
 
 
 @contextlib.contextmanager
 def network(count: int) -> Iterator[Network]:
-    """Make namespaces for so many members, and be in their hub."""
+    """Create namespaces for `count` members and move this thread into the hub."""
     with contextlib.ExitStack() as stack:
         pids = [stack.enter_context(_namespace()) for _ in range(count + 1)]
-        made = Network(pids[0], pids[1:])
-        made.make()
+        net = Network(pids[0], pids[1:])
+        net.set_up()
         with _inside(pids[0]):
-            yield made
+            yield net
 
 
 @contextlib.contextmanager
 def _namespace() -> Iterator[int]:
-    """Hold a network namespace; give the pid of its holder."""
-    words = [*TIED, "unshare", "--net", sys.executable, "-S", "-c", _HOLD]
-    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+    """Create a network namespace and yield the PID of its holder process."""
+    command = [*DIE_WITH_PARENT, "unshare", "--net", sys.executable, "-S", "-c", _HOLD]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout is not None
         assert holder.stdout.read(1) == b"."
         yield holder.pid
@@ -125,7 +131,7 @@ def _namespace() -> Iterator[int]:
 
 @contextlib.contextmanager
 def _inside(pid: int) -> Iterator[None]:
-    """Move this thread into a process's network, and back at the end."""
+    """Move this thread into the network namespace of `pid` for the duration of the context."""
     libc = ctypes.CDLL(None, use_errno=True)
 
     def move(path: Path) -> None:
@@ -134,14 +140,14 @@ def _inside(pid: int) -> Iterator[None]:
                 code = ctypes.get_errno()
                 raise OSError(code, os.strerror(code))
 
-    with Path("/proc/thread-self/ns/net").open() as home:
+    with Path("/proc/thread-self/ns/net").open() as original:
         move(Path(f"/proc/{pid}/ns/net"))
         try:
             yield
         finally:
-            libc.setns(home.fileno(), _CLONE_NEWNET)
+            libc.setns(original.fileno(), _CLONE_NEWNET)
 
 
-def _run(*words: str, check: bool = True) -> None:
-    done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
-    assert not check or done.returncode == 0, f"{' '.join(words)}: {done.stderr}"
+def _run(*command: str, check: bool = True) -> None:
+    completed = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert not check or completed.returncode == 0, f"{' '.join(command)}: {completed.stderr}"

@@ -1,10 +1,11 @@
-"""Run one life of a member's storage, to be recorded: `python -m support.process.recorded_run
-FOLDER`.
+"""A storage workload to run under the recorder: `python -m support.process.recorded_run DIR SEED`.
 
-FOLDER/data is the member's directory, FOLDER/leader another member's from which it installs a
-snapshot. Whenever what somebody was told changes, a marker leaves with a number; FOLDER/told holds
-what the numbers mean. FOLDER/before says what was told in an earlier life of the same directory:
-then this one is short, and begins with a recovery.
+DIR/data is the member's data directory. DIR/leader belongs to another member, which supplies a
+snapshot. Whenever the expected contents of the log change, the program emits a numbered marker.
+DIR/expectations maps these numbers to `Expectation` values.
+
+DIR/initial-state describes what an earlier run left in the directory. If there was one, this run
+starts with recovery and is short.
 """
 
 import os
@@ -22,37 +23,37 @@ from support.disk.lifetime import prepare_leader, run_workload
 from support.disk.member import LogModel, StoredMember, entry
 
 
-class Told(msgspec.Struct, frozen=True):
-    """What was reported, and what may be there besides."""
+class Expectation(msgspec.Struct, frozen=True):
+    """The log that was reported as durable, and the logs that pending writes may have produced."""
 
     reported: LogModel = LogModel()
     pending: tuple[LogModel, ...] = ()
 
 
-class Before(msgspec.Struct, frozen=True):
-    """What was told before this life, and which life of the machine this is."""
+class InitialState(msgspec.Struct, frozen=True):
+    """The expected log at the start of a run, and the machine's boot ID."""
 
-    told: Told
+    expected: Expectation
     boot: Boot
 
 
 class RecordedMember(StoredMember):
-    """Says by a marker that what it told has changed."""
+    """A member that emits a marker whenever its expected log changes."""
 
-    def __init__(self, folder: Path, before: Before, seed: int) -> None:
+    def __init__(self, folder: Path, initial: InitialState, seed: int) -> None:
         super().__init__(
-            DirectoryFiles(folder), LmdbEngines(folder), lambda: before.boot, Random(seed)
+            DirectoryFiles(folder), LmdbEngines(folder), lambda: initial.boot, Random(seed)
         )
-        self.reported, self.pending = before.told.reported, before.told.pending
-        self.told: list[Told] = []
+        self.reported, self.pending = initial.expected.reported, initial.expected.pending
+        self.expectations: list[Expectation] = []
         self._out = os.open(os.devnull, os.O_WRONLY)
 
     def on_model_changed(self) -> None:
-        self.told.append(Told(self.reported, self.pending))
-        os.write(self._out, b"PROOF-%08d" % (len(self.told) - 1))
+        self.expectations.append(Expectation(self.reported, self.pending))
+        os.write(self._out, b"PROOF-%08d" % (len(self.expectations) - 1))
 
-    def write_and_die(self) -> None:
-        """End between a write and its sync: the next start reads what is not durable."""
+    def crash_before_sync(self) -> None:
+        """Crash between a write and its fsync, so that recovery reads data that is not durable."""
         extended = LogModel(
             self.reported.start,
             (*self.reported.ids, entry(self.reported.last_index + 1).id),
@@ -65,22 +66,22 @@ class RecordedMember(StoredMember):
         self.crash()
 
 
-def live(folder: Path, member: RecordedMember) -> None:
-    """Do everything, with ends of every kind."""
+def run_full_workload(folder: Path, member: RecordedMember) -> None:
+    """Run every storage operation, with every kind of shutdown and crash."""
     leader = StoredMember(
         DirectoryFiles(folder / "leader"),
         LmdbEngines(folder / "leader"),
-        lambda: Boot("the leader's", "pod"),
+        lambda: Boot("leader boot", "pod"),
         Random(99),
         member_id=2,
     )
     run_workload(member, prepare_leader(leader))
-    go_on(member)
+    crash_and_recover(member)
 
 
-def go_on(member: RecordedMember) -> None:
-    """Die unsynced, recover, and be told more."""
-    member.write_and_die()
+def crash_and_recover(member: RecordedMember) -> None:
+    """Crash with an unsynced write, recover, append more entries and crash again."""
+    member.crash_before_sync()
     member.open()
     member.append(2)
     member.commit_and_apply()
@@ -88,15 +89,15 @@ def go_on(member: RecordedMember) -> None:
 
 
 def main(folder: Path, seed: int) -> None:
-    before = msgspec.msgpack.decode((folder / "before").read_bytes(), type=Before)
-    member = RecordedMember(folder / "data", before, seed)
-    if before.told.reported.last_index or before.told.pending:
+    initial = msgspec.msgpack.decode((folder / "initial-state").read_bytes(), type=InitialState)
+    member = RecordedMember(folder / "data", initial, seed)
+    if initial.expected.reported.last_index or initial.expected.pending:
         member.open()
         member.vote()
-        go_on(member)
+        crash_and_recover(member)
     else:
-        live(folder, member)
-    (folder / "told").write_bytes(msgspec.msgpack.encode(member.told))
+        run_full_workload(folder, member)
+    (folder / "expectations").write_bytes(msgspec.msgpack.encode(member.expectations))
 
 
 if __name__ == "__main__":

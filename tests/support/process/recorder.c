@@ -1,16 +1,18 @@
-/* Records what a program does to one folder, so that a loss of power can be played back.
+/* Records a program's changes to one directory, so that a power loss can be simulated later.
  *
- * Preloaded into a program. RECORD_ROOT is the folder, an absolute path; RECORD_LOG the file to
- * which records are appended, each with one write; see `struct record`. `process/recording.py`
- * reads them. Kinds:
+ * Load it with LD_PRELOAD. RECORD_ROOT is the absolute path of the directory. Each record is
+ * appended to the file RECORD_LOG in a single write (see `struct record`), and `recording.py`
+ * reads them. Record kinds:
  *
- *     C create  M mkdir  U unlink  D rmdir  R rename       paths relative to the folder
- *     W write  T truncate                                  by inode
- *     B, E  begin and end of an fsync that worked          what was written before B is durable at E
- *     O     a marker, "PROOF-" and eight digits, that leaves by anything outside the folder
+ *     C create  M mkdir  U unlink  D rmdir  R rename   with paths relative to the directory
+ *     W write  T truncate                              by inode
+ *     B, E  begin and end of a successful fsync        data written before B is durable at E
+ *     O     a marker ("PROOF-" and eight digits) was written to a descriptor outside the directory
  *
- * One lock orders records as the calls were; an fsync runs outside it. The trap: stores into a
- * mapped page do not come by here; the only one is LMDB's lock file, which means nothing later.
+ * A single lock keeps the records in call order. An fsync runs without the lock.
+ *
+ * Note: writes through a memory mapping are not recorded. Only LMDB's lock file is written that
+ * way, and its contents do not matter after a restart.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -36,7 +38,7 @@
 
 struct record {
     char kind;
-    uint8_t zeros; /* the data are zeros and left out */
+    uint8_t zeros; /* the data is all zeros and is omitted */
     uint16_t path_length, other_length;
     uint16_t unused;
     uint64_t at_ns, inode, offset, length, token;
@@ -58,13 +60,13 @@ __attribute__((constructor)) static void open_log(void)
                              O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
 }
 
-static void say(char kind, uint64_t inode, uint64_t offset, uint64_t token, const char *path,
+static void emit(char kind, uint64_t inode, uint64_t offset, uint64_t token, const char *path,
                 const char *other, const void *data, size_t length)
 {
     struct timespec now;
     struct record head = {.kind = kind, .inode = inode, .offset = offset, .token = token};
     const char *bytes = data;
-    int kept = errno;
+    int saved_errno = errno;
     clock_gettime(CLOCK_MONOTONIC, &now);
     head.at_ns = (uint64_t)now.tv_sec * 1000000000ULL + (uint64_t)now.tv_nsec;
     head.path_length = (uint16_t)strlen(path);
@@ -77,42 +79,42 @@ static void say(char kind, uint64_t inode, uint64_t offset, uint64_t token, cons
                             {(void *)data, head.zeros ? 0 : length}};
     if (syscall(SYS_writev, record_fd, parts, 4) < 0)
         abort();
-    errno = kept;
+    errno = saved_errno;
 }
 
-/* Return the path below the root, or NULL when the file is elsewhere. */
-static const char *below(int folder, const char *path, char *whole)
+/* Return the path relative to the root, or NULL if the file is outside it. */
+static const char *under_root(int folder, const char *path, char *absolute)
 {
     char link[64];
     ssize_t length = 0;
     if (record_fd < 0)
         return NULL;
     if (path != NULL && path[0] == '/') {
-        snprintf(whole, PATH_MAX, "%s", path);
+        snprintf(absolute, PATH_MAX, "%s", path);
     } else {
         if (folder == AT_FDCWD)
             return NULL;
         snprintf(link, sizeof link, "/proc/self/fd/%d", folder);
-        length = readlink(link, whole, PATH_MAX - 1);
+        length = readlink(link, absolute, PATH_MAX - 1);
         if (length <= 0)
             return NULL;
-        whole[length] = 0;
+        absolute[length] = 0;
         if (path != NULL)
-            snprintf(whole + length, (size_t)(PATH_MAX - length), "/%s", path);
+            snprintf(absolute + length, (size_t)(PATH_MAX - length), "/%s", path);
     }
-    if (strncmp(whole, root, root_length) != 0)
+    if (strncmp(absolute, root, root_length) != 0)
         return NULL;
-    if (whole[root_length] == 0)
-        return whole + root_length;
-    return whole[root_length] == '/' ? whole + root_length + 1 : NULL;
+    if (absolute[root_length] == 0)
+        return absolute + root_length;
+    return absolute[root_length] == '/' ? absolute + root_length + 1 : NULL;
 }
 
 static int inside(int fd)
 {
-    char whole[PATH_MAX];
-    int kept = errno;
-    int found = below(fd, NULL, whole) != NULL;
-    errno = kept;
+    char absolute[PATH_MAX];
+    int saved_errno = errno;
+    int found = under_root(fd, NULL, absolute) != NULL;
+    errno = saved_errno;
     return found;
 }
 
@@ -129,20 +131,20 @@ static uint64_t inode_of(int fd)
 
 /* ---------------------------------------------------------------- names */
 
-static int opened(int folder, const char *path, int flags, mode_t mode)
+static int recorded_open(int folder, const char *path, int flags, mode_t mode)
 {
-    char whole[PATH_MAX];
-    const char *name = (flags & (O_CREAT | O_TRUNC)) ? below(folder, path, whole) : NULL;
+    char absolute[PATH_MAX];
+    const char *name = (flags & (O_CREAT | O_TRUNC)) ? under_root(folder, path, absolute) : NULL;
     if (name == NULL)
         return (int)syscall(SYS_openat, folder, path, flags, mode);
     pthread_mutex_lock(&lock);
     struct stat before;
-    int was = lstat(whole, &before) == 0;
+    int existed = lstat(absolute, &before) == 0;
     int fd = (int)syscall(SYS_openat, folder, path, flags, mode);
-    if (fd >= 0 && !was)
-        say('C', inode_of(fd), 0, 0, name, "", "", 0);
+    if (fd >= 0 && !existed)
+        emit('C', inode_of(fd), 0, 0, name, "", "", 0);
     else if (fd >= 0 && (flags & O_TRUNC))
-        say('T', inode_of(fd), 0, 0, "", "", "", 0);
+        emit('T', inode_of(fd), 0, 0, "", "", "", 0);
     pthread_mutex_unlock(&lock);
     return fd;
 }
@@ -154,7 +156,7 @@ static int opened(int folder, const char *path, int flags, mode_t mode)
         va_start(more, flags);                                                                     \
         mode_t mode = (flags & (O_CREAT | O_TMPFILE)) ? va_arg(more, mode_t) : 0;                  \
         va_end(more);                                                                              \
-        return opened(AT_FDCWD, path, flags, mode);                                                \
+        return recorded_open(AT_FDCWD, path, flags, mode);                                         \
     }
 #define OPENAT(name)                                                                               \
     int name(int folder, const char *path, int flags, ...)                                         \
@@ -163,7 +165,7 @@ static int opened(int folder, const char *path, int flags, mode_t mode)
         va_start(more, flags);                                                                     \
         mode_t mode = (flags & (O_CREAT | O_TMPFILE)) ? va_arg(more, mode_t) : 0;                  \
         va_end(more);                                                                              \
-        return opened(folder, path, flags, mode);                                                  \
+        return recorded_open(folder, path, flags, mode);                                           \
     }
 OPEN(open)
 OPEN(open64)
@@ -171,12 +173,12 @@ OPENAT(openat)
 OPENAT(openat64)
 
 #define NAMED(kind, call, folder, path)                                                            \
-    char whole[PATH_MAX];                                                                          \
+    char absolute[PATH_MAX];                                                                       \
     pthread_mutex_lock(&lock);                                                                     \
-    const char *name = below(folder, path, whole);                                                 \
+    const char *name = under_root(folder, path, absolute);                                         \
     int result = call;                                                                             \
     if (result == 0 && name != NULL)                                                               \
-        say(kind, 0, 0, 0, name, "", "", 0);                                                       \
+        emit(kind, 0, 0, 0, name, "", "", 0);                                                      \
     pthread_mutex_unlock(&lock);                                                                   \
     return result
 
@@ -198,46 +200,52 @@ int rmdir(const char *path)
     NAMED('D', next(path), AT_FDCWD, path);
 }
 
-static int made(int folder, const char *path, mode_t mode)
+static int recorded_mkdir(int folder, const char *path, mode_t mode)
 {
-    char whole[PATH_MAX];
+    char absolute[PATH_MAX];
     struct stat found;
     pthread_mutex_lock(&lock);
-    const char *name = below(folder, path, whole);
+    const char *name = under_root(folder, path, absolute);
     int result = (int)syscall(SYS_mkdirat, folder, path, mode);
-    if (result == 0 && name != NULL && lstat(whole, &found) == 0)
-        say('M', found.st_ino, 0, 0, name, "", "", 0);
+    if (result == 0 && name != NULL && lstat(absolute, &found) == 0)
+        emit('M', found.st_ino, 0, 0, name, "", "", 0);
     pthread_mutex_unlock(&lock);
     return result;
 }
 
-int mkdir(const char *path, mode_t mode) { return made(AT_FDCWD, path, mode); }
+int mkdir(const char *path, mode_t mode) { return recorded_mkdir(AT_FDCWD, path, mode); }
 
-int mkdirat(int folder, const char *path, mode_t mode) { return made(folder, path, mode); }
+int mkdirat(int folder, const char *path, mode_t mode)
+{
+    return recorded_mkdir(folder, path, mode);
+}
 
-static int renamed(int from, const char *old, int to, const char *fresh)
+static int recorded_rename(int from, const char *old, int to, const char *new_path)
 {
     char first[PATH_MAX], second[PATH_MAX];
     pthread_mutex_lock(&lock);
-    const char *a = below(from, old, first), *b = below(to, fresh, second);
-    int result = (int)syscall(SYS_renameat, from, old, to, fresh);
+    const char *a = under_root(from, old, first), *b = under_root(to, new_path, second);
+    int result = (int)syscall(SYS_renameat, from, old, to, new_path);
     if (result == 0 && a != NULL && b != NULL)
-        say('R', 0, 0, 0, a, b, "", 0);
+        emit('R', 0, 0, 0, a, b, "", 0);
     pthread_mutex_unlock(&lock);
     return result;
 }
 
-int rename(const char *old, const char *fresh) { return renamed(AT_FDCWD, old, AT_FDCWD, fresh); }
-
-int renameat(int from, const char *old, int to, const char *fresh)
+int rename(const char *old, const char *new_path)
 {
-    return renamed(from, old, to, fresh);
+    return recorded_rename(AT_FDCWD, old, AT_FDCWD, new_path);
+}
+
+int renameat(int from, const char *old, int to, const char *new_path)
+{
+    return recorded_rename(from, old, to, new_path);
 }
 
 /* ---------------------------------------------------------------- bytes */
 
-/* A pipe leads to the program itself. */
-static void say_markers(int fd, const void *data, size_t length)
+/* Pipes are ignored, because they connect the program to its own processes. */
+static void emit_markers(int fd, const void *data, size_t length)
 {
     const char *at = data, *end = at + length;
     struct stat found;
@@ -249,19 +257,19 @@ static void say_markers(int fd, const void *data, size_t length)
         if (found == NULL || found + MARKER_LENGTH > end)
             return;
         pthread_mutex_lock(&lock);
-        say('O', 0, 0, 0, "", "", found, MARKER_LENGTH);
+        emit('O', 0, 0, 0, "", "", found, MARKER_LENGTH);
         pthread_mutex_unlock(&lock);
         at = found + MARKER_LENGTH;
     }
 }
 
-/* Record what a call has written at an offset; the caller holds the lock. */
-static void say_written(int fd, const struct iovec *parts, int count, off64_t at, ssize_t written)
+/* Record the bytes that a call wrote at an offset. The caller must hold the lock. */
+static void emit_write(int fd, const struct iovec *parts, int count, off64_t at, ssize_t written)
 {
     size_t left = written > 0 ? (size_t)written : 0;
     for (int i = 0; i < count && left > 0; i++) {
         size_t part = parts[i].iov_len < left ? parts[i].iov_len : left;
-        say('W', inode_of(fd), (uint64_t)at, 0, "", "", parts[i].iov_base, part);
+        emit('W', inode_of(fd), (uint64_t)at, 0, "", "", parts[i].iov_base, part);
         at += (off64_t)part;
         left -= part;
     }
@@ -273,7 +281,7 @@ static ssize_t written(int fd, const struct iovec *parts, int count, off64_t at)
     if (record_fd < 0 || !inside(fd)) {
         if (record_fd >= 0)
             for (int i = 0; i < count; i++)
-                say_markers(fd, parts[i].iov_base, parts[i].iov_len);
+                emit_markers(fd, parts[i].iov_base, parts[i].iov_len);
         if (at < 0)
             return syscall(SYS_writev, fd, parts, count);
         return syscall(SYS_pwritev, fd, parts, count, (long)at, 0L);
@@ -282,7 +290,7 @@ static ssize_t written(int fd, const struct iovec *parts, int count, off64_t at)
     off64_t from = at < 0 ? lseek64(fd, 0, SEEK_CUR) : at;
     ssize_t result = at < 0 ? syscall(SYS_writev, fd, parts, count)
                             : syscall(SYS_pwritev, fd, parts, count, (long)at, 0L);
-    say_written(fd, parts, count, from, result);
+    emit_write(fd, parts, count, from, result);
     pthread_mutex_unlock(&lock);
     return result;
 }
@@ -315,7 +323,7 @@ PWRITE(pwrite64)
 PWRITEV(pwritev)
 PWRITEV(pwritev64)
 
-/* What came from another file is read back; nobody else writes to this one meanwhile. */
+/* The copied data is read back from the destination, which has no concurrent writer. */
 #define SENDFILE(name)                                                                             \
     ssize_t name(int out, int in, off64_t *in_at, size_t length)                                   \
     {                                                                                              \
@@ -326,12 +334,12 @@ PWRITEV(pwritev64)
         off64_t from = lseek64(out, 0, SEEK_CUR);                                                  \
         ssize_t moved = next(out, in, in_at, length);                                              \
         if (moved > 0)                                                                             \
-            say_read_back(out, from, (size_t)moved);                                               \
+            emit_copy(out, from, (size_t)moved);                                                   \
         pthread_mutex_unlock(&lock);                                                               \
         return moved;                                                                              \
     }
 
-static void say_read_back(int fd, off64_t from, size_t length)
+static void emit_copy(int fd, off64_t from, size_t length)
 {
     char link[64], *data = malloc(length);
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
@@ -339,7 +347,7 @@ static void say_read_back(int fd, off64_t from, size_t length)
     if (data == NULL || pread64(again, data, length, from) != (ssize_t)length)
         abort();
     syscall(SYS_close, again);
-    say('W', inode_of(fd), (uint64_t)from, 0, "", "", data, length);
+    emit('W', inode_of(fd), (uint64_t)from, 0, "", "", data, length);
     free(data);
 }
 
@@ -349,11 +357,11 @@ SENDFILE(sendfile64)
 #define TRUNCATE(name)                                                                             \
     int name(int fd, off64_t length)                                                               \
     {                                                                                              \
-        int is_ours = record_fd >= 0 && inside(fd);                                                \
+        int in_root = record_fd >= 0 && inside(fd);                                                \
         pthread_mutex_lock(&lock);                                                                 \
         int result = (int)syscall(SYS_ftruncate, fd, length);                                      \
-        if (result == 0 && is_ours)                                                                \
-            say('T', inode_of(fd), (uint64_t)length, 0, "", "", "", 0);                            \
+        if (result == 0 && in_root)                                                                \
+            emit('T', inode_of(fd), (uint64_t)length, 0, "", "", "", 0);                           \
         pthread_mutex_unlock(&lock);                                                               \
         return result;                                                                             \
     }
@@ -368,12 +376,12 @@ TRUNCATE(ftruncate64)
             return next(fd);                                                                       \
         pthread_mutex_lock(&lock);                                                                 \
         uint64_t token = ((uint64_t)getpid() << 32) | ++syncs, inode = inode_of(fd);               \
-        say('B', inode, 0, token, "", "", "", 0);                                                  \
+        emit('B', inode, 0, token, "", "", "", 0);                                                 \
         pthread_mutex_unlock(&lock);                                                               \
         int result = next(fd);                                                                     \
         pthread_mutex_lock(&lock);                                                                 \
         if (result == 0)                                                                           \
-            say('E', inode, 0, token, "", "", "", 0);                                              \
+            emit('E', inode, 0, token, "", "", "", 0);                                             \
         pthread_mutex_unlock(&lock);                                                               \
         return result;                                                                             \
     }
@@ -384,7 +392,7 @@ ssize_t send(int fd, const void *data, size_t length, int flags)
 {
     NEXT(ssize_t, send, int, const void *, size_t, int);
     if (record_fd >= 0)
-        say_markers(fd, data, length);
+        emit_markers(fd, data, length);
     return next(fd, data, length, flags);
 }
 
@@ -393,6 +401,6 @@ ssize_t sendmsg(int fd, const struct msghdr *message, int flags)
     NEXT(ssize_t, sendmsg, int, const struct msghdr *, int);
     if (record_fd >= 0)
         for (size_t i = 0; i < message->msg_iovlen; i++)
-            say_markers(fd, message->msg_iov[i].iov_base, message->msg_iov[i].iov_len);
+            emit_markers(fd, message->msg_iov[i].iov_base, message->msg_iov[i].iov_len);
     return next(fd, message, flags);
 }

@@ -1,17 +1,18 @@
-"""What a program did to its folder, and what a loss of power would have left of it.
+"""A replay of recorded file system calls that generates the states possible after a power loss.
 
     recorder = Recorder(compile_recorder(tmp), root, log)
-    ... run a program with recorder.environment ...
-    platter = Platter(root)
+    disk = DiskModel(root)
+    ...  # run a program with recorder.environment
     for event in read_events(log):
-        platter.take(event)
-        platter.left(chance).write_to(folder)      one of the things that may be left here
+        disk.apply(event)
+        disk.after_power_loss(rng).write_to(folder)
 
-Rules of a loss of power: bytes are durable when an fsync of the file that began after their write
-has returned; a name is durable when its directory was synced after it. Of the rest any subset may
-be there: of bytes by sectors, of names one by one or, as a journal does it, in order up to a point.
+Written data is durable once an fsync of the file that started after the write has returned. A
+directory entry is durable once its directory has been synced. Any subset of the other changes may
+survive. Data survives sector by sector. Directory changes survive either independently or, as with
+a journal, in order up to some point.
 
-Trap: an inode number is given out again when its file is gone, so a creation makes a new node.
+Note: inode numbers are reused after a file is deleted, so every creation makes a new node.
 """
 
 import itertools
@@ -28,21 +29,21 @@ SOURCE = Path(__file__).with_name("recorder.c")
 SECTOR_BYTES = 512
 PAGE_BYTES = 4096
 ZERO_SECTOR = bytes(SECTOR_BYTES)
-TEARS = 0.05  # of the sectors that survive
+TEAR_PROBABILITY = 0.05  # that a surviving sector is only partly written
 MARKER_PREFIX = b"PROOF-"
-_HEAD = struct.Struct("<cBHHHQQQQQ")
+_HEADER = struct.Struct("<cBHHHQQQQQ")
 
 
 def compile_recorder(folder: Path) -> Path:
-    """Compile the library that records into a folder."""
+    """Compile `recorder.c` into `folder` and return the library's path."""
     library = folder / "recorder.so"
-    words = ["gcc", "-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-o", str(library)]
-    subprocess.run([*words, str(SOURCE), "-ldl", "-lpthread"], check=True, timeout=60)
+    command = ["gcc", "-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-o", str(library)]
+    subprocess.run([*command, str(SOURCE), "-ldl", "-lpthread"], check=True, timeout=60)
     return library
 
 
 class Recorder(NamedTuple):
-    """Which folder is recorded, and where to."""
+    """The preloaded library, the directory it records and the log it writes."""
 
     library: Path
     root: Path
@@ -58,7 +59,10 @@ class Recorder(NamedTuple):
 
 
 class Event(NamedTuple):
-    """One record; `recorder.c` says what the kinds are. `zeros` is a length of zeros."""
+    """One recorded call. `recorder.c` lists the kinds.
+
+    If the call wrote only zeros, `zeros` is their number and `data` is empty.
+    """
 
     kind: str
     at_ns: int
@@ -72,15 +76,17 @@ class Event(NamedTuple):
 
     @property
     def marker(self) -> int:
-        """The number that left, of an event of kind O."""
+        """The number of the marker that was sent, for an event of kind O."""
         return int(self.data.removeprefix(MARKER_PREFIX))
 
 
 def read_events(log: Path) -> Iterator[Event]:
-    """Yield what was recorded, in order."""
+    """Yield the recorded events in order."""
     with log.open("rb") as file:
-        while head := file.read(_HEAD.size):
-            kind, zeros, path, other, _, at_ns, inode, offset, length, token = _HEAD.unpack(head)
+        while header := file.read(_HEADER.size):
+            kind, zeros, path, other, _, at_ns, inode, offset, length, token = _HEADER.unpack(
+                header
+            )
             names = file.read(path).decode(), file.read(other).decode()
             data = b"" if zeros else file.read(length)
             yield Event(
@@ -115,7 +121,7 @@ _Change = _Piece | _Zeros | _Resize
 
 
 class Content(msgspec.Struct):
-    """A file's bytes; sectors that are not there are zeros."""
+    """A file's contents. Missing sectors contain zeros."""
 
     sectors: dict[int, bytes]
     size: int = 0
@@ -161,42 +167,46 @@ class Content(msgspec.Struct):
 
 
 class FileNode:
-    """A file: what is durable, and what was done since, in order."""
+    """A file's durable contents and its unsynced changes, in order."""
 
     def __init__(self) -> None:
         self.durable = Content({})
         self.changes: list[_Change] = []
 
     def sync(self, before: int) -> None:
-        """Make durable what was done before number `before`."""
+        """Make the changes numbered below `before` durable."""
         for change in self.changes:
             if change.number < before:
                 self.durable.apply(change)
         self.changes = [change for change in self.changes if change.number >= before]
 
-    def left(self, chance: Random, odds: float, unit: int) -> Content:
-        """Draw what is left; sectors of one `unit` of bytes survive together."""
-        found = self.durable.copy()
-        fates: dict[tuple[int, int], bool] = {}
-        grown = 0
+    def after_power_loss(self, rng: Random, survival_probability: float, unit: int) -> Content:
+        """Return random surviving contents. A write survives in blocks of `unit` bytes."""
+        content = self.durable.copy()
+        decisions: dict[tuple[int, int], bool] = {}
+        written_size = 0
         for change in self.changes:
-            where = change.sector * SECTOR_BYTES // unit if isinstance(change, _Piece) else -1
-            survives = fates.setdefault((change.number, where), chance.random() < odds)
+            block = change.sector * SECTOR_BYTES // unit if isinstance(change, _Piece) else -1
+            survives = decisions.setdefault(
+                (change.number, block), rng.random() < survival_probability
+            )
             if isinstance(change, _Piece):
-                grown = max(grown, change.sector * SECTOR_BYTES + change.start + len(change.data))
+                written_size = max(
+                    written_size, change.sector * SECTOR_BYTES + change.start + len(change.data)
+                )
             if not survives:
                 continue
-            found.apply(_torn(change, chance))
-        if grown > found.size and chance.random() < odds:
-            found.size = grown  # the length reached the disk, the bytes did not
-        return found
+            content.apply(_torn(change, rng))
+        if written_size > content.size and rng.random() < survival_probability:
+            content.size = written_size  # the new size reached the disk, but the data did not
+        return content
 
 
-def _torn(change: _Change, chance: Random) -> _Change:
-    """Return the change, or some of its first bytes."""
-    if not isinstance(change, _Piece) or chance.random() >= TEARS:
+def _torn(change: _Change, rng: Random) -> _Change:
+    """Return the change, occasionally truncated as by a torn write."""
+    if not isinstance(change, _Piece) or rng.random() >= TEAR_PROBABILITY:
         return change
-    kept = chance.randrange(len(change.data) + 1)
+    kept = rng.randrange(len(change.data) + 1)
     return msgspec.structs.replace(change, data=change.data[:kept])
 
 
@@ -204,7 +214,7 @@ def _torn(change: _Change, chance: Random) -> _Change:
 
 
 class _NameChange(msgspec.Struct, frozen=True):
-    """`old` is no more (None: it was not), `new` is `node` (None: nothing)."""
+    """Removes the entry `old` and links `node` as `new`. Either part may be None."""
 
     number: int
     old: str | None
@@ -213,13 +223,13 @@ class _NameChange(msgspec.Struct, frozen=True):
 
     def apply(self, names: "dict[str, Node]") -> None:
         if self.old is not None and names.pop(self.old, None) is None:
-            return  # what it moves or removes did not survive
+            return  # the entry to rename or remove did not survive
         if self.new is not None and self.node is not None:
             names[self.new] = self.node
 
 
 class DirectoryNode:
-    """A directory: its names now, its durable names, and what was done since."""
+    """A directory's current entries, durable entries and unsynced changes."""
 
     def __init__(self) -> None:
         self.names: dict[str, Node] = {}
@@ -241,21 +251,24 @@ Node = FileNode | DirectoryNode
 
 
 class Tree(msgspec.Struct, frozen=True):
-    """What a folder holds, ready to be written out."""
+    """The contents of a directory, which can be written to a real file system."""
 
     entries: "dict[str, Content | Tree]"
 
     def write_to(self, folder: Path) -> None:
         folder.mkdir()
-        for name, found in self.entries.items():
-            found.write_to(folder / name)
+        for name, entry in self.entries.items():
+            entry.write_to(folder / name)
 
 
 # ---------------------------------------------------------------- the folder
 
 
-class Platter:
-    """Follows the events of one folder, made before they happen: what it holds then is durable."""
+class DiskModel:
+    """The durable and unsynced state of a recorded directory.
+
+    Create it before the recorded program starts. The initial contents count as durable.
+    """
 
     def __init__(self, root: Path) -> None:
         self._nodes: dict[int, Node] = {}
@@ -264,12 +277,12 @@ class Platter:
         self._syncs: dict[int, tuple[Node, int]] = {}
         self.counts: dict[str, int] = {}
 
-    def take(self, event: Event) -> None:
-        """Let an event happen."""
+    def apply(self, event: Event) -> None:
+        """Update the model with the next recorded event."""
         self.counts[event.kind] = self.counts.get(event.kind, 0) + 1
-        acts: Mapping[str, Callable[[Event], None]] = {
-            "C": self._make,
-            "M": self._make,
+        handlers: Mapping[str, Callable[[Event], None]] = {
+            "C": self._create,
+            "M": self._create,
             "U": self._remove,
             "D": self._remove,
             "R": self._rename,
@@ -279,71 +292,73 @@ class Platter:
             "E": self._end_sync,
             "O": lambda _: None,
         }
-        acts[event.kind](event)
+        handlers[event.kind](event)
 
     def is_file(self, inode: int) -> bool:
-        """Say whether an inode is a file's now."""
+        """Return whether `inode` currently belongs to a regular file."""
         return isinstance(self._nodes.get(inode), FileNode)
 
-    def left(self, chance: Random) -> Tree:
-        """Draw one of the things that a loss of power may leave."""
-        odds = chance.choice((0.0, 0.1, 0.5, 0.5, 0.9, 1.0))
-        unit = chance.choice((SECTOR_BYTES, PAGE_BYTES))
+    def after_power_loss(self, rng: Random) -> Tree:
+        """Return a random state that a power loss at this point could leave."""
+        survival_probability = rng.choice((0.0, 0.1, 0.5, 0.5, 0.9, 1.0))
+        unit = rng.choice((SECTOR_BYTES, PAGE_BYTES))
         reached = self._next_number()
-        journal = chance.randrange(reached + 1) if chance.random() < 0.5 else None
+        journal = rng.randrange(reached + 1) if rng.random() < 0.5 else None
 
         def survives(number: int) -> bool:
-            return chance.random() < odds if journal is None else number < journal
+            return rng.random() < survival_probability if journal is None else number < journal
 
-        return _draw(self.root, survives, lambda file: file.left(chance, odds, unit))
+        return _build_tree(
+            self.root, survives, lambda file: file.after_power_loss(rng, survival_probability, unit)
+        )
 
-    def seen(self) -> Tree:
-        """Return what a crash of the process alone leaves: everything."""
-        return _draw(self.root, lambda _: True, _all_of)
+    def after_process_crash(self) -> Tree:
+        """Return the state after a process crash, in which every change survives."""
+        return _build_tree(self.root, lambda _: True, _current_content)
 
     def _load(self, folder: Path) -> DirectoryNode:
         node = DirectoryNode()
         self._nodes[folder.stat().st_ino] = node
-        for found in folder.iterdir():
-            if found.is_dir():
-                node.durable[found.name] = self._load(found)
+        for path in folder.iterdir():
+            if path.is_dir():
+                node.durable[path.name] = self._load(path)
                 continue
             file = FileNode()
-            file.durable.apply(_Resize(0, found.stat().st_size))
-            for piece in _pieces(0, 0, found.read_bytes()):
+            file.durable.apply(_Resize(0, path.stat().st_size))
+            for piece in _pieces(0, 0, path.read_bytes()):
                 file.durable.apply(piece)
-            node.durable[found.name] = self._nodes[found.stat().st_ino] = file
+            node.durable[path.name] = self._nodes[path.stat().st_ino] = file
         node.names = dict(node.durable)
         return node
 
     def _next_number(self) -> int:
         return next(self._numbers)
 
-    def _place(self, path: str) -> tuple[DirectoryNode, str]:
+    def _resolve(self, path: str) -> tuple[DirectoryNode, str]:
         folder: Node = self.root
-        *above, name = path.split("/")
-        for part in above:
+        *parents, name = path.split("/")
+        for part in parents:
             assert isinstance(folder, DirectoryNode)
             folder = folder.names[part]
         assert isinstance(folder, DirectoryNode)
         return folder, name
 
-    def _make(self, event: Event) -> None:
+    def _create(self, event: Event) -> None:
         node: Node = FileNode() if event.kind == "C" else DirectoryNode()
         self._nodes[event.inode] = node
-        folder, name = self._place(event.path)
+        folder, name = self._resolve(event.path)
         folder.change(_NameChange(self._next_number(), None, name, node))
 
     def _remove(self, event: Event) -> None:
-        folder, name = self._place(event.path)
+        folder, name = self._resolve(event.path)
         folder.change(_NameChange(self._next_number(), name, None, None))
 
     def _rename(self, event: Event) -> None:
-        folder, name = self._place(event.path)
-        target, fresh = self._place(event.other)
-        assert folder is target, "no file goes from one directory to another"
+        folder, name = self._resolve(event.path)
+        target, new_name = self._resolve(event.other)
+        assert folder is target, "renames across directories are not supported"
         node = folder.names[name]
-        folder.change(_NameChange(self._next_number(), name, fresh, node))
+        folder.change(_NameChange(self._next_number(), name, new_name, node))
 
     def _write(self, event: Event) -> None:
         file = self._nodes[event.inode]
@@ -368,17 +383,19 @@ class Platter:
 
 
 def _pieces(number: int, at: int, data: bytes) -> Iterator[_Piece]:
-    """Cut a write into sectors."""
-    left = memoryview(data)
-    while left:
+    """Split a write at sector boundaries."""
+    remaining = memoryview(data)
+    while remaining:
         sector, start = divmod(at, SECTOR_BYTES)
-        part = left[: SECTOR_BYTES - start]
+        part = remaining[: SECTOR_BYTES - start]
         yield _Piece(number, sector, start, bytes(part))
-        at, left = at + len(part), left[len(part) :]
+        at, remaining = at + len(part), remaining[len(part) :]
 
 
-def _draw(
-    folder: DirectoryNode, survives: Callable[[int], bool], left: Callable[[FileNode], Content]
+def _build_tree(
+    folder: DirectoryNode,
+    survives: Callable[[int], bool],
+    file_content: Callable[[FileNode], Content],
 ) -> Tree:
     names = dict(folder.durable)
     for change in folder.changes:
@@ -386,14 +403,16 @@ def _draw(
             change.apply(names)
     return Tree(
         {
-            name: left(node) if isinstance(node, FileNode) else _draw(node, survives, left)
+            name: file_content(node)
+            if isinstance(node, FileNode)
+            else _build_tree(node, survives, file_content)
             for name, node in names.items()
         }
     )
 
 
-def _all_of(file: FileNode) -> Content:
-    found = file.durable.copy()
+def _current_content(file: FileNode) -> Content:
+    content = file.durable.copy()
     for change in file.changes:
-        found.apply(change)
-    return found
+        content.apply(change)
+    return content

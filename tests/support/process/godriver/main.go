@@ -1,4 +1,5 @@
-// The official Go driver, unchanged, against the endpoint in argv; every line is a fact.
+// Tests the unmodified official Go driver. Arguments: ENDPOINT COLLECTION.
+// Prints the name of each group of checks that passes.
 package main
 
 import (
@@ -25,7 +26,7 @@ type driver struct {
 	items  fauna.Module
 }
 
-func (d driver) ask(text string, values map[string]any) (any, error) {
+func (d driver) query(text string, values map[string]any) (any, error) {
 	all := map[string]any{"items": d.items}
 	for name, value := range values {
 		all[name] = value
@@ -34,15 +35,15 @@ func (d driver) ask(text string, values map[string]any) (any, error) {
 	if err != nil {
 		log.Panic(err)
 	}
-	answer, err := d.client.Query(query)
+	response, err := d.client.Query(query)
 	if err != nil {
 		return nil, err
 	}
-	return answer.Data, nil
+	return response.Data, nil
 }
 
 func (d driver) must(text string, values map[string]any) any {
-	data, err := d.ask(text, values)
+	data, err := d.query(text, values)
 	if err != nil {
 		log.Panicf("%s: %v", text, err)
 	}
@@ -62,18 +63,18 @@ func documents(d driver) {
 		constraints: [{ unique: ["code"] }],
 	})`, map[string]any{"name": d.items.Name})
 	first := item{Code: "x", Kind: "a", Rank: 3, Raw: []byte("raw"), Tags: []string{"new"}}
-	made := d.must("${items}.create(${it})", map[string]any{"it": first}).(*fauna.Document)
-	byID := map[string]any{"id": made.ID}
+	created := d.must("${items}.create(${it})", map[string]any{"it": first}).(*fauna.Document)
+	byID := map[string]any{"id": created.ID}
 	equal("x", d.must("${items}.byId(${id})!.code", byID))
 	equal(int64(4), d.must("${items}.byId(${id})!.update({ rank: 4 }).rank", byID))
-	equal("a", d.must("${it}.kind", map[string]any{"it": fauna.Ref{ID: made.ID, Coll: made.Coll}}))
-	_, err := d.ask(`${items}.create({ code: "x" })`, nil)
-	var refused *fauna.ErrQueryRuntime
-	if !errors.As(err, &refused) || len(refused.ConstraintFailures) != 1 {
+	equal("a", d.must("${it}.kind", map[string]any{"it": fauna.Ref{ID: created.ID, Coll: created.Coll}}))
+	_, err := d.query(`${items}.create({ code: "x" })`, nil)
+	var runtimeErr *fauna.ErrQueryRuntime
+	if !errors.As(err, &runtimeErr) || len(runtimeErr.ConstraintFailures) != 1 {
 		log.Panic(err)
 	}
-	gone := d.must("${items}.byId(${id})!.delete()", byID).(*fauna.NullDocument)
-	equal(made.ID, gone.Ref.ID)
+	deleted := d.must("${items}.byId(${id})!.delete()", byID).(*fauna.NullDocument)
+	equal(created.ID, deleted.Ref.ID)
 }
 
 func sets(d driver) {
@@ -109,15 +110,15 @@ func language(d driver) {
 	day := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	later := d.must(`${day}.add(1, "day")`, map[string]any{"day": day}).(*time.Time)
 	equal(day.AddDate(0, 0, 1), *later)
-	_, err := d.ask(`abort({ why: "not today" })`, nil)
+	_, err := d.query(`abort({ why: "not today" })`, nil)
 	var aborted *fauna.ErrAbort
 	if !errors.As(err, &aborted) {
 		log.Panic(err)
 	}
 	equal(map[string]any{"why": "not today"}, aborted.Abort)
-	_, err = d.ask("1 +", nil)
-	var unreadable *fauna.ErrQueryCheck
-	if !errors.As(err, &unreadable) {
+	_, err = d.query("1 +", nil)
+	var checkErr *fauna.ErrQueryCheck
+	if !errors.As(err, &checkErr) {
 		log.Panic(err)
 	}
 }
