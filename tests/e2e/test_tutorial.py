@@ -71,7 +71,7 @@ def test_tutorial_runs_from_install_to_cleanup(
             )
     finally:
         print(transcript.read_text())
-        release.forget()
+        release.clean_up()
         if not exists(kubernetes, f"/api/v1/namespaces/{namespace}"):
             kubernetes.make_namespace(namespace)  # the fixture expects to delete it
 
