@@ -215,7 +215,7 @@ MUTATIONS = (
         old="            self._snapshots.discard(self._snapshot)\n",
         new="",
         test="tests/unit/faunadb/server/test_snapshot_transport.py::"
-        "test_snapshot_found_corrupt_while_sending_is_discarded[a bit]",
+        "test_snapshot_found_corrupt_while_sending_is_discarded[flipped bit]",
     ),
     Mutation(
         name="search for valid frames after damage stops at the read-ahead limit",

@@ -284,7 +284,7 @@ MUTATIONS = (
         old='raise Malformed(f"cannot decode Raft message: {error}") from error',
         new="raise",
         test="tests/unit/faunadb/test_decoders.py"
-        "::test_mutated_input_is_decoded_or_rejected[peer: consensus]",
+        "::test_mutated_input_is_decoded_or_rejected[peer: raft messages]",
     ),
     Mutation(
         name="sole voter restarts its election while its vote is being synced",
