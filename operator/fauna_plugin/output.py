@@ -38,7 +38,7 @@ def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
         parts = (operation.get(key) for key in ("type", "step", "member", "blockedBy"))
         yield from _block("Current operation", [" ".join(part for part in parts if part)])
     quarantined = [
-        f"{each['name']}  until {each['deleteAfter']}"
+        f"{each['name']}  until {each.get('deleteAfter', 'you delete it')}"
         for each in status.get("quarantinedVolumes", ())
     ]
     yield from _block("Quarantined volumes", quarantined)

@@ -130,3 +130,9 @@ def test_condition_is_shown_only_when_abnormal() -> None:
     ]
     lines = "\n".join(output.cluster_lines(cluster(*bad), []))
     assert all(f"  {kind}=" in lines for kind in output.HEALTHY_STATUS)
+
+
+def test_status_shows_a_quarantined_volume_without_a_deletion_time() -> None:
+    lines = output.cluster_lines(cluster(quarantinedVolumes=[{"name": "data-orders-2"}]), [])
+
+    assert "data-orders-2  until you delete it" in "\n".join(lines)

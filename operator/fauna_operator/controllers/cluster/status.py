@@ -183,7 +183,7 @@ def _member_state(observed: Observed, member_id: int) -> str:
 
 def _quarantined_volumes(observed: Observed) -> list[Status]:
     return [
-        {"name": pvc.name, "deleteAfter": iso(pvc.delete_after)}
+        {"name": pvc.name, **({"deleteAfter": iso(pvc.delete_after)} if pvc.delete_after else {})}
         for pvc in sorted(observed.inventory.pvcs, key=lambda pvc: pvc.member_id)
         if pvc.quarantined
     ]

@@ -25,6 +25,7 @@ from fauna_operator.model import (
     Plan,
     Pod,
     Progress,
+    Pvc,
     TransferLeadership,
 )
 
@@ -351,3 +352,17 @@ def test_waiting_for_first_pod_is_not_reported_as_blocked() -> None:
         found["step"],
         found.get("blockedBy"),
     )
+
+
+def test_pvc_that_is_quarantined_indefinitely_has_no_deletion_time() -> None:
+    pvcs = (
+        Pvc(4, "data-orders-4", "v4", "1", quarantined=True),
+        Pvc(5, "data-orders-5", "v5", "1", quarantined=True, delete_after=NOW),
+    )
+
+    found = status(desired(), observed(inventory=Inventory(pvcs=pvcs)), Plan(), now=NOW)
+
+    assert [
+        {"name": "data-orders-4"},
+        {"name": "data-orders-5", "deleteAfter": "2027-01-15T08:00:00Z"},
+    ] == found["quarantinedVolumes"]
