@@ -63,8 +63,8 @@ def _description(schema: Schema) -> str:
     text: str = schema.get("description", "")
     if "enum" in schema:
         text += f" One of {', '.join(map(_code, schema['enum']))}."
-    if "minimum" in schema and "maximum" in schema:
-        text += f" From {schema['minimum']} to {schema['maximum']}."
+    if "minimum" in schema and "maximum" in schema and f"to {schema['maximum']}" not in text:
+        text += f" The range is {schema['minimum']} to {schema['maximum']}."
     return text
 
 
