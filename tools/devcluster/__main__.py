@@ -24,8 +24,9 @@ from devcluster.tools import remove_go_build_cache
 
 NODES = 3
 CONVENIENCE_FILES = ("kubeconfig", "kubectl", "environment")
+# The kubeconfig is passed in the environment, because kubectl rejects flags before a plugin's name.
 PROGRAM = """#!/bin/sh
-exec {kubectl} --kubeconfig={kubeconfig} "$@"
+KUBECONFIG={kubeconfig} exec {kubectl} "$@"
 """
 TRY_NEXT = "Try next:"
 TRY = """\
@@ -36,6 +37,9 @@ print(c.get_node_count(), c.query("Airport.byState(state).count()", state="TX"))
 .run/kubectl delete pod $(.run/kubectl get faunacluster orders -o jsonpath={.status.leader})
 .run/kubectl wait --for=condition=Ready faunacluster/orders --timeout=120s
 .run/kubectl -n fauna-operator logs -l app.kubernetes.io/name=fauna-operator --tail=3
+PATH="$PWD/.run:$PWD/.venv/bin:$PATH" kubectl fauna status orders --wait
+
+The database is in the namespace `default`. `make down` removes the cluster.
 """
 
 

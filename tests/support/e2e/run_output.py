@@ -7,7 +7,7 @@ from devcluster.__main__ import TRY_NEXT
 from devcluster.paths import REPOSITORY
 
 COMMAND_SECONDS_MAX = 200.0
-COMMANDS = 5
+COMMANDS = 6
 
 
 def fake_checkout(folder: Path) -> Path:

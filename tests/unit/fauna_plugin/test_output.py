@@ -136,3 +136,12 @@ def test_status_shows_a_quarantined_volume_without_a_deletion_time() -> None:
     lines = output.cluster_lines(cluster(quarantinedVolumes=[{"name": "data-orders-2"}]), [])
 
     assert "data-orders-2  until you delete it" in "\n".join(lines)
+
+
+def test_progress_of_a_pending_backup_includes_the_cause() -> None:
+    pending = backup("orders-1", "orders", phase="Pending")
+    pending["status"]["conditions"] = [
+        condition("Succeeded", "Unknown", "NoStorage", "no storage is configured")
+    ]
+
+    assert "Pending, no storage is configured" == output.progress(pending)
