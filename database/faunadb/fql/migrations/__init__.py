@@ -1,5 +1,8 @@
 """Planning and validation of the `migrations` blocks of collections.
 
-The method is the one that Fauna uses: undo the statements on the submitted schema and compare the
-result with the live schema. The error messages and hints are also Fauna's.
+`lineage` runs the statements in order and records where each field comes from and where it ends up.
+`statement_checks` and `live_checks` validate that record against the submitted and the live schema,
+and `steps` converts it to the steps that migrate documents. `planner` is the entry point.
+
+The behaviour of the statements, the error messages and the hints are Fauna's.
 """

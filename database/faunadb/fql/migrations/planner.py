@@ -10,30 +10,24 @@ Backfill values and the defaults of added fields are evaluated here, once for al
 may call `Time.now()` but may not read.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from functools import partial
 from typing import Any
-
-import msgspec
 
 from faunadb.errors import QueryError
 from faunadb.fql.documents.type_conversion import collection_resolver
-from faunadb.fql.migrations.compatibility import explain_incompatibility
+from faunadb.fql.migrations.declarations import declare_document
 from faunadb.fql.migrations.errors import MigrationError
-from faunadb.fql.migrations.reverse import (
-    DefaultValue,
-    PendingStep,
-    Rewinder,
-    Statement,
-    StepSummary,
-)
-from faunadb.fql.migrations.shapes import build_shape, is_compatible
+from faunadb.fql.migrations.lineage import trace
+from faunadb.fql.migrations.live_checks import check_live_schema
+from faunadb.fql.migrations.statement_checks import check_statements
+from faunadb.fql.migrations.statements import parse_statements, unapplied
+from faunadb.fql.migrations.steps import FillValue, StepSummary, build_steps, build_summaries
 from faunadb.fql.runtime.display import type_name
 from faunadb.fql.runtime.state import OBSERVATION, Lambda, Runtime
 from faunadb.fql.runtime.storable import to_stored
-from faunadb.fql.syntax.parser import parse_expression, parse_path
-from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.field_types import admits
-from faunadb.model.migration_steps import Add, FieldPath, Split, Step
+from faunadb.model.migration_steps import Step
 from faunadb.model.values import Value
 
 Definition = Mapping[str, Any]
@@ -48,78 +42,32 @@ def plan_migration(
     """
     statements = parse_statements(after)
     resolve_collection = collection_resolver(rt)
-    rewinder = Rewinder(build_shape(resolve_collection, after))
+    submitted = declare_document(resolve_collection, after)
     if before is None or not has_documents:
-        rewinder.rewind(statements)
-        if rewinder.problems:
-            raise MigrationError(after, rewinder.problems)
+        if problems := check_statements(trace(statements, submitted)):
+            raise MigrationError(after, problems)
         return ()
     if all(after.get(part) == before.get(part) for part in ("fields", "wildcard", "migrations")):
         return ()
-    rewinder.rewind(_unapplied(statements, parse_statements(before)))
-    live = build_shape(resolve_collection, before)
-    problems = rewinder.problems
-    if not problems and not is_compatible(rewinder.shape, live):
-        problems = explain_incompatibility(rewinder.shape, live)
+    lineage = trace(unapplied(statements, parse_statements(before)), submitted)
+    problems = check_statements(lineage) or check_live_schema(
+        lineage,
+        declare_document(resolve_collection, before),
+        explicit_wildcard=after.get("wildcard") is not None,
+    )
     if problems:
         raise MigrationError(after, problems)
-    return tuple([_evaluate_step(rt, pending) for pending in rewinder.steps])
+    return tuple(build_steps(lineage, partial(_evaluate_default, rt)))
 
 
 def summarize_migration(rt: Runtime, after: Definition, before: Definition) -> list[StepSummary]:
     """Describe the new migration statements for a schema diff, without raising their errors."""
-    rewinder = Rewinder(build_shape(collection_resolver(rt), after))
-    rewinder.rewind(_unapplied(parse_statements(after), parse_statements(before)))
-    return rewinder.summaries
+    statements = unapplied(parse_statements(after), parse_statements(before))
+    submitted = declare_document(collection_resolver(rt), after)
+    return list(build_summaries(trace(statements, submitted)))
 
 
-def parse_statements(definition: Definition) -> list[Statement]:
-    """Return the migration statements of a definition that `check_collection` has accepted."""
-    found = []
-    for number, migration in enumerate(definition.get("migrations") or ()):
-        ((kind, parts),) = migration.items()
-        targets = parts.get("to", parts.get("into", []))
-        texts = [parts["field"]] if "field" in parts else []
-        texts += targets if isinstance(targets, list) else [targets]
-        value = parts.get("value")
-        text = None if value is None else unparse(parse_expression(value))
-        found.append(Statement(kind, tuple(map(parse_field_path, texts)), text, number))
-    return found
-
-
-def parse_field_path(text: str) -> FieldPath:
-    """Parse a field path whose leading dot is optional. Raises `InvalidQuery`."""
-    return tuple(map(str, parse_path(text if text[:1] in (".", "[") else f".{text}")))
-
-
-def _unapplied(
-    statements: Sequence[Statement], applied: Sequence[Statement]
-) -> Sequence[Statement]:
-    """Return the statements that have not been applied yet."""
-    known = [_unnumbered(statement) for statement in applied]
-    for count in range(len(statements), 0, -1):
-        if known[-count:] == [_unnumbered(statement) for statement in statements[:count]]:
-            return statements[count:]
-    return statements
-
-
-def _unnumbered(statement: Statement) -> Statement:
-    return msgspec.structs.replace(statement, number=0)
-
-
-def _evaluate_step(rt: Runtime, pending: PendingStep) -> Step:
-    values = [
-        None if default is None else _evaluate_default(rt, default) for default in pending.values
-    ]
-    match pending.step:
-        case Add():
-            return msgspec.structs.replace(pending.step, value=values[0])
-        case Split():
-            return msgspec.structs.replace(pending.step, value=values[0], spilled=values[1])
-    return pending.step
-
-
-def _evaluate_default(rt: Runtime, default: DefaultValue) -> Value:
+def _evaluate_default(rt: Runtime, default: FillValue) -> Value:
     limit, place = rt.effect_limit, rt.effect_scope
     rt.effect_limit, rt.effect_scope = min(rt.effect_limit, OBSERVATION), "migrations"
     source = f"*field:{'.'.join(default.path)}*"
@@ -135,13 +83,13 @@ def _evaluate_default(rt: Runtime, default: DefaultValue) -> Value:
         raise
     finally:
         rt.effect_limit, rt.effect_scope = limit, place
-    if not admits(default.kind, stored):
+    if not admits(default.field_type, stored):
         reason = f"Value has type {type_name(found)}, which the field does not admit."
         raise _conversion_error(default, "backfill value", reason)
     return stored
 
 
-def _conversion_error(default: DefaultValue, subject: str, reason: str) -> QueryError:
+def _conversion_error(default: FillValue, subject: str, reason: str) -> QueryError:
     return QueryError(
         "invalid_schema",
         f"Failed to convert {subject}.",

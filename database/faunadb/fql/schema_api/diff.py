@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from faunadb.fql.fsl.files import KINDS, Change, DefinitionKey, Location
 from faunadb.fql.fsl.to_definition import Fields, path_text
-from faunadb.fql.migrations.reverse import StepSummary
+from faunadb.fql.migrations.steps import StepSummary
 from faunadb.fql.schema_api.diff_parts import Part, definition_parts
 from faunadb.model.schema import SystemCollection
 

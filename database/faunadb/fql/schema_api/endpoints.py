@@ -22,7 +22,8 @@ from faunadb.fql.fsl.files import (
     diff_definitions,
     parse_files,
 )
-from faunadb.fql.migrations import planner, reverse
+from faunadb.fql.migrations import planner
+from faunadb.fql.migrations.steps import StepSummary
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.state import Compiler, Context, Doc, Runtime
@@ -234,7 +235,7 @@ def _diff_files(
     )
 
 
-def _migration_summary(rt: Runtime, change: Change) -> Sequence[reverse.StepSummary]:
+def _migration_summary(rt: Runtime, change: Change) -> Sequence[StepSummary]:
     """Return the migrations that a change applies to documents. An empty collection has none."""
     coll, name = change.key
     if coll != SystemCollection.COLLECTION or change.before is None or change.after is None:

@@ -3,7 +3,7 @@
 import pytest
 
 from faunadb.fql.fsl.files import diff_definitions, parse_files
-from faunadb.fql.migrations.reverse import StepSummary
+from faunadb.fql.migrations.steps import StepSummary
 from faunadb.fql.schema_api.diff import semantic_diff
 from faunadb.fql.schema_api.diff_text import textual_diff
 

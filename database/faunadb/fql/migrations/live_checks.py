@@ -1,0 +1,163 @@
+"""Validation of a migration against the live schema of a collection that has documents.
+
+Every live field must have a destination that admits all its values. Every field that the statements
+presume to exist must be in the live schema, and the wildcards must correspond.
+"""
+
+from collections.abc import Iterator
+
+from faunadb.fql.migrations.declarations import Declaration
+from faunadb.fql.migrations.errors import Pointer, Problem, Suggestion, format_path
+from faunadb.fql.migrations.lineage import Field, Lineage, Wildcard
+from faunadb.model.field_types import contains
+from faunadb.model.migration_steps import FieldPath
+
+_INCOMPATIBLE = Problem("Submitted schema is not compatible with the live schema")
+"""Reported only if there is no more specific problem."""
+
+
+def check_live_schema(
+    lineage: Lineage, live: Declaration, *, explicit_wildcard: bool
+) -> list[Problem]:
+    """Return the problems of a migration whose statements have passed `check_statements`.
+
+    `explicit_wildcard` is true if the submitted definition declares a wildcard.
+    """
+    problems: list[Problem] = []
+    for name, declaration in live.members.items():
+        problems += _check_live_field(name, declaration, lineage)
+    for name, field in lineage.document.initial_members.items():
+        if name not in live.members:
+            problems += _check_new_field(name, field, lineage.wildcard)
+    problems += _check_wildcard(lineage, live, explicit_wildcard)
+    return [problem for problem in problems if problem is not _INCOMPATIBLE] or problems[:1]
+
+
+def _check_live_field(name: str, live: Declaration, lineage: Lineage) -> Iterator[Problem]:
+    field = lineage.initial_field((name,))
+    path, declaration = format_path((name,)), field.declaration
+    creator = field.backfills[-1] if field.backfills else field.overwritten_by
+    if creator is not None:
+        yield Problem(
+            f"Field `{path}` is in the live schema, so it cannot be added or backfilled",
+            ("migrations", creator.number),
+        )
+    elif declaration is None:
+        hint = "Drop the field and its data with a `drop` migration"
+        yield Problem(
+            f"Field `{path}` is missing from the submitted schema",
+            suggestions=(Suggestion(hint, steps=(f"drop {path}",)),),
+        )
+    elif not contains(field.initial_type, live.type):
+        hint = "Add a migration to split the invalid types into another field"
+        location = (name,) if name in lineage.submitted.members else _submitted_path(field)
+        yield Problem(
+            f"Field `{path}` of type `{declaration.type_text}` "
+            f"does not match the live type `{live.type_text}`",
+            ("types", *location) if location else (),
+            (Suggestion(hint, steps=(f"split {path} -> {path}, .tmp",)),),
+        )
+
+
+def _submitted_path(field: Field) -> FieldPath:
+    """Return the path of the field, or of its first part, in the submitted schema. May be empty."""
+    if field.split_into:
+        return next(filter(None, map(_submitted_path, field.split_into)), ())
+    return () if field.declaration is None else field.declaration.path
+
+
+def _check_new_field(name: str, field: Field, wildcard: Wildcard) -> Iterator[Problem]:
+    """Check a top-level name that is not in the live schema."""
+    if field.declaration is None:
+        return
+    if field.split_into or field.backfills:
+        yield _INCOMPATIBLE
+    elif field.dropped_by is not None:
+        if not field.receives_conflicts:
+            path = format_path((name,))
+            yield Problem(
+                f"Field `{path}` was dropped but it doesn't exist in the live schema",
+                ("migrations", field.dropped_by.number),
+            )
+    else:
+        # An object needs no `add` of its own if all its fields are added, unless a wildcard may
+        # already have allowed another value under its name.
+        missing = list(_unadded_fields((name,), field, field.declaration))
+        if len(missing) == 1:
+            yield _not_present(*missing[0], field.declaration)
+        elif missing or wildcard is not Wildcard.ABSENT:
+            yield _not_present((name,), field.declaration, field.declaration)
+
+
+def _unadded_fields(
+    path: FieldPath, field: Field, declaration: Declaration
+) -> Iterator[tuple[FieldPath, Declaration]]:
+    """Yield the innermost fields at or below `path` that no `add` statement creates."""
+    names = {**declaration.members, **field.initial_members}
+    if not declaration.is_object or declaration.has_wildcard or not names:
+        yield path, declaration
+        return
+    for name in names:
+        member = field.initial_members.get(name)
+        if member is None:
+            yield from _unadded_fields((*path, name), Field(), declaration.members[name])
+        elif member.declaration is not None:
+            yield from _unadded_fields((*path, name), member, member.declaration)
+        elif member.overwritten_by is not None and member.overwritten_by.kind != "add":
+            yield (*path, name), declaration.members.get(name, declaration)
+
+
+def _not_present(path: FieldPath, declaration: Declaration, outermost: Declaration) -> Problem:
+    message = f"Field `{format_path(path)}` is not present in the live schema"
+    hint = "Provide an `add` migration for this field"
+    at: Pointer = ("fields", *path)
+    if len(path) == 1 and (declaration.is_nullable or declaration.default is not None):
+        return Problem(message, at, (Suggestion(hint, steps=(f"add {format_path(path)}",)),))
+    name, type_at = format_path(path[-1:]), ("types", *outermost.path, *path[1:])
+    block = f"migrations {{\n    add {name}\n    backfill {name} = <expr>\n  }}\n"
+    suggestions = (
+        Suggestion(hint, at, block, before=True),
+        Suggestion("Add a default value to this field", type_at, " = <expr>"),
+        Suggestion("Make the field nullable", type_at, "?"),
+    )
+    return Problem(message, at, suggestions)
+
+
+def _check_wildcard(lineage: Lineage, live: Declaration, is_explicit: bool) -> Iterator[Problem]:
+    if lineage.wildcard is Wildcard.ABSENT and live.has_wildcard:
+        yield _missing_wildcard(lineage.submitted, live)
+    elif lineage.wildcard is Wildcard.PRESENT and not live.has_wildcard:
+        if is_explicit or lineage.submitted.members:
+            hint = "Add the wildcard with an `add_wildcard` migration"
+            yield Problem(
+                "Wildcard was not present in the live schema",
+                ("fields", "*"),
+                (Suggestion(hint, steps=("add_wildcard",)),),
+            )
+        else:
+            yield Problem(
+                "All fields from the live schema are dropped, reintroducing the implicit wildcard "
+                "that requires an `add_wildcard` migration. Are you sure you meant to do this?"
+            )
+
+
+def _missing_wildcard(submitted: Declaration, live: Declaration) -> Problem:
+    at = ("fields", next(iter(submitted.members)))
+    if not live.members:
+        hint = (
+            "Collections with no fields defined allow arbitrary fields by default. "
+            "To keep this behavior, add a wildcard declaration to the schema definition"
+        )
+        suggestions = [Suggestion(hint, at, "*: Any\n", before=True)]
+    else:
+        move, drop = "move_wildcard .conflicts", "drop .conflicts"
+        suggestions = [
+            Suggestion("Add the wildcard back", at, "*: Any\n", before=True),
+            Suggestion("Move the extra fields with a `move_wildcard` migration", at, steps=(move,)),
+            Suggestion(
+                "Drop the extra fields with a `move_wildcard` and `drop` migration",
+                at,
+                steps=(move, drop),
+            ),
+        ]
+    return Problem("Missing wildcard definition", (), tuple(suggestions))

@@ -1,0 +1,108 @@
+"""Conversion of a traced migration to document steps, and to summaries for a schema diff."""
+
+from collections.abc import Callable, Iterator
+from itertools import pairwise
+
+import msgspec
+
+from faunadb.fql.migrations.lineage import Field, Lineage, Operation
+from faunadb.model.field_types import FieldType
+from faunadb.model.migration_steps import (
+    Add,
+    Drop,
+    FieldPath,
+    Move,
+    MoveConflicts,
+    MoveWildcard,
+    Split,
+    Step,
+)
+from faunadb.model.values import Value
+
+
+class FillValue(msgspec.Struct, frozen=True):
+    """A backfill or default expression for the field at `path`. It must yield a `field_type`."""
+
+    path: FieldPath
+    text: str
+    field_type: FieldType
+
+
+class StepSummary(msgspec.Struct, frozen=True):
+    """A migration statement as a schema diff shows it.
+
+    `values` holds the fill expression of each field that an `add` or `split` creates, or None.
+    `names` holds the target types of a `split`, or the fields that a `move_wildcard` keeps.
+    """
+
+    kind: str
+    paths: tuple[FieldPath, ...] = ()
+    values: tuple[str | None, ...] = ()
+    names: tuple[str, ...] = ()
+
+
+def build_steps(lineage: Lineage, evaluate: Callable[[FillValue], Value]) -> Iterator[Step]:
+    """Yield the steps of a valid migration. Exceptions from `evaluate` propagate."""
+
+    def fill(path: FieldPath, field: Field) -> Value:
+        text = field.fill_value
+        return None if text is None else evaluate(FillValue(path, text, field.initial_type))
+
+    for operation in lineage.operations:
+        paths, operands = operation.statement.paths, operation.operands
+        match operation.statement.kind:
+            case "add":
+                field = operands[0].field
+                yield Add(paths[0], field.initial_type, fill(paths[0], field))
+            case "drop":
+                yield Drop(paths[0])
+            case "move":
+                yield Move(paths[0], paths[1])
+                if (refilled := _refilled_source(operation)) is not None:
+                    yield Add(paths[0], refilled.initial_type, fill(paths[0], refilled))
+            case "split":
+                # The value enters the first target. Each target passes on what it does not admit.
+                if paths[0] != paths[1]:
+                    yield Move(paths[0], paths[1])
+                for target, spill in pairwise(operands[1:]):
+                    values = fill(target.path, target.field), fill(spill.path, spill.field)
+                    yield Split(target.path, spill.path, target.field.initial_type, *values)
+            case "move_conflicts":
+                yield MoveConflicts(paths[0])
+            case "move_wildcard":
+                yield MoveWildcard(paths[0], _defined_names(operation))
+
+
+def build_summaries(lineage: Lineage) -> Iterator[StepSummary]:
+    """Yield a summary of each statement. A `backfill` is part of its `add` or `split`."""
+    for operation in lineage.operations:
+        kind, paths = operation.statement.kind, operation.statement.paths
+        fields = [operand.field for operand in operation.operands]
+        if kind == "add":
+            yield StepSummary(kind, paths, (fields[0].fill_value,))
+        elif kind == "split":
+            values = tuple([field.fill_value for field in fields[1:]])
+            types = tuple([field.type_text for field in fields[1:]])
+            yield StepSummary(kind, paths, values, types)
+        elif kind == "move_wildcard":
+            yield StepSummary(kind, paths, names=_defined_names(operation))
+        elif kind != "backfill":
+            yield StepSummary(kind, paths)
+        if kind == "move" and (refilled := _refilled_source(operation)) is not None:
+            yield StepSummary("add", paths[:1], (refilled.fill_value,))
+
+
+def _refilled_source(move: Operation) -> Field | None:
+    """Return the field at the source of a `move` if it is still declared and has a default."""
+    vacancy = move.vacancy
+    if vacancy is None or vacancy.backfills or vacancy.fill_value is None:
+        return None
+    if move.operands[0].is_inside_discarded(move.statement):
+        return None
+    return vacancy
+
+
+def _defined_names(operation: Operation) -> tuple[str, ...]:
+    """Return the top-level fields that exist at a `move_wildcard` statement."""
+    fields = operation.top_level
+    return tuple([name for name, field in fields.items() if field.declaration is not None])
