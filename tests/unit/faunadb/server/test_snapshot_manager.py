@@ -161,12 +161,16 @@ class Harness:
 
 @asynccontextmanager
 async def running(harness: Harness) -> AsyncIterator[Harness]:
-    task = asyncio.create_task(harness.manager.run())
+    """Run the manager's tasks. If they crash, the test fails instead of waiting forever."""
     try:
-        yield harness
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(harness.manager.run())
+            # The simulated engine is not thread-safe, so the scrubber's initial scan on the
+            # snapshot thread must finish before the test writes.
+            await until(lambda: harness.manager._scrubber.completed_scans)
+            yield harness
+            task.cancel()
     finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
         harness.flusher.stop()
         assert not harness.fatal
 
