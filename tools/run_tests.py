@@ -20,6 +20,11 @@ from pathlib import Path
 ROOT = Path(__file__).parent.parent
 PYTHON = ".venv/bin/python"
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--durations=10")
+# A unit test that hangs prints every thread's stack and fails, instead of blocking later stages.
+UNIT_OPTIONS = (
+    *("-n", "auto"),
+    *("-o", "faulthandler_timeout=600", "-o", "faulthandler_exit_on_timeout=true"),
+)
 COVERAGE_FILE = ".run/coverage.json"
 WITH_COVERAGE = (
     *("-m", "slipcover", "--branch", "--json", "--out", COVERAGE_FILE),
@@ -89,9 +94,9 @@ STAGES: dict[str, list[Command]] = {
         (PYTHON, "tools/unselected_tests.py"),
     ],
     "docs": [(PYTHON, "-m", "mkdocs", "build", "--strict")],
-    "unit": [_pytest("unit", "-n", "auto")],
+    "unit": [_pytest("unit", *UNIT_OPTIONS)],
     "unit-coverage": [
-        _pytest("unit", "-n", "auto", wrapper=WITH_COVERAGE),
+        _pytest("unit", *UNIT_OPTIONS, wrapper=WITH_COVERAGE),
         (PYTHON, "tools/coverage_by_package.py", COVERAGE_FILE),
     ],
     "sim": [
