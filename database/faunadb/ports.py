@@ -89,6 +89,10 @@ class Files(Protocol):
 
     def free_bytes(self) -> int: ...
 
+    def total_bytes(self) -> int:
+        """Return the size of the file system, without the blocks that it reserves for root."""
+        ...
+
 
 class LogRestart(msgspec.Struct, frozen=True):
     """A WAL record that discards the log and restarts it after the installed snapshot `id`.

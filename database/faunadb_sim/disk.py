@@ -260,6 +260,9 @@ class SimDisk:
                 kept.append(change)
         self._changes = kept
 
+    def total_bytes(self) -> int:
+        return self.capacity_bytes
+
     def free_bytes(self) -> int:
         used = sum(len(inode.cached) for inode in self._names.values() if inode is not None)
         return max(0, self.capacity_bytes - used)

@@ -174,6 +174,10 @@ class DirectoryFiles:
         stat = os.statvfs(self.root)
         return stat.f_bavail * stat.f_frsize
 
+    def total_bytes(self) -> int:
+        stat = os.statvfs(self.root)
+        return (stat.f_blocks - stat.f_bfree + stat.f_bavail) * stat.f_frsize
+
     def close(self) -> None:
         """Release the directory lock."""
         if self._lock >= 0:

@@ -34,6 +34,7 @@ class Admission(msgspec.Struct, frozen=True):
     """The decisions of `admit`. `needed` is the number of bytes that should be free."""
 
     needed: int
+    available: int  # how much more may be used before ordinary writes are refused
     ordinary_writes: bool
     reserved_writes: bool
     drop_older_snapshot: bool
@@ -58,6 +59,7 @@ def admit(space: Space, *, log_bytes_min: int = SNAPSHOT_LOG_BYTES_MIN) -> Admis
     overlong = 2 * log_bytes_max
     return Admission(
         needed=needed,
+        available=max(0, reclaimable - needed),
         ordinary_writes=reclaimable >= needed,
         reserved_writes=space.free >= LAST_RESERVE_BYTES,
         drop_older_snapshot=is_space_low and space.older_snapshot > 0,

@@ -197,7 +197,7 @@ class Member:
         self._clock, self._random, self._process = clock, random, process
         self._effects = EffectRunner(core, log, peers, self)
         self._cluster_clock = ClusterClock(core, clock)
-        self._admission = DiskAdmission(self.own_id, core, snapshots)
+        self.admission = DiskAdmission(self.own_id, core, snapshots)
         self._feature_levels = FeatureLevels()
         self._snapshot_scheduler = SnapshotScheduler(self.own_id)
         self._pending_reads = PendingReads()
@@ -431,7 +431,7 @@ class Member:
         elif not leading:
             self._cluster_clock.reset()
             self._feature_levels.reset()
-            self._admission.reset()
+            self.admission.reset()
         self.router.leader_changed()
         self.report_status()
         self.maybe_transfer_leadership()
@@ -462,11 +462,11 @@ class Member:
         """
         wall_us, level = self._clock.wall_us(), self.state.supported_feature_level
         if self.leadership is not None:
-            self._admission.refresh()
+            self.admission.refresh()
             self._cluster_clock.record(self.own_id, wall_us)
             self._feature_levels.record(self.own_id, level)
         elif self.core.leader:
-            status = MemberStatus(self.core.term, wall_us, level, self._admission.local_level())
+            status = MemberStatus(self.core.term, wall_us, level, self.admission.local_level())
             self.send(self.core.leader, status)
 
     def maybe_transfer_leadership(self) -> None:
@@ -478,7 +478,7 @@ class Member:
             return
         excluded = self._cluster_clock.skewed_voters()
         if self.own_id not in excluded:
-            short_of_space = self._admission.voters_short_of_space()
+            short_of_space = self.admission.voters_short_of_space()
             if short_of_space is None:
                 return
             excluded |= short_of_space
@@ -527,7 +527,7 @@ class Member:
             tip=self.state.tip(self.core.term, tail),
             clock=self._clock,
             cluster_clock=self._cluster_clock,
-            admission=self._admission,
+            admission=self.admission,
         )
         if self.state.has_lease(self._process):
             self.leadership.lease_granted()
@@ -551,7 +551,7 @@ class Member:
         if self.leadership is None or status.term != self.core.term:
             return
         self._feature_levels.record(sender, status.feature_level)
-        self._admission.record(sender, status.admission)
+        self.admission.record(sender, status.admission)
         was_known = self._cluster_clock.now_us() is not None
         self._cluster_clock.record(sender, status.wall_us)
         if self._cluster_clock.now_us() is None:

@@ -37,9 +37,17 @@ class MemberContext:
         return PeerInfo(hello.nonce, hello.version, hello.feature_level) if hello else None
 
     def disk(self) -> DiskReport:
-        state = self.running.directory.engine.data_bytes() if self.running else 0
-        wal = sum(file.stat().st_size for file in self.opener.path.glob("wal/*.wal"))
-        return DiskReport(self.opener.files.free_bytes(), state, wal)
+        files, running = self.opener.files, self.running
+        free_bytes = files.free_bytes()
+        available_bytes = running.snapshots.available_bytes if running else None
+        return DiskReport(
+            free_bytes=free_bytes,
+            state_bytes=running.directory.engine.data_bytes() if running else 0,
+            log_bytes=running.directory.wal.total_bytes() if running else 0,
+            total_bytes=files.total_bytes(),
+            available_bytes=free_bytes if available_bytes is None else available_bytes,
+            writes=running.node.member.admission.local_level().label if running else "all",
+        )
 
     def newest_snapshot(self) -> SnapshotMeta | None:
         return self.running.snapshots.newest() if self.running is not None else None

@@ -101,6 +101,12 @@ class SnapshotManager:
         """The member that is receiving a snapshot, or 0."""
         return self._policy.sending_to
 
+    @property
+    def available_bytes(self) -> int | None:
+        """The space left for ordinary writes. None until the first tick."""
+        admission = self._policy.admission
+        return None if admission is None else admission.available
+
     def newest(self) -> SnapshotMeta | None:
         """Return the metadata of the newest retained snapshot, if there is one."""
         snapshot = self._directory.snapshots.newest()

@@ -69,10 +69,18 @@ class ProgressReport(msgspec.Struct, frozen=True):
     caught_up: bool
 
 
+Writes = Literal["all", "deletes_only", "none"]
+
+
 class DiskReport(msgspec.Struct, frozen=True):
+    """The space on a member's data volume."""
+
     free_bytes: int
     state_bytes: int
     log_bytes: int
+    total_bytes: int
+    available_bytes: int  # how much more may be used before ordinary writes are refused
+    writes: Writes  # the writes that this member has space for
 
 
 class PeerRejectionReport(msgspec.Struct, frozen=True):
@@ -114,6 +122,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     ts_ceiling: int
     snapshot: PositionReport | None
     disk: DiskReport
+    writes: Writes | None = None  # the writes that the cluster accepts; None except on the leader
     configuration: ConfigurationReport | None
     members: tuple[ProgressReport, ...] | None
     refused_by: tuple[PeerRejectionReport, ...] = ()

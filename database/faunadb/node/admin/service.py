@@ -144,6 +144,7 @@ class MemberAdmin:
             ts_ceiling=state.ceiling_us,
             snapshot=PositionReport(snapshot.id.term, snapshot.id.index) if snapshot else None,
             disk=self._server.disk(),
+            writes=None if member.leadership is None else member.admission.level().label,
             configuration=committed,
             members=self._progress(member) if committed is not None else None,
             refused_by=self._server.refused_by(),

@@ -11,7 +11,7 @@ unresponsive is no evidence of a full disk. `majority_admission` accounts for bo
 
 from collections.abc import Collection, Mapping
 from enum import IntEnum
-from typing import Protocol
+from typing import Literal, Protocol
 
 from faunadb.node.cluster.peer_health import is_unresponsive
 from faunadb.raft.core import Core
@@ -25,6 +25,11 @@ class WriteAdmission(IntEnum):
     NONE = 0
     DELETES_ONLY = 1
     ALL = 2
+
+    @property
+    def label(self) -> Literal["none", "deletes_only", "all"]:
+        """The name of this level in the admin API."""
+        return ("none", "deletes_only", "all")[self]
 
 
 class LocalDisk(Protocol):
@@ -47,6 +52,10 @@ class DiskAdmission:
         """Return whether both a majority of the voters and the local disk can take a write."""
         required = WriteAdmission.DELETES_ONLY if only_deletes else WriteAdmission.ALL
         return self._majority_level >= required and self._disk.may_write(only_deletes=only_deletes)
+
+    def level(self) -> WriteAdmission:
+        """Return the writes that this member accepts as the leader."""
+        return WriteAdmission(min(self._majority_level, self.local_level()))
 
     def local_level(self) -> WriteAdmission:
         """Return the admission level of this member's disk."""

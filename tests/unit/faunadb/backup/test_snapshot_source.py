@@ -70,7 +70,7 @@ def report(member: int, **overrides: Any) -> ClusterReport:
             "txn_ts": 5,
             "ts_ceiling": 6,
             "snapshot": None,
-            "disk": DiskReport(1, 1, 1),
+            "disk": DiskReport(1, 1, 1, 1, 1, "all"),
             "configuration": None,
             "members": None,
             **overrides,
