@@ -1,12 +1,10 @@
-"""The worker pool, with real worker processes and a real LMDB directory.
-
-Note: workers use only idle CPU time, so no other test may run at the same time.
-"""
+"""The worker pool, with real worker processes and a real LMDB directory."""
 
 import asyncio
 import contextlib
 import json
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -24,12 +22,12 @@ from faunadb.node.workers.protocol import Job, decode_job, decode_result, encode
 from faunadb.server.system import SystemClock
 from support.node import Cluster
 from support.node.cluster import query
+from support.process.cluster import DIE_WITH_PARENT, PROGRAM, cluster, wait_until
 
 pytestmark = pytest.mark.process
 STATE = "state-1"
 TIMEOUT_S = 30.0  # far above any expected duration
 DEADLINE_S = 25.0
-STARVATION_RESTARTS_MAX = 4  # restarts caused by other load on the machine
 LONG = "Set.sequence(0, 20000).fold(0, (a, b) => a + b)"
 ENDLESS = "Set.sequence(0, 90000000).fold(0, (a, b) => a + b)"
 MEMORY_HUNGRY = """
@@ -38,21 +36,26 @@ MEMORY_HUNGRY = """
 """
 
 
+def worker_command(root: Path) -> list[str]:
+    return [
+        *(sys.executable, "-m", "faunadb", "worker", str(root)),
+        *((b"i" * 24).hex(), str(os.getpid()), "text", "m1"),
+    ]
+
+
 class Pool:
     """A worker pool on a state with one document. `exits` counts the workers that exited."""
 
     def __init__(self, root: Path, command: list[str] | None = None) -> None:
         self.clock, self.state, self.exits = SystemClock(), STATE, 0
-        command = command or [
-            *(sys.executable, "-m", "faunadb", "worker", str(root)),
-            *((b"i" * 24).hex(), str(os.getpid()), "text", "m1"),
-        ]
+        command = command or worker_command(root)
         self.pool = WorkerPool(
             command,
             b"k" * 32,
             lambda: (self.state, 9),
             self.clock,
             self._dispatch,
+            workers_max=2,
             ended=self._on_exit,
         )
 
@@ -104,6 +107,12 @@ async def running(pool: Pool) -> AsyncIterator[Pool]:
             task.cancel()
 
 
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(TIMEOUT_S):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
 def test_worker_evaluates_queries_on_state_file(root: Path) -> None:
     """The pool keeps working after a query exceeds the memory limit."""
 
@@ -129,7 +138,7 @@ def test_invalid_request_does_not_restart_worker(root: Path) -> None:
                 deadline_s = pool.clock.monotonic_s() + DEADLINE_S
                 pool.pool.read(malformed, 2**62, deadline_s, refused.set_result)
                 assert isinstance(await refused, InvalidRequest)
-            assert pool.exits <= STARVATION_RESTARTS_MAX
+            assert 0 == pool.exits
 
     asyncio.run(run())
 
@@ -141,12 +150,13 @@ def test_worker_is_killed_at_deadline(root: Path) -> None:
         pool = Pool(root)
         engine = LmdbEngine(root, STATE)
         async with running(pool):
-            await asyncio.gather(pool.read(LONG), pool.read(LONG))  # both have the state open
-            late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=5.0)
+            await pool.read(LONG)  # a worker has the state open
+            late = pool.submit("A.all().first()!.n\n" + ENDLESS, seconds=3.0)
             other = await pool.read(LONG)
             assert isinstance(await late, DeadlineExceeded)
             assert 199_990_000 == other
-            assert 1 <= pool.exits <= 1 + STARVATION_RESTARTS_MAX
+            await until(lambda: pool.exits)
+            assert 1 == pool.exits
             assert engine.reader_check() > 0
             assert [7] == await pool.read("A.all().map(.n).toArray()")
         engine.close()
@@ -154,42 +164,72 @@ def test_worker_is_killed_at_deadline(root: Path) -> None:
     asyncio.run(run())
 
 
-def test_workers_run_with_idle_priority(root: Path) -> None:
-    """Under SCHED_IDLE, any other runnable process preempts a worker immediately."""
+def test_sequential_jobs_share_one_worker_with_normal_priority(root: Path) -> None:
 
     async def run() -> list[tuple[int, set[int]]]:
         async with running(Pool(root)) as pool:
-            await asyncio.gather(pool.read(LONG), pool.read(LONG))
+            pool.pool.warm_up()
+            await until(lambda: worker_pids(root))
+            for _ in range(3):
+                await pool.read(LONG)
+                pool.pool.warm_up()
             pids = worker_pids(root)
             return [(os.sched_getscheduler(pid), os.sched_getaffinity(pid)) for pid in pids]
 
-    cpus = worker_cpus(os.sched_getaffinity(0))
-    assert [(os.SCHED_IDLE, cpus)] * 2 == asyncio.run(run())
-    assert os.SCHED_OTHER == os.sched_getscheduler(0)
+    assert [(os.SCHED_OTHER, worker_cpus(os.sched_getaffinity(0)))] == asyncio.run(run())
 
 
-@pytest.mark.parametrize("padding_bytes", [0, 2_000_000])
-def test_starved_worker_restarts_with_normal_priority(root: Path, padding_bytes: int) -> None:
-    """A worker that gets no CPU time for a second is replaced, and the query completes.
+def test_deadline_does_not_kill_starting_worker(root: Path) -> None:
+    """Nor does a job that reaches the worker just before its deadline."""
+    gate = root / "gate"
+    script = f'until [ -e {gate} ]; do sleep 0.05; done; exec "$@"'
 
-    This must also work when the job exceeds the pipe buffer and the worker never reads it.
-    """
-    text = f"'{'x' * padding_bytes}'\n{LONG}"
+    async def run() -> None:
+        async with running(Pool(root, ["sh", "-c", script, "sh", *worker_command(root)])) as pool:
+            for _ in range(5):
+                assert isinstance(await pool.read(LONG, seconds=0.2), DeadlineExceeded)
+            gate.touch()
+            assert 1 == await pool.read("1")
+            assert isinstance(await pool.read(LONG, seconds=0.002), DeadlineExceeded)
+            assert 199_990_000 == await pool.read(LONG)
+            assert 0 == pool.exits
 
-    async def run() -> object:
+    asyncio.run(run())
+
+
+def test_job_does_not_fail_because_idle_worker_was_killed(root: Path) -> None:
+
+    async def run() -> None:
         async with running(Pool(root)) as pool:
-            return await pool.read(text)
+            await pool.read("1")
+            (pid,) = worker_pids(root)
+            os.kill(pid, signal.SIGKILL)
+            os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # noqa: ASYNC222
+            assert 2 == await pool.read("2")
 
-    cpus = worker_cpus(os.sched_getaffinity(0))
-    hogs = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in cpus]
-    try:
-        for hog, cpu in zip(hogs, cpus, strict=True):
-            os.sched_setaffinity(hog.pid, {cpu})
-        assert 199_990_000 == asyncio.run(run())
-    finally:
-        for hog in hogs:
-            hog.kill()
-            hog.wait()
+    asyncio.run(run())
+
+
+def test_login_and_schema_change_succeed_beside_eight_busy_processes() -> None:
+    """Each query has the drivers' default timeout. The leader starts a worker unprompted."""
+    cpus = set(sorted(os.sched_getaffinity(0))[:2])
+    program = ("taskset", "--cpu-list", ",".join(map(str, cpus)), *PROGRAM)
+    timeout = {"x-query-timeout-ms": "5000"}
+    with cluster(1, programs={1: program}) as members, contextlib.ExitStack() as stack:
+        wait_until(lambda: worker_pids(members[1].data_dir), "the leader has started a worker")
+        assert 199_990_000 == members[1].query(LONG).data
+        for _ in range(8):
+            hog = subprocess.Popen([*DIE_WITH_PARENT, "sh", "-c", "while :; do :; done"])
+            stack.enter_context(hog)
+            stack.callback(hog.kill)
+            os.sched_setaffinity(hog.pid, cpus)
+        for text in (
+            'Collection.create({name: "User", indexes: {byName: {terms: [{field: ".name"}]}}})',
+            'Credential.create({document: User.create({id: "1"}), password: "sesame"})',
+            'Credential.byDocument(User.byId("1"))!.login("sesame")',
+        ):
+            response = members[1].query(text, headers=timeout)
+            assert 200 == response.status, (text, response.body)
 
 
 def worker_pids(root: Path) -> list[int]:
@@ -211,7 +251,7 @@ def test_expired_job_does_not_restart_worker(root: Path) -> None:
             assert [7] == await pool.read("A.all().map(.n).toArray()")
             late = [pool.submit(LONG, seconds=-1.0) for _ in range(50)]
             assert {DeadlineExceeded} == {type(outcome) for outcome in await asyncio.gather(*late)}
-            assert pool.exits <= STARVATION_RESTARTS_MAX
+            assert 0 == pool.exits
 
     asyncio.run(run())
 
@@ -234,10 +274,11 @@ def test_worker_does_not_recreate_replaced_state(root: Path) -> None:
     [
         ["/nonexistent"],
         ["/bin/true"],
-        [sys.executable, "-c", "print('a stray line that is much too long to be a length')"],
-        [sys.executable, "-c", "import sys; sys.stdout.buffer.write(bytes([2, 0, 0, 0, 9, 9]))"],
+        ["echo", "a stray line"],
+        ["sh", "-c", r"printf '\6a line that is too long to be a length'; exec sleep 60"],
+        ["sh", "-c", r"printf '\6\2\0\0\0\11\11'; exec sleep 60"],
     ],
-    ids=["missing program", "exits immediately", "stray output", "malformed result"],
+    ids=["missing program", "exits immediately", "stray output", "huge length", "malformed result"],
 )
 def test_broken_worker_fails_only_its_query(root: Path, command: list[str]) -> None:
     """The query is rejected, and the next one gets a new worker."""

@@ -1,8 +1,8 @@
 """Memory limits derived from the container's cgroup, and glibc allocator tuning.
 
 Kubernetes kills the whole container when it runs out of memory, so a retried query that exhausts a
-worker could kill one member after another. Each of the two workers is therefore limited to a
-quarter of the container's memory.
+worker could kill one member after another. The workers are therefore limited to half of the
+container's memory together, and to a quarter each.
 
 A TLS connection keeps buffers that grow with its traffic (measured: 512 KiB after a 100 KiB
 request). The number of connections is limited so that together they use at most a quarter.
@@ -15,28 +15,46 @@ were half of the event loop's cost of sending it.
 
 import asyncio
 import ctypes
-from pathlib import Path
+from typing import NamedTuple
+
+from faunadb.server.cgroups import Cgroups
 
 MIB = 1024 * 1024
 WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 40 MiB
 WORKER_BYTES_MAX = 768 * MIB
+EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets this much
+WORKERS_COUNT_MAX = 8
 TLS_CONNECTION_BYTES = 512 * 1024
 CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
 TRIM_INTERVAL_S = 10.0
 MMAP_THRESHOLD_BYTES = 4 * MIB  # larger allocations get their own mapping
 TRIM_THRESHOLD_BYTES = 8 * MIB  # free heap to retain: enough for a few snapshot chunks
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
-_CGROUP_LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")  # cgroup v2, cgroup v1
+_OWN_CGROUPS = Cgroups()
 
 
-def worker_bytes_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
-    """Return the memory limit of one query worker. `cgroups` is the cgroup mount point."""
-    return max(WORKER_BYTES_MIN, min(WORKER_BYTES_MAX, _container_bytes(cgroups) // 4))
+class WorkerLimits(NamedTuple):
+    """The maximum number of query workers, and the memory limit of each."""
+
+    processes: int
+    bytes_max: int
 
 
-def encrypted_connections_max(cgroups: Path = Path("/sys/fs/cgroup")) -> int:
+def worker_limits(cpus_count: int, cgroups: Cgroups = _OWN_CGROUPS) -> WorkerLimits:
+    """Allow one worker for each usable CPU, as far as the memory limit permits.
+
+    `cpus_count` is the number of CPUs on which the member may run.
+    """
+    total_bytes = cgroups.memory_bytes() // 2
+    fitting = max(min(2, total_bytes // WORKER_BYTES_MIN), total_bytes // EXTRA_WORKER_BYTES)
+    count = max(1, min(cpus_count, cgroups.cpus_count(), fitting, WORKERS_COUNT_MAX))
+    each_bytes = total_bytes // max(2, count)
+    return WorkerLimits(count, max(WORKER_BYTES_MIN, min(WORKER_BYTES_MAX, each_bytes)))
+
+
+def encrypted_connections_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
     """Return the maximum number of client connections when the client API uses TLS."""
-    count = _container_bytes(cgroups) // 4 // TLS_CONNECTION_BYTES
+    count = cgroups.memory_bytes() // 4 // TLS_CONNECTION_BYTES
     return max(CONNECTIONS_MIN, min(CONNECTIONS_MAX, count))
 
 
@@ -54,15 +72,3 @@ async def trim_heap_periodically() -> None:
     while hasattr(libc, "malloc_trim"):
         await asyncio.sleep(TRIM_INTERVAL_S)
         await asyncio.to_thread(libc.malloc_trim, 0)
-
-
-def _container_bytes(cgroups: Path) -> int:
-    """Return the container's memory limit, or a very large number if it has none."""
-    for name in _CGROUP_LIMIT_FILES:
-        try:
-            text = (cgroups / name).read_text().strip()
-        except OSError:
-            continue
-        if text.isdigit():
-            return int(text)
-    return 1 << 62

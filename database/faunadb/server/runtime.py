@@ -40,6 +40,7 @@ from faunadb.server.bootstrap import DirectoryOpener
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.log_reader_thread import LogReaderThread
+from faunadb.server.memory import worker_limits
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.system import SystemClock, SystemRandom
@@ -51,6 +52,7 @@ TRANSFER_TIMEOUT_S = 1.0
 # Requests create almost no cycles, and Python's default of 700 costs a fifth of a write's CPU time.
 GC_THRESHOLDS = (50_000, 20, 50)
 POLL_S = 0.005
+WARM_UP_INTERVAL_S = 1.0
 # With less free space than this, an I/O error is attributed to a full disk. LMDB reports a partial
 # write as a generic I/O error.
 DISK_FULL_BYTES = 1024 * 1024
@@ -82,6 +84,7 @@ class RunningMember:
             self._worker_state,
             clock,
             self._act,
+            workers_max=worker_limits(len(os.sched_getaffinity(0))).processes,
             ended=self._release_stale_readers,
         )
         self.state = AppliedState(
@@ -131,7 +134,15 @@ class RunningMember:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.node.run_ticker())
             group.create_task(self.workers.run())
+            group.create_task(self._keep_worker_ready())
             group.create_task(self.snapshots.run())
+
+    async def _keep_worker_ready(self) -> None:
+        """Keep a worker running on the leader, which evaluates all logins and schema changes."""
+        while True:
+            await asyncio.sleep(WARM_UP_INTERVAL_S)
+            if self.node.member.leadership is not None:
+                self.workers.warm_up()
 
     async def transfer_leadership(self) -> None:
         """If this member leads other voters, transfer leadership and wait briefly for the

@@ -37,9 +37,9 @@ from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.feeds import DEADLINE_FRACTION
 from faunadb.node.query.sliced_reader import SLICE_S, SlicedReader
 from faunadb.node.routing.error_codec import encode_refusal
-from faunadb.node.workers.protocol import LENGTH, Job, JobResult, decode_job, encode_frame
+from faunadb.node.workers.protocol import LENGTH, READY, Job, JobResult, decode_job, encode_frame
 from faunadb.server.log import InternalErrorLog, Logger
-from faunadb.server.memory import worker_bytes_max
+from faunadb.server.memory import worker_limits
 from faunadb.server.system import SystemClock, SystemRandom
 from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
@@ -56,7 +56,7 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:
         return
-    data_bytes_max = STACK_BYTES_DEEP + worker_bytes_max()
+    data_bytes_max = STACK_BYTES_DEEP + worker_limits(len(os.sched_getaffinity(parent))).bytes_max
     resource.setrlimit(resource.RLIMIT_DATA, (data_bytes_max, data_bytes_max))
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
@@ -102,6 +102,8 @@ class _Worker:
 
     def serve(self) -> None:
         source, sink = sys.stdin.buffer, sys.stdout.buffer
+        sink.write(READY)
+        sink.flush()
         while len(header := source.read(LENGTH.size)) == LENGTH.size:
             job = decode_job(source.read(LENGTH.unpack(header)[0]))
             try:

@@ -1,19 +1,17 @@
 """A pool of worker processes for long queries, which would otherwise delay Raft heartbeats.
 
-Each worker opens the member's LMDB file and runs one job at a time. It is killed when the job's
-deadline passes or it reaches its memory limit. Workers are spawned, not forked, and exit with the
-member.
+Each worker opens the member's LMDB file and runs one job at a time. Workers are spawned, not
+forked, and exit with the member. A worker is started when more jobs wait than workers are idle or
+starting, and it takes a job only once it has reported that it is ready. A job's deadline therefore
+never affects a worker that is starting.
 
-Scheduling:
+A job fails at its deadline. Its worker is killed then, unless the job has run for less time than
+the worker needed to start. Without that grace period, a busy node could start workers forever, each
+to be killed by a job that had spent almost all its time in the queue.
 
-- Workers run under `SCHED_IDLE`, so any other task preempts them immediately. With only a nice
-  value, EEVDF lets a worker finish its 3 ms slice, twice per fdatasync. With four busy workers, an
-  fdatasync measured 0.2 ms under `SCHED_IDLE` and 5.9 ms without it.
-- If a worker gets almost no CPU for a second, its job restarts at normal priority, which all jobs
-  then use for a minute. This takes a new process, because an unprivileged one cannot leave
-  `SCHED_IDLE`.
-- One CPU is kept free of workers. When all CPUs are busy, the kernel stops searching for a free
-  one, and a waking task waits for another task's slice to end.
+Workers have the member's scheduling priority, because logins and schema changes depend on them. To
+protect the latency of short queries, one CPU is kept free of workers: when all CPUs are busy, the
+kernel stops searching for a free one, and a waking task waits for another task's slice to end.
 
 Workers are started with `subprocess` on a thread. Starting one from the event loop blocks the loop
 while the member's page tables are copied: 15 ms for 150 MiB, against a tenth of that here.
@@ -25,14 +23,13 @@ worker also exits with the thread that started it, so that thread must live as l
 
 import asyncio
 import contextlib
-import math
 import os
 import socket
 import subprocess
+from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 from typing import TypeVar
 
 import msgspec
@@ -46,6 +43,7 @@ from faunadb.node.routing.error_codec import decode_refusal
 from faunadb.node.workers.protocol import (
     JOB_BYTES_MAX,
     LENGTH,
+    READY,
     Job,
     JobResult,
     decode_result,
@@ -53,13 +51,8 @@ from faunadb.node.workers.protocol import (
 )
 from faunadb.ports import Clock
 
-WORKERS_COUNT = 2
 JOBS_WAITING_MAX = 512
-STARVATION_CHECK_S = 1.0
-# A worker with less than this fraction of a CPU is starved. Even six workers of three members on
-# one CPU get three times as much.
-CPU_SHARE_MIN = 0.05
-NORMAL_PRIORITY_S = 60.0
+START_TIMEOUT_S = 120.0  # a start needs about 0.4 s of CPU time
 T = TypeVar("T")
 _DEADLINE_MESSAGE = "The query did not finish before its deadline. Nothing was applied."
 _WORKER_DIED_MESSAGE = (
@@ -74,12 +67,13 @@ def worker_cpus(cpus: set[int]) -> set[int]:
     return cpus - {min(cpus)} if len(cpus) > 1 else cpus
 
 
-class _Task(msgspec.Struct):
+class _Task(msgspec.Struct, eq=False):
     query: Query
     ts: int
     term: int
     deadline_s: float
     done: Callable[[JobResult | FaunaError], None]
+    timer: asyncio.TimerHandle | None = None  # fires at the deadline; None once `done` was called
 
 
 class WorkerPool:
@@ -93,9 +87,10 @@ class WorkerPool:
         clock: Clock,
         act: Callable[[Callable[[], None]], None],
         *,
+        workers_max: int,
         ended: Callable[[], object],
     ) -> None:
-        """Create a pool that starts its workers with `command`.
+        """Create a pool that starts up to `workers_max` workers with `command`.
 
         `cursor_key` is sent over the worker's socket, because command lines are visible to other
         processes. `job_context` returns the state directory and the member's worker number. `act`
@@ -104,8 +99,12 @@ class WorkerPool:
         """
         self._command, self._job_context, self._clock, self._act = command, job_context, clock, act
         self._cursor_key, self._on_worker_exit = cursor_key, ended
-        self._waiting: asyncio.Queue[_Task] = asyncio.Queue(JOBS_WAITING_MAX)
-        self._contended_until_s = 0.0
+        self._workers_max = workers_max
+        self._waiting: deque[_Task] = deque()
+        self._workers_count = 0
+        self._busy_count = 0  # workers that run a job
+        self._wants_spare = False
+        self._changed = asyncio.Event()  # set when a condition of `_until` may have become true
         self._starter = ThreadPoolExecutor(1, "worker-starter")
 
     def write(
@@ -142,12 +141,18 @@ class WorkerPool:
 
         self._enqueue(query, ts, 0, deadline_s, on_result)
 
+    def warm_up(self) -> None:
+        """Start a worker if there is none, so that the next job need not wait for a start."""
+        if not self._workers_count:
+            self._wants_spare = True
+            self._changed.set()
+
     async def run(self) -> None:
         """Process jobs until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
-                for share in range(1, WORKERS_COUNT + 1):
-                    group.create_task(self._serve(share))
+                for share in range(1, self._workers_max + 1):
+                    group.create_task(self._run_slot(share))
         finally:
             self._starter.shutdown()
 
@@ -159,49 +164,63 @@ class WorkerPool:
         deadline_s: float,
         done: Callable[[JobResult | FaunaError], None],
     ) -> None:
-        task = _Task(query, ts, term, deadline_s, done)
-        try:
-            self._waiting.put_nowait(task)
-        except asyncio.QueueFull:
+        if len(self._waiting) >= JOBS_WAITING_MAX:
             message = f"{JOBS_WAITING_MAX} long queries are waiting for a worker. Retry later."
             done(TooManyPending(message, retry_after_s=1))
+            return
+        task = _Task(query, ts, term, deadline_s, done)
+        remaining_s = deadline_s - self._clock.monotonic_s()
+        task.timer = asyncio.get_running_loop().call_later(remaining_s, self._expire, task)
+        if remaining_s > 0:
+            self._waiting.append(task)
+            self._changed.set()
 
-    async def _serve(self, share: int) -> None:
-        """Run jobs on one worker process, replacing the process whenever necessary."""
-        worker: _Worker | None = None
-        task: _Task | None = None
+    def _expire(self, task: _Task) -> None:
+        with contextlib.suppress(ValueError):  # a worker has taken it
+            self._waiting.remove(task)
+        self._deliver(task, DeadlineExceeded(_DEADLINE_MESSAGE))
+
+    async def _until(self, condition: Callable[[], object]) -> None:
+        while not condition():
+            self._changed.clear()
+            await self._changed.wait()
+
+    def _needs_worker(self) -> bool:
+        return self._wants_spare or len(self._waiting) > self._workers_count - self._busy_count
+
+    async def _run_slot(self, share: int) -> None:
+        """Run one worker process after another, whenever the pool needs one more."""
+        while True:
+            await self._until(self._needs_worker)
+            self._wants_spare = False
+            self._workers_count += 1
+            try:
+                await self._run_worker(share)
+            except OSError as error:
+                if self._waiting:  # failing a job for each attempt bounds the attempts
+                    message = f"Cannot start a worker process: {error}. Retry later."
+                    self._deliver(self._waiting.popleft(), TooManyPending(message))
+            self._workers_count -= 1
+
+    async def _run_worker(self, share: int) -> None:
+        """Give jobs to a new worker until it is unusable. Raises OSError if it cannot start."""
+        started_s = self._clock.monotonic_s()
+        worker = await self._spawn()
         try:
-            while True:
-                task = task or await self._waiting.get()
-                if worker is not None and self._needs_replacement(worker):
-                    await self._stop_worker(worker)
-                    worker = None
-                outcome: JobResult | FaunaError | None = DeadlineExceeded(_DEADLINE_MESSAGE)
-                if self._clock.monotonic_s() < task.deadline_s:
-                    try:
-                        worker = worker or await self._spawn()
-                    except OSError as error:
-                        outcome = TooManyPending(f"Cannot start a worker process: {error}")
-                    else:
-                        outcome = await self._run_job(worker, task, share)
-                        if worker.is_exhausted:
-                            await self._stop_worker(worker)
-                            worker = None
-                if outcome is not None:
-                    self._deliver(task, outcome)
-                    task = None
+            await _wait_until_ready(worker)
+            grace_s = self._clock.monotonic_s() - started_s
+            while not worker.is_exhausted:
+                was_idle = not self._waiting
+                await self._until(lambda: self._waiting)
+                if was_idle and worker.process.poll() is not None:
+                    return  # it was killed while idle, so the job waits for its replacement
+                task = self._waiting.popleft()
+                self._busy_count += 1
+                outcome = await self._run_job(worker, task, share, grace_s)
+                self._busy_count -= 1
+                self._deliver(task, outcome)
         finally:
-            if worker is not None:
-                await self._stop_worker(worker)
-
-    def _is_cpu_contended(self) -> bool:
-        return self._clock.monotonic_s() < self._contended_until_s
-
-    def _needs_replacement(self, worker: "_Worker") -> bool:
-        """Return whether the worker has exited, or has normal priority and no longer needs it."""
-        return worker.process.poll() is not None or not (
-            worker.has_idle_priority or self._is_cpu_contended()
-        )
+            await self._stop_worker(worker)
 
     async def _spawn(self) -> "_Worker":
         parent_end, child_end = socket.socketpair()
@@ -215,48 +234,39 @@ class WorkerPool:
             parent_end.close()  # if the worker did start, it reads EOF and exits
             raise
         writer.write(self._cursor_key)
-        has_idle_priority = not self._is_cpu_contended()
         with contextlib.suppress(OSError):  # the worker may have exited, or this may be denied
             os.sched_setaffinity(process.pid, worker_cpus(os.sched_getaffinity(0)))
-            if has_idle_priority:
-                os.sched_setscheduler(process.pid, os.SCHED_IDLE, os.sched_param(0))
-        return _Worker(process, reader, writer, has_idle_priority)
+        return _Worker(process, reader, writer)
 
     def _start(self, pipe: socket.socket) -> subprocess.Popen[bytes]:
         end = pipe.fileno()
-        # the command is this program
-        return subprocess.Popen(self._command, stdin=end, stdout=end)  # noqa: S603
+        # The command is this program. In a process group of its own, it does not receive Ctrl-C.
+        return subprocess.Popen(self._command, stdin=end, stdout=end, process_group=0)  # noqa: S603
 
     async def _stop_worker(self, worker: "_Worker") -> None:
         worker.writer.close()
         worker.process.kill()
-        await self._on_thread(worker.process.wait)
+        await asyncio.shield(self._on_thread(worker.process.wait))  # reaped even if cancelled
         self._on_worker_exit()
 
     def _on_thread(self, work: Callable[[], T]) -> "asyncio.Future[T]":
         return asyncio.get_running_loop().run_in_executor(self._starter, work)
 
     async def _run_job(
-        self, worker: "_Worker", task: _Task, share: int
-    ) -> JobResult | FaunaError | None:
-        """Run a task and return its outcome, or None if it must restart at normal priority."""
-        reader, writer = worker.reader, worker.writer
-        remaining_ms = max(1, int((task.deadline_s - self._clock.monotonic_s()) * 1000))
-        query = msgspec.structs.replace(task.query, timeout_ms=remaining_ms)
+        self, worker: "_Worker", task: _Task, share: int, grace_s: float
+    ) -> JobResult | FaunaError:
+        """Run a task until its deadline, but for at least `grace_s`, and return its outcome."""
+        remaining_s = task.deadline_s - self._clock.monotonic_s()
+        query = msgspec.structs.replace(task.query, timeout_ms=max(1, int(remaining_s * 1000)))
         job = Job(query, task.ts, task.term, *self._job_context(), share)
         worker.is_exhausted = True  # not reusable unless it responds
         try:
-            async with asyncio.timeout(task.deadline_s - self._clock.monotonic_s()):
-                # Do not wait for the write to drain: a starved worker would not read it.
-                writer.write(encode_frame(job))
-                header = await _read_header(reader, worker)
-                if header is None:
-                    self._contended_until_s = self._clock.monotonic_s() + NORMAL_PRIORITY_S
-                    return None
-                (length,) = LENGTH.unpack(header)
+            async with asyncio.timeout(max(remaining_s, grace_s)):
+                worker.writer.write(encode_frame(job))
+                (length,) = LENGTH.unpack(await worker.reader.readexactly(LENGTH.size))
                 if length > JOB_BYTES_MAX:
                     return TooManyPending(_WORKER_DIED_MESSAGE)
-                done = decode_result(await reader.readexactly(length))
+                done = decode_result(await worker.reader.readexactly(length))
                 outcome = decode_refusal(done.refusal) if done.response is None else done
                 worker.is_exhausted = done.is_exhausted
                 return outcome
@@ -266,35 +276,26 @@ class WorkerPool:
             return TooManyPending(_WORKER_DIED_MESSAGE)
 
     def _deliver(self, task: _Task, outcome: JobResult | FaunaError) -> None:
-        self._act(lambda: task.done(outcome))
+        """Report the outcome of a task, unless it already has one."""
+        if task.timer is not None:
+            task.timer.cancel()
+            task.timer = None
+            self._act(lambda: task.done(outcome))
 
 
 class _Worker(msgspec.Struct):
     process: subprocess.Popen[bytes]
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
-    has_idle_priority: bool  # runs under SCHED_IDLE
     is_exhausted: bool = False  # must not be given another job
 
 
-async def _read_header(reader: asyncio.StreamReader, worker: _Worker) -> bytes | None:
-    """Read a result's length prefix. Return None if an idle-priority worker is starved of CPU."""
-    while True:
-        before_s = _cpu_time_s(worker.process.pid)
-        try:
-            async with asyncio.timeout(STARVATION_CHECK_S):
-                return await reader.readexactly(LENGTH.size)
-        except TimeoutError:
-            used_s = _cpu_time_s(worker.process.pid) - before_s
-            if worker.has_idle_priority and used_s < CPU_SHARE_MIN * STARVATION_CHECK_S:
-                return None
-
-
-def _cpu_time_s(pid: int) -> float:
-    """Return the CPU time used by all threads of a process, or infinity if it is unavailable."""
+async def _wait_until_ready(worker: _Worker) -> None:
+    """Wait for the worker's first message. Raises OSError if it exits or hangs instead."""
     try:
-        stat = Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return math.inf
-    user, system = stat.rpartition(")")[2].split()[11:13]
-    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+        async with asyncio.timeout(START_TIMEOUT_S):
+            message = await worker.reader.read(len(READY))
+    except TimeoutError:
+        raise OSError(f"it was not ready after {START_TIMEOUT_S:.0f} s") from None
+    if message != READY:
+        raise OSError("it failed during startup; see the member's log")

@@ -1,8 +1,8 @@
 """The protocol between a member and its worker processes.
 
-A frame is a 32-bit little-endian length followed by a `Job` or `JobResult` in MessagePack. Both
-ends run the same program, but frames are still validated because a worker can be killed in the
-middle of one.
+A worker sends the byte `READY` when it has started. Everything after that is a frame: a 32-bit
+little-endian length followed by a `Job` or `JobResult` in MessagePack. Both ends run the same
+program, but frames are still validated because a worker can be killed in the middle of one.
 """
 
 import struct
@@ -16,6 +16,7 @@ from faunadb.store.effects import Effects
 
 JOB_BYTES_MAX = 64 * 1024 * 1024
 LENGTH = struct.Struct("<I")
+READY = b"\x06"
 _encoder = msgspec.msgpack.Encoder()
 
 

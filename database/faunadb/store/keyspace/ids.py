@@ -3,7 +3,7 @@
     43 bits milliseconds since 1336258850000 | 10 bits sequence | 10 bits worker
 
 The IDs of one generator strictly increase, and different worker numbers never produce the same ID.
-The processes of one member share its worker number, and each uses every fourth sequence number.
+The processes of one member share its worker number, and each uses every 16th sequence number.
 
 Note: a restarted process may generate an ID that its predecessor already used. The caller must
 check that no document has the ID, and generate another if one does (safety rule 27 in
@@ -13,7 +13,7 @@ check that no document has the ID, and generate another if one does (safety rule
 EPOCH_MS = 1_336_258_850_000
 WORKERS_MAX = 1024
 _SEQUENCES = 1024
-SHARES = 4  # Share 0 belongs to the main process, and the others to its worker processes.
+SHARES = 16  # Share 0 belongs to the main process, and the others to its worker processes.
 _MS_MAX = 2**43 - 1
 
 
@@ -29,7 +29,7 @@ class IdSource:
         self._last = share - SHARES  # The combined millisecond and sequence bits.
 
     def generate(self, now_us: int) -> int:
-        """Return the next ID. Above 256 IDs per millisecond, IDs run ahead of `now_us`."""
+        """Return the next ID. Above 64 IDs per millisecond, IDs run ahead of `now_us`."""
         milliseconds = max(now_us // 1000 - EPOCH_MS, 0)
         assert milliseconds <= _MS_MAX
         self._last = max(self._last + SHARES, milliseconds * _SEQUENCES + self._share)

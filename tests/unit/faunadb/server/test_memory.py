@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.server.memory import MIB, encrypted_connections_max, worker_bytes_max
+from faunadb.server.cgroups import Cgroups
+from faunadb.server.memory import MIB, WORKERS_COUNT_MAX, encrypted_connections_max, worker_limits
+from faunadb.store.keyspace.ids import SHARES
 
 PAGE_FAULT_SCRIPT = """
 import resource
@@ -38,7 +40,49 @@ def test_worker_gets_a_quarter_of_the_memory_limit(
     (tmp_path / name).parent.mkdir(exist_ok=True)
     (tmp_path / name).write_text(text)
 
-    assert expected * MIB == worker_bytes_max(tmp_path)
+    assert expected * MIB == worker_limits(2, Cgroups(tmp_path)).bytes_max
+
+
+V1_PERIOD = {"cpu/cpu.cfs_period_us": "100000"}
+
+
+@pytest.mark.parametrize(
+    ("cpus", "files", "expected"),
+    [
+        (1, {}, (1, 768)),
+        (4, {}, (4, 768)),
+        (64, {}, (8, 768)),
+        (64, {"cpu.max": "max 100000"}, (8, 768)),
+        (64, {"cpu.max": "25000 100000"}, (1, 768)),
+        (64, {"cpu.max": "250000 100000"}, (3, 768)),
+        (2, {"cpu.max": "400000 100000"}, (2, 768)),
+        (64, {"pod/cpu.max": "200000 100000", "pod/db/cpu.max": "max 100000"}, (2, 768)),
+        (64, {"other/cpu.max": "100000 100000"}, (8, 768)),
+        (64, {"cpu/cpu.cfs_quota_us": "-1", **V1_PERIOD}, (8, 768)),
+        (64, {"cpu/cpu.cfs_quota_us": "300000", **V1_PERIOD}, (3, 768)),
+        (64, {"cpu/v1/cpu.cfs_quota_us": "5000", "cpu/v1/cpu.cfs_period_us": "5000"}, (1, 768)),
+        (64, {"memory.max": 256 * MIB}, (1, 96)),
+        (64, {"memory.max": 512 * MIB}, (2, 128)),
+        (64, {"pod/db/memory.max": 2048 * MIB}, (4, 256)),
+        (64, {"memory/v1/memory.limit_in_bytes": 1024 * MIB}, (2, 256)),
+        (1, {"memory.max": 1024 * MIB}, (1, 256)),
+    ],
+)
+def test_worker_count_follows_the_cpu_limit_and_fits_the_memory_limit(
+    tmp_path: Path, cpus: int, files: dict[str, object], expected: tuple[int, int]
+) -> None:
+    membership = "4:memory:/v1\n2:cpu,cpuacct:/v1\n0::/pod/db"
+    for name, content in {**files, "membership": membership}.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{content}\n")
+
+    limits = worker_limits(cpus, Cgroups(tmp_path, tmp_path / "membership"))
+
+    assert expected == (limits.processes, limits.bytes_max // MIB)
+
+
+def test_every_worker_has_its_own_share_of_document_ids() -> None:
+    assert WORKERS_COUNT_MAX < SHARES
 
 
 @pytest.mark.parametrize(("mib", "expected"), [(512, 256), (64, 64), (64 * 1024, 4096)])
@@ -48,7 +92,7 @@ def test_tls_connection_limit_scales_with_the_memory_limit(
     """Their buffers together stay within a quarter of the limit."""
     (tmp_path / "memory.max").write_text(f"{mib * MIB}\n")
 
-    assert expected == encrypted_connections_max(tmp_path)
+    assert expected == encrypted_connections_max(Cgroups(tmp_path))
 
 
 def test_large_buffers_are_reused() -> None:
