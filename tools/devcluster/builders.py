@@ -32,6 +32,7 @@ from devcluster.tool_versions import (
     KUBERNETES_FROM_SOURCE,
     KUBERNETES_PREBUILT,
     KUBERNETES_PROGRAMS,
+    METRICS_SERVER,
     NODE,
     PAUSE,
     RUNTIME_PACKAGES,
@@ -169,6 +170,7 @@ BUILDERS: dict[Recipe, Builder] = {
     KUBECONFORM: build_go_program,
     KIND: build_go_program,
     VERSITYGW: build_go_program,
+    METRICS_SERVER: build_go_program,
 }
 
 

@@ -190,6 +190,13 @@ VERSITYGW = Recipe(  # an S3 server over a folder
     needs=(GO,),
     result="versitygw",
 )
+METRICS_SERVER = Recipe(  # conda-forge has no package of it
+    "metrics-server",
+    "0.8.1",
+    ("sigs.k8s.io/metrics-server/cmd/metrics-server@v0.8.1",),
+    needs=(GO,),
+    result="metrics-server",
+)
 PAUSE = Recipe(
     "pause",
     "1",

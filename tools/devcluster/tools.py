@@ -27,6 +27,7 @@ from devcluster.tool_versions import (
     COREDNS,
     KIND,
     KUBECTL,
+    METRICS_SERVER,
     PAUSE,
     PREBUILT,
     TEST_PACKAGES,
@@ -37,6 +38,7 @@ from devcluster.tool_versions import (
 )
 
 LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
+EXTENDED_ONLY = frozenset({METRICS_SERVER})  # built by the first test that needs it
 
 GO_TRASH_PREFIX = "go-work.old-"
 
@@ -69,7 +71,8 @@ def needed(chosen: Provider) -> list[Recipe]:
         Provider.NAMED: {KIND, *LOCAL_PROVIDER_ONLY},
     }[chosen]
     alternatives = {*PREBUILT, *PREBUILT.values()} - set(map(preferred, PREBUILT))
-    return [recipe for recipe in BUILDERS if recipe not in unneeded | alternatives]
+    skipped = unneeded | alternatives | EXTENDED_ONLY
+    return [recipe for recipe in BUILDERS if recipe not in skipped]
 
 
 def remove_go_build_cache() -> None:
