@@ -242,7 +242,7 @@ def logs(
     selection = (
         [member] if member else ["-l", f"fauna.dev/cluster={name},fauna.dev/component=member"]
     )
-    flags = ["--prefix", "--max-log-requests=31", f"--tail={tail}"]
+    flags = ["--container=faunadb", "--prefix", "--max-log-requests=31", f"--tail={tail}"]
     flags += [flag for flag, on in (("-f", follow), ("--previous", previous)) if on]
     sys.exit(kubectl.follow("logs", *selection, *flags))
 

@@ -97,7 +97,10 @@ def observe_job(job: dict[str, Any], completed: subprocess.CompletedProcess[str]
     metadata = {**job["metadata"], "uid": "job", "resourceVersion": "2"}
     pod = {
         "metadata": {"name": "pod", "ownerReferences": [{"uid": "job"}]},
-        "status": {"phase": "Succeeded", "containerStatuses": [{"state": state}]},
+        "status": {
+            "phase": "Succeeded",
+            "containerStatuses": [{"name": "faunadb", "state": state}],
+        },
     }
     kind = "Failed" if completed.returncode else "Complete"
     status = {"conditions": [{"type": kind, "status": "True"}]}

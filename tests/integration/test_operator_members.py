@@ -93,7 +93,9 @@ class ProcessEnvironment(ClusterEnvironment):
         if member.process is None or code is not None:
             if not fresh and code:
                 terminated = {"exitCode": code, "message": member.log.read_text().strip()}
-                found["containerStatuses"] = [{"lastState": {"terminated": terminated}}]
+                found["containerStatuses"] = [
+                    {"name": "faunadb", "lastState": {"terminated": terminated}}
+                ]
             member.start()
         ready = False
         with contextlib.suppress(*CONNECTION_ERRORS):

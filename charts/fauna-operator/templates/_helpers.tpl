@@ -59,9 +59,9 @@ true
 - apiGroups: [fauna.dev]
   resources: [faunaclusters/status, faunabackups/status, faunascheduledbackups/status, faunarestores/status]
   verbs: [update]
-- apiGroups: [batch]
+- apiGroups: [batch]   # patch suspends a finished Job that a sidecar keeps running
   resources: [jobs]
-  verbs: [get, list, watch, create, delete]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [apps]   # the log archiver
   resources: [deployments]
   verbs: [get, create, patch, delete]

@@ -11,7 +11,7 @@ from typing import Any
 from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.backup.reconciler import is_finished
 from fauna_operator.model.restores import ACCEPTED
-from fauna_operator.render.names import BACKUP, CLUSTER, SCHEDULE
+from fauna_operator.render.names import BACKUP, CLUSTER, JOB_NAME, SCHEDULE
 from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
 from fauna_operator.runtime.reconciler import Key
 from fauna_operator.runtime.workqueue import WorkQueue
@@ -51,6 +51,8 @@ class EventHandler:
         for label, owner in OWNER_LABELS.items():
             if label in metadata.get("labels", {}):
                 self._queue.wake(owner, namespace, metadata["labels"][label])
+        if kind == "Pod" and JOB_NAME in metadata.get("labels", {}) and not deleted:
+            self._queue.wake("Job", namespace, metadata["labels"][JOB_NAME])
         if kind == "FaunaRestore" and (item.get("status") or {}).get("phase") == ACCEPTED:
             # The restore's reconciler also wakes the cluster, but usually before this event has
             # invalidated the cluster's cached observation, so that reconcile misses the restore.

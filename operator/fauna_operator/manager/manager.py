@@ -14,6 +14,7 @@ from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.finalizers import remove_finalizers_in_terminating_namespaces
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
@@ -68,7 +69,7 @@ async def run(settings: Settings) -> None:
 def _work_queue(
     kube: Kube, admin_session: AdminSession, metrics: Metrics, changes: ChangeTracker
 ) -> WorkQueue:
-    """Return a work queue with all five controllers registered."""
+    """Return a work queue with all controllers registered."""
     locks = ClusterLocks()
     queue: WorkQueue = WorkQueue(
         {
@@ -78,6 +79,7 @@ def _work_queue(
             "FaunaBackup": lambda key: BackupReconciler(kube, locks, key),
             "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake),
             "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key),
+            "Job": lambda key: JobReconciler(kube, key),
             ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes),
         },
     )

@@ -16,6 +16,8 @@ QUARANTINED = f"{GROUP}/quarantined"
 BACKUP = f"{GROUP}/backup"
 SCHEDULE = f"{GROUP}/schedule"
 MANAGED_BY = "app.kubernetes.io/managed-by"
+OPERATOR = "fauna-operator"  # the value of MANAGED_BY
+JOB_NAME = "batch.kubernetes.io/job-name"  # set by Kubernetes on the pods of a Job
 
 CLUSTER_UID = f"{GROUP}/cluster-uid"
 IDENTITY = f"{GROUP}/identity"
@@ -23,6 +25,7 @@ NONCE = f"{GROUP}/nonce"
 REPLACES = f"{GROUP}/replaces"
 RESTORE = f"{GROUP}/restore"  # on a PVC: the UID of the FaunaRestore that writes to it
 PVC_UID = f"{GROUP}/pvc-uid"  # on a restore Job: the UID of its target PVC
+RESULT = f"{GROUP}/result"  # on a suspended Job: the termination message of its successful run
 RESIZE_ERROR = f"{GROUP}/resize-error"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
@@ -36,7 +39,7 @@ def labels(
     desired: Desired, *, component: str = "", member_id: int | None = None
 ) -> dict[str, str]:
     """Return the labels for an object of a cluster, with its component and member ID if given."""
-    result = {CLUSTER: desired.name, MANAGED_BY: "fauna-operator"}
+    result = {CLUSTER: desired.name, MANAGED_BY: OPERATOR}
     if component:
         result[COMPONENT] = component
     if member_id is not None:

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model.containers import CONTAINER
 from fauna_operator.render import names
 from fauna_operator.render.security import container_security_context, pod_security_context
 
@@ -114,7 +115,7 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         )
     resources = desired.spec.resources
     return {
-        "name": "faunadb",
+        "name": CONTAINER,
         "image": desired.spec.image.reference,
         "imagePullPolicy": desired.spec.image.pull_policy,
         "args": ["serve", *(f"{flag}={value}" for flag, value in arguments.items())],

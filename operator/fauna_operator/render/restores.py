@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.restores import ExternalBackup, RestoreRequest
 from fauna_operator.render import names
@@ -119,7 +120,7 @@ def _job(
                     {
                         "action": "FailJob",
                         "onExitCodes": {
-                            "containerName": "restore",
+                            "containerName": CONTAINER,
                             "operator": "In",
                             "values": list(PERMANENT_EXIT_CODES),
                         },
@@ -147,7 +148,7 @@ def _pod(
         "securityContext": pod_security_context(),
         "containers": [
             {
-                "name": "restore",
+                "name": CONTAINER,
                 "image": image.reference,
                 "imagePullPolicy": image.pull_policy,
                 "args": [

@@ -1,4 +1,4 @@
-"""The base class of the five reconcilers.
+"""The base class of the reconcilers.
 
 The work queue creates one reconciler for each object and calls `reconcile` in a loop. Every
 reconcile follows the same steps, each in a module of the controller's package: `observe` reads the

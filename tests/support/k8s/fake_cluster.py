@@ -219,7 +219,10 @@ class ClusterEnvironment(FaultyApiServer):
                 pvc = self.objects.get(("PersistentVolumeClaim", f"data-{name}"))
                 if item["spec"]["containers"][0]["image"].endswith(f":{self.bad_tag}"):
                     waiting = {"waiting": {"reason": "ImagePullBackOff"}}
-                    item["status"] = {"phase": "Pending", "containerStatuses": [{"state": waiting}]}
+                    item["status"] = {
+                        "phase": "Pending",
+                        "containerStatuses": [{"name": "faunadb", "state": waiting}],
+                    }
                 elif (
                     "podIP" not in item.get("status", {})
                     and self._scheduled_pod_count() >= self.nodes

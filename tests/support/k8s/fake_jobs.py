@@ -350,7 +350,7 @@ def _terminate(pod: Object, code: int, message: str) -> None:
     }
     pod["status"] = {
         "phase": "Failed" if code else "Succeeded",
-        "containerStatuses": [{"state": {"terminated": terminated}}],
+        "containerStatuses": [{"name": "faunadb", "state": {"terminated": terminated}}],
     }
 
 

@@ -21,6 +21,7 @@ from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.restores import CLUSTER_OWNED_PHASES
 from fauna_operator.render import names
 from support.k8s.api_faults import InvariantViolation
@@ -74,9 +75,13 @@ class RestoreEnvironment(ClusterEnvironment):
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
         if kind == POD and selector.startswith("batch.kubernetes.io/job-name="):
+            job = self._visible_objects().get(("Job", selector.partition("=")[2]), {})
+            if not find_condition(job.get("status", {}), "Complete", "True"):
+                return []
             text = msgspec.json.encode({"index": RESTORED_LAST, "txn_ts": 1, "state_hash": "ab"})
             state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
-            return [{"status": {"containerStatuses": [{"state": state}]}}]
+            status = {"containerStatuses": [{"name": "faunadb", "state": state}]}
+            return [{"metadata": {"ownerReferences": [job["metadata"]]}, "status": status}]
         return await super().find(kind, namespace, selector)
 
     async def create(self, manifest: Object) -> Object:
@@ -251,7 +256,7 @@ class RestoreEnvironment(ClusterEnvironment):
                     "message": '{"reason": "identity", "detail": "other"}',
                 }
                 state: Object = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}}
-                state["lastState"] = {"terminated": terminated}
+                state |= {"name": "faunadb", "lastState": {"terminated": terminated}}
                 item["status"] = {"phase": "Running", "containerStatuses": [state]}
                 item["status"]["podIP"] = f"10.0.0.{member_id}"
                 return

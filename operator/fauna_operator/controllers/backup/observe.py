@@ -20,9 +20,11 @@ from fauna_operator.controllers.backup.model import (
     SourceCluster,
 )
 from fauna_operator.controllers.backup.render import tls_secret
+from fauna_operator.controllers.job.outcome import job_pods, job_state, success_message
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import STARTING_REASONS, termination, waiting_state
 from fauna_operator.render import names
 
 
@@ -42,10 +44,9 @@ async def observe(kube: Kubernetes, backup: Backup) -> Observation:
         missing = await _missing_dependency(kube, backup, source)
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
-    job_state = parse_job(backup_job.result(), pods.result(), backup.uid)
     return Observation(
         cluster=source,
-        job=job_state,
+        job=parse_job(backup_job.result(), pods.result(), backup.uid),
         delete_job=parse_job(deletion.result(), pods.result(), backup.uid),
         active_pods=_count_active_pods(pods.result()),
         running_backups=running_backups.result(),
@@ -60,32 +61,23 @@ def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | 
     if job is None or owner not in _owner_uids(job):
         return None
     metadata, status = job["metadata"], job.get("status", {})
-    own_pods = sorted(
-        (pod for pod in pods if metadata["uid"] in _owner_uids(pod)),
-        key=lambda pod: str(pod["metadata"].get("creationTimestamp", "")),
-    )
-    complete, failed = (
-        find_condition(status, "Complete", "True"),
-        find_condition(status, "Failed", "True"),
-    )
-    outcomes = [output for pod in own_pods if (output := _pod_outcome(pod)) is not None]
-    results = [output for code, output in outcomes if code == 0]
-    last_failure: Mapping[str, Any] = next(
-        (output for code, output in reversed(outcomes) if code), {}
-    )
+    own_pods, failed = job_pods(job, pods), find_condition(status, "Failed", "True")
+    failures = [termination(pod) for pod in own_pods if termination(pod).get("exitCode")]
+    last_failure = _parse_termination_message(failures[-1]) if failures else {}
+    result = _parse_termination_message({"message": success_message(job, pods) or ""})
     why = ": ".join(str(last_failure[key]) for key in ("reason", "detail") if last_failure.get(key))
     reason = str(failed.get("reason", ""))
     return JobState(
         name=metadata["name"],
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
-        state="Failed" if failed else "Complete" if complete else "Running",
+        state=job_state(job, pods),
         reason=reason,
         message=f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason,
         failed=int(status.get("failed", 0)),
         deleting="deletionTimestamp" in metadata,
         waiting=next((why for pod in reversed(own_pods) if (why := _waiting_reason(pod))), ""),
-        result=results[-1] if results and "backup_id" in results[-1] else None,
+        result=result if "backup_id" in result else None,
     )
 
 
@@ -185,20 +177,12 @@ def _count_active_pods(pods: list[Object]) -> int:
     return sum(
         pod["metadata"].get("labels", {}).get(names.COMPONENT) == "backup"
         and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
+        and not termination(pod)
         for pod in pods
     )
 
 
-def _pod_outcome(pod: Object) -> tuple[int, Mapping[str, Any]] | None:
-    """Return the exit code and output of a pod's container, or None if it has not terminated."""
-    for container in pod.get("status", {}).get("containerStatuses") or ():
-        terminated = container.get("state", {}).get("terminated")
-        if terminated is not None:
-            return int(terminated.get("exitCode", 1)), _parse_termination_message(terminated)
-    return None
-
-
-def _parse_termination_message(terminated: Object) -> Mapping[str, Any]:
+def _parse_termination_message(terminated: Mapping[str, Any]) -> Mapping[str, Any]:
     """Parse the message's last line as the command's JSON output, or else describe the failure."""
     text = str(terminated.get("message", "")).strip().rpartition("\n")[2]
     try:
@@ -213,16 +197,15 @@ def _parse_termination_message(terminated: Object) -> Mapping[str, Any]:
     return decoded
 
 
-def _waiting_reason(pod: Object) -> str:
+def _waiting_reason(pod: Mapping[str, Any]) -> str:
     """Return why a pod cannot start, or "" if nothing prevents it."""
     status = pod.get("status", {})
     scheduled = find_condition(status, "PodScheduled", "False")
     if scheduled:
         return f"{pod['metadata']['name']}: {scheduled.get('message', 'cannot be scheduled')}"
-    for container in status.get("containerStatuses") or ():
-        waiting = container.get("state", {}).get("waiting")
-        if waiting and waiting.get("reason") not in ("ContainerCreating", "PodInitializing", None):
-            return f"{pod['metadata']['name']}: {waiting['reason']}: {waiting.get('message', '')}"
+    waiting = waiting_state(pod)
+    if waiting.get("reason", "") not in STARTING_REASONS:
+        return f"{pod['metadata']['name']}: {waiting['reason']}: {waiting.get('message', '')}"
     return ""
 
 

@@ -12,6 +12,7 @@ import msgspec
 
 from fauna_operator.controllers.backup.model import KIND, Backup, Record, SourceCluster
 from fauna_operator.model import Desired
+from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render import names
@@ -68,7 +69,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     mounts.append({"name": "scratch", "mountPath": SCRATCH})
     if spec.bandwidth_mib_per_second:
         args.append(f"--bandwidth-mib-s={spec.bandwidth_mib_per_second}")
-    pod = _pod(PodConfig.from_record(record), "backup", args, volumes, mounts)
+    pod = _pod(PodConfig.from_record(record), args, volumes, mounts)
     pod["nodeSelector"] = dict(cluster.node_selector)
     pod["tolerations"] = [dict(each) for each in cluster.tolerations]
     pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
@@ -104,7 +105,6 @@ def delete_job(backup: Backup) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
     pod = _pod(
         PodConfig.from_record(backup.record),
-        "delete",
         ["delete-backup", *_backup_id_args(backup)],
         [],
         [],
@@ -132,7 +132,6 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
     )
     pod = _pod(
         config,
-        "archive",
         args,
         [{"name": "tls", "secret": tls}],
         [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
@@ -196,7 +195,7 @@ def _job(
         names.COMPONENT: component,
         names.MANAGED_BY: "fauna-operator",
     }
-    usage_error = {"containerName": component, "operator": "In", "values": [EX_USAGE]}
+    usage_error = {"containerName": CONTAINER, "operator": "In", "values": [EX_USAGE]}
     disrupted = [{"type": "DisruptionTarget", "status": "True"}]
     return {
         "apiVersion": "batch/v1",
@@ -233,7 +232,6 @@ def _job(
 
 def _pod(
     config: PodConfig,
-    name: str,
     args: list[str],
     volumes: list[Manifest],
     mounts: list[Manifest],
@@ -249,7 +247,7 @@ def _pod(
         "securityContext": pod_security_context(),
         "containers": [
             {
-                "name": name,
+                "name": CONTAINER,
                 "image": config.image,
                 "imagePullPolicy": config.pull_policy,
                 "args": [*args, *access.arguments],

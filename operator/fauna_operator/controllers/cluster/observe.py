@@ -96,12 +96,7 @@ async def read_job(kube: Kubernetes, namespace: str, name: str) -> Job | None:
     item = await kube.get("Job", namespace, name)
     if item is None:
         return None
-    state, _ = parse.job_state(item)
-    if state == "Running":
-        return parse.job(item, ())
-    return parse.job(
-        item, await kube.find("Pod", namespace, f"batch.kubernetes.io/job-name={name}")
-    )
+    return parse.job(item, await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}"))
 
 
 async def _read_restore_requests(

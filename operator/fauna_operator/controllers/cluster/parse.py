@@ -5,13 +5,14 @@ status, so an identity, date or certificate that cannot be parsed is treated as 
 """
 
 from base64 import b64decode
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 import msgspec
 
 from fauna_operator import pki
+from fauna_operator.controllers.job.outcome import job_pods, job_state, success_message
 from fauna_operator.model import (
     Certificate,
     ClusterIdentity,
@@ -24,6 +25,12 @@ from fauna_operator.model import (
     Watermark,
 )
 from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import (
+    container_spec,
+    container_status,
+    termination,
+    waiting_state,
+)
 from fauna_operator.model.dates import epoch
 from fauna_operator.render import decode_identity, names
 
@@ -42,9 +49,9 @@ def pod(item: Object) -> Pod | None:
     if pod_member_id is None:
         return None
     metadata, status = item["metadata"], item.get("status", {})
-    container = (status.get("containerStatuses") or [{}])[0]
-    termination = _last_termination(status, container)
-    reason, detail = _exit_reason(termination.get("message", ""))
+    container = container_status(item)
+    last_exit = _last_termination(status, container)
+    reason, detail = _exit_reason(last_exit.get("message", ""))
     scheduled = find_condition(status, "PodScheduled")
     return Pod(
         member_id=pod_member_id,
@@ -61,8 +68,8 @@ def pod(item: Object) -> Pod | None:
         template_hash=annotation(item, names.TEMPLATE_HASH),
         unschedulable=scheduled.get("message", "") if scheduled.get("status") == "False" else "",
         restarts=container.get("restartCount", 0),
-        waiting=container.get("state", {}).get("waiting", {}).get("reason", ""),
-        exit_code=termination.get("exitCode"),
+        waiting=waiting_state(item).get("reason", ""),
+        exit_code=last_exit.get("exitCode"),
         exit_reason=reason,
         exit_detail=detail,
     )
@@ -70,10 +77,9 @@ def pod(item: Object) -> Pod | None:
 
 def _incarnation(item: Object) -> int:
     """Return the pod's `--incarnation` argument, or 0 if it has none."""
-    for container in item.get("spec", {}).get("containers") or ():
-        for argument in container.get("args") or ():
-            if argument.startswith("--incarnation="):
-                return int(argument.partition("=")[2])
+    for argument in container_spec(item).get("args") or ():
+        if argument.startswith("--incarnation="):
+            return int(argument.partition("=")[2])
     return 0
 
 
@@ -88,8 +94,8 @@ def _last_termination(status: Object, container: Object) -> Object:
     exited_at = previous.get("finishedAt")
     if ready_changed_at and exited_at and epoch(ready_changed_at) - epoch(exited_at) > RECOVERED_S:
         previous = {}
-    termination: Object = container.get("state", {}).get("terminated") or previous
-    return termination
+    terminated: Object = container.get("state", {}).get("terminated") or previous
+    return terminated
 
 
 def _exit_reason(message: str) -> tuple[str, str]:
@@ -165,21 +171,12 @@ def node(item: Object, zone_key: str) -> Node:
     )
 
 
-def job_state(item: Object) -> tuple[str, str]:
-    """Return a Job's state ("Running", "Complete" or "Failed") and its condition message."""
-    state, message = "Running", ""
-    for condition in item.get("status", {}).get("conditions") or ():
-        if condition.get("type") in ("Complete", "Failed") and condition.get("status") == "True":
-            state, message = condition["type"], condition.get("message", "")
-    return state, message
-
-
-def job(item: Object, pods: Iterable[Object]) -> Job:
+def job(item: Object, pods: Sequence[Object]) -> Job:
     """Parse a Job, taking its result or error from the termination messages of its `pods`."""
-    metadata = item["metadata"]
-    state, message = job_state(item)
-    output = _job_output(pods)
-    if state == "Failed" and output:
+    metadata, state = item["metadata"], job_state(item, pods)
+    message = find_condition(item.get("status", {}), state, "True").get("message", "")
+    exits = [ended for each in job_pods(item, pods) if (ended := termination(each))]
+    if state == "Failed" and exits and (output := _job_output(exits[-1].get("message", ""))):
         message = f"{output.get('reason', '')}: {output.get('detail', '')}"
     return Job(
         name=metadata["name"],
@@ -188,20 +185,13 @@ def job(item: Object, pods: Iterable[Object]) -> Job:
         pvc_uid=annotation(item, names.PVC_UID),
         state=state,
         message=message,
-        result=output if state == "Complete" else {},
+        result=_job_output(success_message(item, pods) or ""),
     )
 
 
-def _job_output(pods: Iterable[Object]) -> dict[str, Any]:
-    """Return the final JSON line of the pod that terminated last, or {} if there is none."""
-    terminations = []
-    for item in pods:
-        for container in item.get("status", {}).get("containerStatuses") or ():
-            terminated = container.get("state", {}).get("terminated") or {}
-            terminations.append((terminated.get("finishedAt", ""), terminated.get("message", "")))
-    if not terminations:
-        return {}
-    line = max(terminations)[1].strip().rpartition("\n")[2]
+def _job_output(message: str) -> dict[str, Any]:
+    """Return the final JSON line of a termination message, or {} if the message is empty."""
+    line = message.strip().rpartition("\n")[2]
     try:
         return msgspec.json.decode(line, type=dict[str, Any])
     except msgspec.DecodeError:

@@ -110,7 +110,9 @@ def test_exit_code_is_ignored_once_pod_has_been_ready_again(
     env.objects["Pod", f"{NAME}-2"]["status"] = {
         "phase": "Running",
         "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": transition_time}],
-        "containerStatuses": [{"state": {"running": {}}, "lastState": {"terminated": terminated}}],
+        "containerStatuses": [
+            {"name": "faunadb", "state": {"running": {}}, "lastState": {"terminated": terminated}}
+        ],
     }
 
     pod = observe_once(env).pod(2)

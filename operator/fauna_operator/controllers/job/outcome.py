@@ -1,0 +1,82 @@
+"""The outcome of a Job, judged by the operator's container instead of by the whole pod.
+
+Kubernetes ends a pod only when all its ordinary containers have exited. A sidecar that never exits
+would keep a Job running until its deadline, and would keep its volumes attached. `cleanup` ends
+such a pod:
+
+- If the operator's container failed, the pod gets a deadline that has already passed. The pod then
+  fails with its exit code intact, and the Job retries or fails as it would without the sidecar.
+- If it succeeded, one write copies its termination message to the Job and suspends the Job.
+  Kubernetes deletes the pods of a suspended Job and starts no others.
+
+Kubernetes stops native sidecars (init containers with `restartPolicy: Always`) by itself.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal
+
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import CONTAINER, termination
+from fauna_operator.render import names
+
+Object = Mapping[str, Any]
+Manifest = dict[str, Any]
+
+
+def job_pods(job: Object, pods: Iterable[Object]) -> list[Object]:
+    """Return the pods that `job` owns, oldest first."""
+    uid = job["metadata"]["uid"]
+    own = [
+        pod
+        for pod in pods
+        if any(owner["uid"] == uid for owner in pod["metadata"].get("ownerReferences") or ())
+    ]
+    return sorted(own, key=lambda pod: str(pod["metadata"].get("creationTimestamp", "")))
+
+
+def success_message(job: Object, pods: Iterable[Object]) -> str | None:
+    """Return the termination message of the Job's successful run, or None if none is known."""
+    for pod in reversed(job_pods(job, pods)):
+        if termination(pod).get("exitCode") == 0:
+            return str(termination(pod).get("message", ""))
+    recorded: str | None = job["metadata"].get("annotations", {}).get(names.RESULT)
+    return recorded
+
+
+def job_state(job: Object, pods: Iterable[Object]) -> Literal["Running", "Complete", "Failed"]:
+    """Return the state of a Job. The exit code of a sidecar has no influence."""
+    status = job.get("status", {})
+    if success_message(job, pods) is not None or find_condition(status, "Complete", "True"):
+        return "Complete"
+    return "Failed" if find_condition(status, "Failed", "True") else "Running"
+
+
+def cleanup(job: Object, pods: Iterable[Object]) -> list[Manifest]:
+    """Return the merge patches that end the Job's pods in which only sidecars are left."""
+    if job["spec"].get("suspend") or "deletionTimestamp" in job["metadata"]:
+        return []
+    held = [pod for pod in job_pods(job, pods) if termination(pod) and _has_unfinished_sidecar(pod)]
+    message = success_message(job, held)
+    if message is not None:
+        patch = _patch(job, {"suspend": True})
+        patch["metadata"]["annotations"] = {names.RESULT: message}
+        return [patch]
+    return [
+        _patch(pod, {"activeDeadlineSeconds": 1})
+        for pod in held
+        if pod["status"].get("phase") != "Failed" and pod["spec"].get("activeDeadlineSeconds") != 1
+    ]
+
+
+def _has_unfinished_sidecar(pod: Object) -> bool:
+    """Return whether an ordinary sidecar is still running or has failed."""
+    return any(
+        each["name"] != CONTAINER
+        and each.get("state", {}).get("terminated", {}).get("exitCode") != 0
+        for each in pod["status"]["containerStatuses"]
+    )
+
+
+def _patch(item: Object, spec: Manifest) -> Manifest:
+    metadata = {key: item["metadata"][key] for key in ("name", "namespace", "uid")}
+    return {"kind": item["kind"], "metadata": metadata, "spec": spec}
