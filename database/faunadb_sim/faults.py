@@ -218,17 +218,23 @@ class FaultInjector:
     def _corrupt_file(self) -> None:
         """Kill a member, flip a bit in one of its files, and restart it.
 
-        The newest WAL segment is excluded, because damage to its last frame is indistinguishable
-        from a torn write (see `tests/integration/test_matrix_disk.py`).
+        The newest WAL segment is hit near its end, and only if its last write has been confirmed.
+        Until then, damage to that write is indistinguishable from a torn write.
         """
         host = self._pick_expendable_voter()
         if host is None:
             return
+        end = host.process.log.confirmed_end if host.process is not None else None
         host.kill()
         rng, part = self._scheduler.rng, self._scheduler.rng.choice(CORRUPTIBLE_PATHS)
         segments = [path for path in host.disk.paths("wal/") if path != "wal/spare.wal"]
         paths = [path for path in host.disk.paths(part) if path not in segments[-1:]]
-        if paths:
+        if end is not None and rng.random() < 0.5:
+            path = [path for path in segments if not path.endswith(".tmp")][-1]
+            host.is_corrupted = True
+            host.disk.flip_bit(path, rng.randrange(max(0, end - 2048), end), rng.randrange(8))
+            self._scheduler.record_fault("bit rot", f"m{host.id} the end of {path}")
+        elif paths:
             path = rng.choice(paths)
             host.is_corrupted = True
             host.disk.flip_bit(path, rng.randrange(host.disk.size(path)), rng.randrange(8))

@@ -2,7 +2,8 @@
 
 Writing a frame and syncing it are separate events, so a crash can occur between them. Writes queued
 in the meantime form the next frame. Compaction and segment preallocation are separate events too,
-because the product runs them on a separate thread.
+because the product runs them on a separate thread. An idle log writes a confirming frame, which
+is an empty batch.
 
 Note: the real `Wal` decides when a write is persisted. The `LogObserver` verifies that against the
 simulated disk before the member is notified.
@@ -13,7 +14,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from faunadb.disk.wal.reader import LogReader
-from faunadb.disk.wal.writer import FRAME_BYTES_MAX, Wal
+from faunadb.disk.wal.writer import CONFIRM_AFTER_S, FRAME_BYTES_MAX, Wal
 from faunadb.ports import Files, LogRestart
 from faunadb.raft.entries import Index
 from faunadb.raft.events import LogRead, ReadLog, Token, Write
@@ -55,7 +56,8 @@ class SimLog:
         self._sync_us, self._persisted = sync_us, persisted
         self._queue: deque[Write | LogRestart] = deque()
         self._batch: list[Write | LogRestart] = []
-        self._is_busy = False
+        self._is_busy = self._is_unsynced = self._is_idle_check_scheduled = False
+        self._confirm_at_us = 0
         self._sync_started_us = 0
         self._later(
             self._scheduler.uniform_us(0, 50 * US_PER_MS), "log preallocate", self._maintain
@@ -82,13 +84,19 @@ class SimLog:
         """The number of the segment that holds the newest synced frame."""
         return self._wal.position().seq
 
+    @property
+    def confirmed_end(self) -> int | None:
+        """The end offset in `segment`, or None if damage before it could pass for a torn write."""
+        is_confirmed = not self._is_unsynced and not self._wal.needs_confirmation()
+        return self._wal.position().end if is_confirmed else None
+
     def oldest_sync_age_s(self) -> float:
         started_us = self._sync_started_us
         return (self._scheduler.now_us - started_us) / US_PER_S if started_us else 0.0
 
     def close(self) -> None:
         """Write and sync everything that is queued, as a clean shutdown does."""
-        if self._batch:
+        if self._is_unsynced:
             self._sync_batch()
         while self._queue:
             self._write_batch()
@@ -110,7 +118,24 @@ class SimLog:
                 self._scheduler.uniform_us(0, 5 * US_PER_MS), "log preallocate", self._maintain
             )
         self._is_busy = bool(self._queue)
+        self._confirm_at_us = self._scheduler.now_us + int(CONFIRM_AFTER_S * US_PER_S)
         if self._queue:
+            self._write()
+        elif not self._is_idle_check_scheduled:
+            self._confirm_if_idle()
+
+    def _confirm_if_idle(self) -> None:
+        """Write the confirming frame if it is due, or check again when it will be."""
+        self._is_idle_check_scheduled = False
+        if self._is_busy or not self._wal.needs_confirmation():
+            return
+        remaining_us = self._confirm_at_us - self._scheduler.now_us
+        if remaining_us > 0:
+            self._is_idle_check_scheduled = True
+            self._later(remaining_us, "log idle", self._confirm_if_idle)
+        else:
+            self._scheduler.coverage["confirming frame"] += 1
+            self._is_busy = True
             self._write()
 
     def _write_batch(self) -> None:
@@ -121,10 +146,12 @@ class SimLog:
             if isinstance(write, Write):
                 size += sum(len(entry.raw) for entry in write.entries)
         self._observer.framed(self._batch)
+        self._is_unsynced = True
         self._wal.write(self._batch)
 
     def _sync_batch(self) -> tuple[Token, ...]:
         self._wal.sync()
+        self._is_unsynced = False
         batch, self._batch = self._batch, []
         self._observer.synced(batch)
         return tuple(write.token for write in batch)

@@ -18,6 +18,7 @@ from support.process.cluster import (
 
 pytestmark = pytest.mark.process
 CORRUPTION = 78
+EMPTY = bytes([24, 0, 0, 0, 1])  # the start of a DATA frame that holds only the hard state
 MARKER = "this document is not queried"
 
 
@@ -61,6 +62,33 @@ def test_scrubber_detects_corruption_and_state_is_rebuilt(member: MemberProcess)
     assert (CORRUPTION, "state") == (code, report["reason"])
     assert "does not match its checksum" in report["detail"]
     assert MARKER == member.query("A.byId(1)!.text").data
+
+
+def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) -> None:
+    """Damage to the confirming frame loses nothing, and is logged (safety rule 20)."""
+    assert member.query('Collection.create({name: "A"})').status == 200
+    assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
+    (segment,) = member.data_dir.glob("wal/0*.wal")
+    at = segment.read_bytes().rindex(MARKER.encode())
+
+    def last_frame_at() -> int:
+        """Return the offset of the last frame that has no operations, or 0."""
+        block = segment.read_bytes()
+        return max((n for n in range(0, at + 4096, 512) if block.startswith(EMPTY, n)), default=0)
+
+    wait_until(lambda: last_frame_at() > at, "the write is confirmed", limit_s=10)
+    member.kill()
+    next(member.data_dir.glob("state-*/VALID")).unlink()  # as after a reboot
+    intact, last = segment.read_bytes(), last_frame_at()
+    segment.write_bytes(intact[:at] + b"T" + intact[at + 1 :])
+    member.start()
+    assert (CORRUPTION, "frame") == (member.exit_code(), member.last_line()["reason"])
+
+    segment.write_bytes(intact[: last + 20] + b"T" + intact[last + 21 :])
+    member.start()
+    wait_until(lambda: _responds(member), "the member has restarted")
+    assert MARKER == member.query("A.byId(1)!.text").data
+    assert f"bytes at byte {last} of wal/{segment.name}" in member.log.read_text()
 
 
 def _responds(member: MemberProcess) -> bool:

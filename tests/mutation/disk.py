@@ -58,6 +58,27 @@ MUTATIONS = (
         test=f"{TESTS}/wal/test_scan.py::test_vote_survives_the_loss_of_either_copy",
     ),
     Mutation(
+        name="idle member writes no confirming frame",
+        file="disk/wal/writer.py",
+        old="self._unconfirmed = True, bool(operations)",
+        new="self._unconfirmed = True, False",
+        test=f"{TESTS}/test_threads.py::test_idle_writer_confirms_its_last_write_once",
+    ),
+    Mutation(
+        name="confirming frame is itself confirmed",
+        file="disk/wal/writer.py",
+        old="self._unconfirmed = True, bool(operations)",
+        new="self._unconfirmed = True, True",
+        test=f"{TESTS}/test_threads.py::test_idle_writer_confirms_its_last_write_once",
+    ),
+    Mutation(
+        name="WAL tail is truncated silently",
+        file="disk/wal/scan.py",
+        old="                self._describe_torn_tail(error)\n",
+        new="",
+        test=f"{TESTS}/wal/test_scan.py::test_torn_write_whose_first_pages_were_lost_is_reported",
+    ),
+    Mutation(
         name="recovery does not rewrite the last operations that it read",
         file="disk/wal/scan.py",
         old="            operations=self._operations,",

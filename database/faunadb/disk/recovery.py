@@ -74,6 +74,8 @@ def recover(
     _remove_temporary_files(files)
     scan = scan_log(files, identity, limits)
     retained, notes = list_snapshots(files, identity)
+    if scan.torn_tail:
+        notes.append(scan.torn_tail)
     states = StateDirs(files, engines, boot)
     number = states.newest()
     _check_tail(scan, retained, states, number)

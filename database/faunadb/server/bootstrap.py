@@ -43,6 +43,7 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import Token, Write
 from faunadb.raft.state import Restored
+from faunadb.server.log import Logger
 from faunadb.server.settings import MemberSettings
 from faunadb.server.system import SystemRandom
 from faunadb.state_machine import describe as describe_state
@@ -93,7 +94,7 @@ class DirectoryOpener:
         )
 
     def _open(self, expected: ExpectedIdentity) -> DataDirectory | None:
-        return open_data_directory(
+        directory = open_data_directory(
             self.files,
             LmdbEngines(self._settings.data_dir),
             expected,
@@ -103,6 +104,10 @@ class DirectoryOpener:
             pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
         )
+        logger = Logger(self._settings.log_format, self._settings.name)
+        for note in directory.notes if directory is not None else ():
+            logger.event("storage_recovery", level="warning", message=note)
+        return directory
 
     def _begin_incarnation(
         self, hard_state: HardState, last: Index, highest: MemberId

@@ -176,8 +176,6 @@ class MemberServer:
         member_task = group.create_task(running.run())
         raft_log_task = group.create_task(log_raft_changes(running.node.member, self._log))
         stall_log_task = group.create_task(log_stalls(running.wal, running.node.delays, self._log))
-        for note in directory.notes:
-            self._log.event("storage_recovery", message=note)
         await self._stopped.wait()
         self._log.event("server_stopping")
         raft_log_task.cancel()

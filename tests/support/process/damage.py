@@ -4,8 +4,8 @@
 a directory as a starting member does. It uses a subprocess because a corrupt LMDB tree can crash
 the reader.
 
-Note: after SIGKILL, a damaged last WAL frame is indistinguishable from a frame that was never
-synced. That is the only case in which recovery may drop data.
+Note: after SIGKILL, a damaged last WAL frame without an intact confirming frame is
+indistinguishable from a frame that was never synced. Only then may recovery drop data.
 """
 
 import contextlib

@@ -70,6 +70,8 @@ class SegmentHeader(msgspec.Struct, frozen=True):
     `reopened` marks a segment created at startup. Its first frame repeats the predecessor's last
     data frame, which may not have been durable (safety rule 14). `previous_end` and `previous_crc`
     then exclude the repeated frame.
+
+    `recycled` marks a file that held another segment before, whose leftovers follow the frames.
     """
 
     cluster_id: bytes  # 16
@@ -82,6 +84,7 @@ class SegmentHeader(msgspec.Struct, frozen=True):
     previous_end: int
     previous_crc: int
     reopened: bool
+    recycled: bool = False
 
 
 class FrameKind(IntEnum):
@@ -154,7 +157,7 @@ def encode_header(header: SegmentHeader) -> bytes:
         MAGIC,
         FORMAT_VERSION,
         int(header.reopened),
-        0,
+        int(header.recycled),
         header.cluster_id,
         header.member_id,
         header.incarnation,
@@ -176,7 +179,7 @@ def decode_header(block: bytes) -> SegmentHeader:
         magic,
         version,
         reopened,
-        reserved,
+        recycled,
         cluster_id,
         member_id,
         incarnation,
@@ -194,7 +197,7 @@ def decode_header(block: bytes) -> SegmentHeader:
     (crc,) = _HEADER_CRC.unpack_from(block, _HEADER.size)
     if crc != crc32c(block[: _HEADER.size]):
         raise Malformed("segment header does not match its checksum")
-    if reserved or reopened > 1 or max(member_id, seq, first_index, previous_end) > _INTEGER_MAX:
+    if max(recycled, reopened) > 1 or max(member_id, seq, first_index, previous_end) > _INTEGER_MAX:
         raise Malformed("segment header has out-of-range values")
     return SegmentHeader(
         cluster_id=cluster_id,
@@ -207,6 +210,7 @@ def decode_header(block: bytes) -> SegmentHeader:
         previous_end=previous_end,
         previous_crc=previous_crc,
         reopened=bool(reopened),
+        recycled=bool(recycled),
     )
 
 

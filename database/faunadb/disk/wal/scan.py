@@ -9,7 +9,7 @@ committed data. An invalid frame is classified as follows:
     any other valid frame after it        corrupt: the later frame proves that it was synced
     in a sealed segment                   corrupt
 
-The scan only reads.
+The scan only reads. It describes a torn tail in `LogScan.torn_tail`, for the process log.
 
 Note: the last frame may be in the page cache but not on disk (safety rule 14,
 docs/internals/safety.md). `LogScan.start` therefore repeats it in a new segment, whose header
@@ -41,6 +41,7 @@ from faunadb.disk.wal.format import (
 )
 from faunadb.disk.wal.writer import (
     DIRECTORY,
+    PAGE_BYTES,
     PREALLOCATED,
     SEQ_FIRST,
     SealedSegment,
@@ -66,6 +67,7 @@ class LogScan(msgspec.Struct, frozen=True):
     start: WalStart
     newest: tuple[int, int, int] | None  # seq, end and last checksum of the newest segment
     incarnation: int  # of the newest segment; 0 without one
+    torn_tail: str  # describes the data that follows the last valid frame; "" if there is none
 
 
 def scan_log(files: Files, identity: Identity, limits: WalLimits) -> LogScan:
@@ -140,6 +142,7 @@ class _Replay:
         self.sealed: list[SealedSegment] = []
         self.newest: tuple[int, int, int] | None = None
         self.incarnation = 0
+        self.torn_tail = ""
         self._operations: tuple[Operation, ...] = ()  # of the last DATA frame
         self._first_index = last_index + 1  # the log's next index before that frame
         self._last_frame_start = (
@@ -207,6 +210,7 @@ class _Replay:
             start=start,
             newest=self.newest,
             incarnation=self.incarnation,
+            torn_tail=self.torn_tail,
         )
 
     def _evict_payloads(self) -> None:
@@ -294,6 +298,7 @@ class _SegmentScanner:
                 self._replay_next_frame()
             except Malformed as error:
                 self._check_torn_tail(error)
+                self._describe_torn_tail(error)
                 break
         if self._header.reopened and self._number == 0:
             raise Corrupt("frame", f"{self._location()}: the first frame was synced but is missing")
@@ -349,8 +354,32 @@ class _SegmentScanner:
             f"{self._location()}: {error}, but frame {later[-1].number} after it is intact",
         ) from error
 
+    def _describe_torn_tail(self, error: Malformed) -> None:
+        """Describe the data after the last valid frame, unless it consists only of zeros.
+
+        In a recycled segment, everything beyond the current page may be leftovers.
+        """
+        recycled = self._header.recycled
+        tail = self._ahead[: PAGE_BYTES - self.at % PAGE_BYTES] if recycled else self._ahead
+        if size_bytes := _length_without_zeros(tail):
+            self._replay.torn_tail = (
+                f"truncated the WAL tail: discarded {'at least ' if recycled else ''}{size_bytes}"
+                f" bytes at byte {self.at} of {segment_path(self._header.seq)} ({error})."
+                f" The log now ends at index {self._replay.last_index}. This is expected if the"
+                " member stopped during a write; otherwise, check the disk"
+            )
+
     def _location(self) -> str:
         return f"frame {self._number} at byte {self.at} of segment {self._header.seq}"
+
+
+def _length_without_zeros(data: memoryview) -> int:
+    """Return the length of `data` without its trailing zeros, copying only a block at a time."""
+    for start in reversed(range(0, len(data), READ_AHEAD_BYTES)):
+        block = bytes(data[start : start + READ_AHEAD_BYTES])
+        if block != bytes(len(block)):
+            return start + len(block.rstrip(b"\0"))
+    return 0
 
 
 def entry_id_at(scan: LogScan, index: Index) -> EntryId | None:

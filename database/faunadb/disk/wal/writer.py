@@ -6,7 +6,7 @@ durable. The writer thread calls them back to back, while the simulator injects 
 Invariants:
 - A write starts only after the previous write's fsync has returned. A valid data frame after an
   invalid one therefore proves corruption (see `scan.py`).
-- The write position never moves backwards.
+- The write position never moves backwards, and the rest of its page holds only zeros.
 - A file is named `{seq}.wal` only after its header is synced.
 
 Note: `compact` and `preallocate_segment` may run concurrently with `write` and `sync` on another
@@ -54,6 +54,7 @@ PREALLOCATE_STEP_BYTES = 4 * 1024 * 1024  # preallocation is written and synced 
 # Synced data is evicted from the page cache in steps of this size. It is rarely read again.
 CACHE_DROP_BYTES = 1024 * 1024
 PAGE_BYTES = 4096
+CONFIRM_AFTER_S = 0.2  # idle time before the confirming frame; see `Wal.needs_confirmation`
 SALT_BYTES = 8
 SEQ_FIRST = 1
 _SEGMENT_NAME = re.compile(r"([0-9a-f]{16})\.wal")
@@ -138,7 +139,7 @@ class Wal:
         self._last_index = start.last_index
         self._seq = start.seq
         self._index_max = 0
-        self._unsynced = False
+        self._unsynced = self._unconfirmed = False
         self._cache_dropped_to = 0  # offset up to which the segment's pages were evicted
         self._file = self._open_with_first_frame(start)
         self._synced_seq = self._seq
@@ -192,24 +193,31 @@ class Wal:
         length = _encoded_length(payload, mirror=mirror)
         if self._offset + length > self._size:
             self._roll(first_index, length)
-        self._unsynced = True
+        self._unsynced, self._unconfirmed = True, bool(operations)
         self._index_max = max(self._index_max, *_highest_indexes(operations))
         self._file.pwrite(
             self._encode(payload, mirror=mirror) + self._padding(length), self._offset
         )
         self._offset += length
 
+    def needs_confirmation(self) -> bool:
+        """Return whether recovery could mistake damage to the last frame for a torn write.
+
+        Any later frame proves that it was synced, so an idle writer calls `write` with no writes.
+        """
+        return self._unconfirmed
+
     def _padding(self, length: int) -> bytes:
-        """Return zeros up to the end of the page, if the next frame is the first to touch it.
+        """Return zeros for the rest of the page after the next frame, unless it has them already.
 
         The kernel reads a page from disk before a partial write, and the pages of a recycled
         segment are not cached. Without padding, the commit would wait for the disk twice. Later
-        frames overwrite the zeros.
+        frames overwrite the zeros. They also let the scan tell a torn write from leftovers.
         """
         end = self._offset + length
         if end % PAGE_BYTES > length:
             return b""
-        return bytes(min(-end % PAGE_BYTES, self._size - end))
+        return bytes(min(PAGE_BYTES - end % PAGE_BYTES, self._size - end))
 
     def sync(self) -> None:
         """Make the last frame durable. On OSError the caller must exit and never retry."""
@@ -301,7 +309,8 @@ class Wal:
         file = self._files.open(PREALLOCATED) if use_preallocated else self._create(NEW_TMP, size)
         self._seq += 1
         header = self._start_segment(first_index, previous=(end, crc), size=size, reopened=False)
-        file.pwrite(encode_header(header), 0)
+        header = msgspec.structs.replace(header, recycled=any(file.pread(PAGE_BYTES, 0)))
+        file.pwrite(encode_header(header).ljust(min(PAGE_BYTES, size), b"\0"), 0)
         file.fdatasync()
         self._files.rename(path, segment_path(self._seq))
         return file

@@ -5,6 +5,9 @@ during an fsync form the next frame (group commit). A busy disk thus gets larger
 single client sees no added latency. Each batch costs one `call_soon_threadsafe`. A second thread
 does the slow maintenance: compaction and segment preallocation.
 
+When no write follows a frame for `CONFIRM_AFTER_S`, the thread writes one empty frame, which proves
+to recovery that the frame before it was synced (safety rule 20).
+
 Note: an OSError is never retried, and the process must exit immediately. After a failed fsync the
 kernel marks the pages as clean, so a retry would falsely succeed (safety rule 14,
 docs/internals/safety.md).
@@ -14,9 +17,9 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 
-from faunadb.disk.wal.writer import FRAME_BYTES_MAX, Wal
+from faunadb.disk.wal.writer import CONFIRM_AFTER_S, FRAME_BYTES_MAX, Wal
 from faunadb.histogram import Histogram
 from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index
@@ -82,7 +85,7 @@ class WalThread:
 
     def _write_all(self) -> None:
         try:
-            while batch := self._take_batch():
+            while (batch := self._take_batch()) is not None:
                 self._sync_started_s = time.monotonic()
                 self._wal.write(batch)
                 self._wal.sync()
@@ -95,15 +98,19 @@ class WalThread:
         except BaseException as error:  # noqa: BLE001 - every failure must reach on_fatal
             self._on_fatal(error)
 
-    def _take_batch(self) -> list[Write | LogRestart]:
-        """Wait for writes and return one frame's worth. Return an empty list once closed."""
+    def _take_batch(self) -> list[Write | LogRestart] | None:
+        """Wait for one frame's worth of writes: none for a confirming frame, None once closed."""
         batch: list[Write | LogRestart] = []
         size = 0
+        timeout_s = CONFIRM_AFTER_S if self._wal.needs_confirmation() else None
         while not batch or (size < FRAME_BYTES_MAX and not self._queue.empty()):
-            write = self._queue.get()
+            try:
+                write = self._queue.get(timeout=timeout_s)
+            except Empty:
+                break
             if write is None:
                 self._queue.put(None)  # keep the stop signal for the next call
-                break
+                return batch or None
             batch.append(write)
             if isinstance(write, Write):
                 size += sum([len(entry.raw) for entry in write.entries])

@@ -20,6 +20,7 @@ from faunadb.disk.flusher import Flusher
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import CopyAborted, Engine
+from faunadb.disk.wal import writer_thread
 from faunadb.disk.wal.writer import PAGE_BYTES, PREALLOCATED, WalLimits, segment_path
 from faunadb.disk.wal.writer_thread import WalThread
 from faunadb.raft.entries import EntryId, HardState, Index, MemberId, Term
@@ -109,7 +110,7 @@ def test_first_write_to_a_wal_page_fills_the_page(tmp_path: Path) -> None:
     files.close()
 
     assert ends != written
-    assert [end + -end % PAGE_BYTES for end in ends] == written
+    assert [(end // PAGE_BYTES + 1) * PAGE_BYTES for end in ends] == written
 
 
 @pytest.mark.parametrize("clean", [True, False])
@@ -158,6 +159,30 @@ def test_storage_lifecycle_on_real_files(tmp_path: Path, clean: bool) -> None:
     files.close()
 
 
+def test_idle_writer_confirms_its_last_write_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Writes that follow each other within the idle time need no confirming frames."""
+    files = DirectoryFiles(tmp_path)
+    directory = open_directory(files)
+    recorder = CallbackRecorder()
+    log = WalThread(directory.wal, run_now, recorder.persisted, recorder.on_fatal)
+    for index in range(1, 4):
+        monkeypatch.setattr(writer_thread, "CONFIRM_AFTER_S", HANG_S if index < 3 else 0.001)
+        log.submit(append(index))
+        recorder.wait(lambda count=index: len(recorder.tokens) == count)  # type: ignore[misc]
+    for _ in range(HANG_S * 100):
+        if sum(log.syncs.counts) > 3:
+            break
+        threading.Event().wait(0.01)
+    threading.Event().wait(0.05)  # time for frames that must not be written
+    log.close()
+
+    assert (4, 3, []) == (sum(log.syncs.counts), len(recorder.tokens), recorder.fatal)
+    directory.close()
+    files.close()
+
+
 class _FailingSyncWal:
     """A WAL whose sync always fails."""
 
@@ -165,6 +190,9 @@ class _FailingSyncWal:
 
     def sync(self) -> None:
         raise OSError(errno.EIO, "no")
+
+    def needs_confirmation(self) -> bool:
+        return False
 
     def needs_preallocation(self) -> bool:
         return False

@@ -76,6 +76,75 @@ def test_invalid_last_frame_is_dropped_as_torn(storage: Storage) -> None:
     assert 2 == storage.opened.recovered.entries[-1].index
 
 
+@pytest.mark.parametrize("at", [0, 4, 8, 12, 40])
+def test_truncated_tail_is_reported_once_with_its_size_and_place(storage: Storage, at: int) -> None:
+    path, start = newest(storage), sector(storage, 4)
+    size = len(storage.disk.open(path).pread(512, start).rstrip(b"\0"))
+    storage.disk.flip_bit(path, start + at)
+    storage.pending = (type(storage.reported)(ids=storage.reported.ids[:-1]),)
+
+    reopen(storage)
+    (note,) = storage.opened.notes
+    reopen(storage)
+
+    assert f"discarded {size} bytes at byte {start} of {path}" in note
+    assert "ends at index 2" in note
+    assert () == storage.opened.notes
+
+
+def test_torn_write_whose_first_pages_were_lost_is_reported() -> None:
+    storage = with_large_segments()
+    storage.append(1)
+    at = storage.opened.wal.position().end
+    storage.append(1, large=2 * READ_AHEAD_BYTES)
+    storage.disk.open(newest(storage)).pwrite(bytes(READ_AHEAD_BYTES), at)
+
+    assert f"at byte {at} " in scan_log(storage.disk, storage.identity(), WalLimits()).torn_tail
+
+
+def test_leftovers_in_recycled_segment_are_not_reported_but_a_torn_write_is() -> None:
+    storage = Storage(SimDisk(Random(5)), Random(5))
+    wal, recycled = storage.open().wal, 0
+    for _ in range(150):
+        storage.append(1, large=storage.rng.choice([100, 100, 1000]))
+        wal.compact(Index(storage.reported.last_index))
+        wal.preallocate_segment()
+        path, end = newest(storage), wal.position().end
+        recycled += decode_header(storage.disk.open(path).pread(HEADER_BYTES, 0)).recycled
+        assert "" == scan_log(storage.disk, storage.identity(), WalLimits()).torn_tail
+        storage.disk.flip_bit(path, end - 500)
+        assert scan_log(storage.disk, storage.identity(), WalLimits()).torn_tail
+        storage.disk.flip_bit(path, end - 500)
+
+    assert recycled > 10
+
+
+def test_damage_to_confirmed_last_write_is_corruption(storage: Storage) -> None:
+    assert storage.opened.wal.needs_confirmation()
+    storage.write()
+    assert not storage.opened.wal.needs_confirmation()
+    storage.disk.flip_bit(newest(storage), sector(storage, 4) + 60)
+
+    with pytest.raises(Corrupt, match="frame 5 after it is intact"):
+        reopen(storage)
+
+
+@pytest.mark.parametrize("is_killed_first", [False, True])
+def test_power_loss_during_confirming_frame_loses_nothing(is_killed_first: bool) -> None:
+    """The frame lands at every position in a segment, and also starts new segments."""
+    for seed in range(60):
+        storage = Storage(SimDisk(Random(seed)), Random(seed))
+        storage.open()
+        for _ in range(1 + seed % 15):
+            storage.append(1)
+        storage.opened.wal.write([])
+        if is_killed_first:
+            reopen(storage)
+        storage.disk.lose_power()
+
+        assert 1 + seed % 15 == storage.open().recovered.entries[-1].index
+
+
 @pytest.mark.parametrize("number", [0, 1, 2, 3])
 def test_invalid_frame_before_the_last_is_corruption(storage: Storage, number: int) -> None:
     """A valid later frame proves that the invalid one had been synced."""
