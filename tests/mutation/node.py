@@ -180,4 +180,20 @@ MUTATIONS = (
         new="may_start=ticket is not None",
         test=f"{TESTS}/cluster/test_snapshot_scheduler.py::test_voters_take_snapshots_one_at_a_time",
     ),
+    Mutation(
+        name="listener ignores its connection limit",
+        file="net/listener.py",
+        old="is_full = self._is_full()",
+        new="is_full = False",
+        test="tests/unit/faunadb/net/test_listener.py"
+        "::test_connection_over_the_limit_is_refused_until_another_closes",
+    ),
+    Mutation(
+        name="anonymous connections lock out new ones",
+        file="net/listener.py",
+        old="if is_full and not self._evict():",
+        new="if is_full:",
+        test="tests/unit/faunadb/net/test_listener.py"
+        "::test_oldest_anonymous_connection_of_the_busiest_host_is_evicted",
+    ),
 )

@@ -16,6 +16,7 @@ import msgspec
 from aiohttp import web
 
 from faunadb.api.ports import Administration, SnapshotStream
+from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
 from faunadb.node.admin.models import (
     AdminError,
@@ -54,9 +55,16 @@ _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 class AdminServer:
     """Serves `administration` to clients with a certificate of `cluster_id` (32 hex digits)."""
 
-    def __init__(self, administration: Administration, cluster_id: str) -> None:
+    def __init__(
+        self,
+        administration: Administration,
+        cluster_id: str,
+        connections_max: int = INTERNAL_CONNECTIONS_MAX,
+    ) -> None:
         self._administration, self._cluster_id = administration, cluster_id
+        self._connections_max = connections_max
         self._runner: web.AppRunner | None = None
+        self._listener: Listener | None = None
 
     async def start(self, host: str, port: int, context: ssl.SSLContext) -> int:
         """Start listening and return the bound port. Raises OSError."""
@@ -73,12 +81,17 @@ class AdminServer:
         app.router.add_get("/readyz", self._readyz)
         self._runner = web.AppRunner(app, access_log=None, shutdown_timeout=1.0)
         await self._runner.setup()
-        site = web.TCPSite(self._runner, host, port, ssl_context=context, reuse_address=True)
-        await site.start()
-        bound: int = self._runner.addresses[0][1]
+        assert self._runner.server is not None
+        listener = Listener(self._runner.server, context, self._connections_max, evicts=True)
+        bound = await listener.start(host, port)
+        self._listener = listener
         return bound
 
     async def close(self) -> None:
+        listener, self._listener = self._listener, None
+        if listener is not None:
+            listener.close()
+            await listener.wait_closed()
         if self._runner is not None:
             await self._runner.cleanup()
 

@@ -9,11 +9,10 @@ Note: a member must make its IDENTITY file durable before it reveals its nonce, 
 never replies.
 """
 
-import asyncio
-
 from faunadb.errors import Malformed
 from faunadb.net.channel import Channel
 from faunadb.net.frames import WIRE_VERSION, Frame, FrameType, Hello, decode_hello
+from faunadb.net.listener import Listener
 from faunadb.net.tls import Credentials, certificate_cluster_ids, certificate_matches_name
 from faunadb.raft.entries import MemberId
 
@@ -24,32 +23,32 @@ class JoinListener:
     """Listens on the peer port until a member of the cluster supplies the incarnation salt."""
 
     def __init__(
-        self, cluster_id: bytes, incarnation: int, member: MemberId, credentials: Credentials
+        self,
+        cluster_id: bytes,
+        incarnation: int,
+        member: MemberId,
+        credentials: Credentials,
+        connections_max: int,
     ) -> None:
         self._cluster_id, self._incarnation, self._member = cluster_id, incarnation, member
-        self._credentials = credentials
-        self._loop = asyncio.get_running_loop()
         self.salt = b""  # empty until a valid hello arrives
         self._channels: set[Channel] = set()
-        self._server: asyncio.Server | None = None
+        self._listener = Listener(
+            lambda: Channel(self),
+            credentials.peer_server,
+            connections_max,
+            evicts=True,
+            handshake_s=HANDSHAKE_TIMEOUT_S,
+        )
 
     async def start(self, host: str, port: int) -> int:
         """Start listening and return the bound port. Raises OSError."""
-        self._server = await self._loop.create_server(
-            lambda: Channel(self),
-            host,
-            port,
-            ssl=self._credentials.peer_server,
-            ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S,
-            reuse_address=True,
-        )
-        bound: int = self._server.sockets[0].getsockname()[1]
-        return bound
+        return await self._listener.start(host, port)
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Close the listener and its connections, freeing the port for `PeerNetwork`."""
-        if self._server is not None:
-            self._server.close()
+        self._listener.close()
+        await self._listener.wait_closed()
         for channel in list(self._channels):
             channel.abort()
 

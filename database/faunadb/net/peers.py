@@ -38,6 +38,7 @@ from faunadb.net.frames import (
     make_hello,
     validate_hello,
 )
+from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener
 from faunadb.net.tls import (
     Credentials,
     certificate_cluster_ids,
@@ -62,7 +63,7 @@ class PeerSettings:
     hello_timeout_s: float = 5.0
     keepalive_s: float = 0.5
     idle_timeout_s: float = 3.0  # close a connection after receiving nothing for this long
-    inbound_max: int = 64
+    inbound_max: int = INTERNAL_CONNECTIONS_MAX  # includes handshakes in progress
     snapshot_bytes_per_s: float = 512 * 1024 * 1024
 
 
@@ -117,7 +118,7 @@ class PeerNetwork:
         self.rejections: dict[MemberId, Rejection] = {}
         self._loop = asyncio.get_running_loop()
         self._group: asyncio.TaskGroup | None = None
-        self._server: asyncio.Server | None = None
+        self._server: Listener | None = None
         self._outbound: dict[MemberId, _OutboundLink] = {}
         self._transfers: set[_OutboundLink] = set()  # outgoing snapshot transfers
         self._hellos: dict[MemberId, Hello] = {}
@@ -126,16 +127,14 @@ class PeerNetwork:
 
     async def start(self, host: str, port: int) -> int:
         """Start listening for peers and return the bound port. Raises OSError."""
-        self._server = await self._loop.create_server(
+        self._server = Listener(
             lambda: Channel(_InboundLink(self)),
-            host,
-            port,
-            ssl=self.credentials.peer_server,
-            ssl_handshake_timeout=self.settings.hello_timeout_s,
-            reuse_address=True,
+            self.credentials.peer_server,
+            self.settings.inbound_max,
+            evicts=True,
+            handshake_s=self.settings.hello_timeout_s,
         )
-        bound: int = self._server.sockets[0].getsockname()[1]
-        return bound
+        return await self._server.start(host, port)
 
     async def run(self) -> None:
         """Maintain the connections until `close` is called."""
@@ -151,6 +150,8 @@ class PeerNetwork:
                             await self._stopped.wait()
             finally:
                 self._close_all()
+        if self._server is not None:
+            await self._server.wait_closed()
         deadline_s = self._loop.time() + _CLOSE_TIMEOUT_S
         # runs only at shutdown
         while self._inbound and self._loop.time() < deadline_s:  # noqa: ASYNC110
@@ -280,8 +281,8 @@ class PeerNetwork:
         )
 
     def register_inbound(self, inbound: "_InboundLink") -> bool:
-        """Track a new inbound link. Return False at the connection limit or during shutdown."""
-        if len(self._inbound) >= self.settings.inbound_max or self._stopped.is_set():
+        """Track a new inbound link. Return False during shutdown."""
+        if self._stopped.is_set():
             return False
         self._inbound.add(inbound)
         return True

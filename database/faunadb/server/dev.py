@@ -13,11 +13,13 @@ from pathlib import Path
 import click
 
 from faunadb.api.auth.header import ROOT_KEY_FORMAT, Authenticator, is_valid_root_secret
+from faunadb.api.limits import Limits
 from faunadb.api.transport.server import HttpServer
 from faunadb.disk.crash_marker import enable_crash_marker
 from faunadb.raft.entries import Configuration, MemberId
 from faunadb.raft.messages import Message
 from faunadb.server.bootstrap import DirectoryOpener
+from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.exit_codes import USAGE, fail
 from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import Address, MemberSettings
@@ -74,13 +76,14 @@ async def run_dev(settings: MemberSettings) -> None:
     started_s = time.monotonic()
     if warning := exposure_warning(settings):
         click.echo(warning, err=True)
+    limits = Limits(connections_max=claim_descriptors().client)
     opener = DirectoryOpener(settings)
     enable_crash_marker(opener.path)
     running = RunningMember(
         settings, opener, opener.open() or opener.bootstrap(), NoPeers(), transfer=None
     )
     database = MemberDatabase("http", settings.client_listen.port)
-    http_server = HttpServer(database, Authenticator(settings.root_secret))
+    http_server = HttpServer(database, Authenticator(settings.root_secret), limits)
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):

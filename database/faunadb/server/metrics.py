@@ -34,6 +34,16 @@ class _Collector:
     def collect(self) -> Iterator[Metric]:
         http_state, disk = self._http_state, self._disk
         yield _gauge("connections", "Open client connections.", http_state.connections)
+        yield _gauge(
+            "connections_limit",
+            "Maximum number of client connections.",
+            http_state.limits.connections_max,
+        )
+        yield CounterMetricFamily(
+            "faunadb_connections_refused",
+            "Client connections that were closed because the limit was reached.",
+            value=float(http_state.connections_refused_total),
+        )
         yield _gauge("streams", "Open event streams.", http_state.streams.count)
         yield _gauge(
             "requests_in_flight",

@@ -25,13 +25,14 @@ from faunadb.disk.directory import DataDirectory
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.snapshot_transfer import Receiver
 from faunadb.net.join_listener import JoinListener
-from faunadb.net.peers import PeerNetwork
+from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.tls import Credentials
 from faunadb.node.admin.service import StartupIdentity
 from faunadb.raft.state import Restored
 from faunadb.server.admin_service import AdminService
 from faunadb.server.bootstrap import DirectoryOpener, describe
 from faunadb.server.context import MemberContext
+from faunadb.server.descriptors import claim_descriptors
 from faunadb.server.exit_codes import IO_ERROR, fail
 from faunadb.server.log import Logger, log_raft_changes, log_stalls
 from faunadb.server.memory import (
@@ -67,12 +68,15 @@ class MemberServer:
         self._context = MemberContext(DirectoryOpener(settings))
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
-        limits = Limits()
+        clients_max, self._internal_connections_max = claim_descriptors()
         if credentials.api_server is not None:
-            limits = Limits(connections_max=encrypted_connections_max())
+            clients_max = min(clients_max, encrypted_connections_max())
+        limits = Limits(connections_max=clients_max)
         self._http_server = HttpServer(self._database, Authenticator(settings.root_secret), limits)
         self._admin_service = AdminService(startup, self._context, self._http_server.state)
-        self._admin_server = AdminServer(self._admin_service, settings.cluster_id.hex())
+        self._admin_server = AdminServer(
+            self._admin_service, settings.cluster_id.hex(), self._internal_connections_max
+        )
         self._stopped = asyncio.Event()
 
     async def run(self) -> None:
@@ -132,13 +136,17 @@ class MemberServer:
         settings, peer_listen = self._settings, self._settings.peer_listen
         assert peer_listen is not None
         listener = JoinListener(
-            settings.cluster_id, settings.incarnation, settings.member_id, self._credentials
+            settings.cluster_id,
+            settings.incarnation,
+            settings.member_id,
+            self._credentials,
+            self._internal_connections_max,
         )
         await listener.start(peer_listen.host, peer_listen.port)
         # runs only at startup
         while not (listener.salt or self._context.bootstrapped or self._stopped.is_set()):  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
-        listener.close()
+        await listener.close()
         if self._context.bootstrapped is None and listener.salt:
             self._context.opener.join(listener.salt)
             return self._context.opener.open()
@@ -165,6 +173,7 @@ class MemberServer:
             credentials=self._credentials,
             handler=inbox,
             sink=IncomingSnapshots(receiver, self._context.transfer_executor, inbox.on_snapshot),
+            settings=PeerSettings(inbound_max=self._internal_connections_max),
         )
         running = self._context.running = RunningMember(
             self._settings, self._context.opener, opened, network, self._context.send_snapshot

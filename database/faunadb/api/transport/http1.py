@@ -128,17 +128,17 @@ class Http1:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
-            if self._rejection is None:
+            if self._rejection is None and not self._finished:
                 rest = self._decline_upgrade() + data[upgrade.args[0] :]
         except httptools.HttpParserError:
-            self._fail(_BAD_REQUEST)
+            self._rejection = self._rejection or _BAD_REQUEST
+        if self._rejection is not None:
+            self._fail(self._rejection)
             return b""
         if before == self._progress():
             self._unfinished_bytes += len(data)  # bounds a partial line buffered in the parser
         if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
             self._fail(_BAD_REQUEST)
-        if self._rejection is not None:
-            self._fail(self._rejection)
         if self._wants_continue:
             self._wants_continue = False
             if not self._queue:
@@ -174,7 +174,7 @@ class Http1:
         """Queue an error response after the pending requests, and stop parsing input."""
         if not self._finished:
             self._state.release_body(self._body_bytes)
-            self._body_bytes = 0
+            self._body_bytes, self._body = 0, b""
             self._queue.append((response, False))
             self._finished = True
             self._request_began_s = None
@@ -182,6 +182,10 @@ class Http1:
     # ------------------------------------------------------------ parser callbacks
 
     def on_message_begin(self) -> None:
+        if self._rejection is not None:  # the previous request, which ended in the same read
+            self._fail(self._rejection)
+        if self._finished:
+            return
         self._start_message()
         self._messages += 1
         self._request_began_s = self._state.now_s()
@@ -339,7 +343,9 @@ class Http1:
         self._count_unsent()
         self._idle_since_s = self._state.now_s()
         if not keep:
-            self._close()
+            # A client may send all of a valid upload before it reads that it should retry.
+            is_retryable = response is self._state.too_many
+            self._close(self._limits.request_s if is_retryable else self._limits.linger_s)
         elif self._queue or self._reading_paused:
             self._pump()
             self._update_reading()
@@ -354,14 +360,19 @@ class Http1:
             if too_many and waiting > self._limits.header_bytes_max:
                 self._transport.abort()
 
-    def _close(self) -> None:
-        """Close after flushing the output. The rest of a rejected upload is read and discarded."""
+    def _close(self, linger_s: float) -> None:
+        """Close after flushing the output.
+
+        The rest of a rejected upload is read and discarded for up to `linger_s`, because closing a
+        socket with unread data resets the connection and destroys the response.
+        """
         lingering = self._finished and not self._eof_received
         self._finished = True
         self._drop()
-        if lingering and self._transport.can_write_eof():
-            self._transport.write_eof()
-            self._idle_since_s = self._state.now_s() - self._limits.idle_s + self._limits.linger_s
+        if lingering:
+            if self._transport.can_write_eof():  # not possible over TLS
+                self._transport.write_eof()
+            self._idle_since_s = self._state.now_s() - self._limits.idle_s + linger_s
         else:
             self._transport.close()
 

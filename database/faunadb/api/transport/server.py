@@ -8,7 +8,6 @@ requests may still arrive afterwards and must be discarded.
 """
 
 import asyncio
-import socket
 import ssl
 from typing import cast
 
@@ -21,7 +20,7 @@ from faunadb.api.streams import Streams
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
 from faunadb.api.transport.server_state import ServerState
-from faunadb.api.transport.tls_listener import BACKLOG, TlsListener
+from faunadb.net.listener import Listener
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _SWEEP_S = 1.0
@@ -43,7 +42,7 @@ class HttpServer:
         routes = Routes(database, authenticator, Streams(database, limits), self._keys)
         self.state = ServerState(routes, limits, self._loop.time)
         self._connections: set[_Connection] = set()
-        self._server: asyncio.Server | TlsListener | None = None
+        self._server: Listener | None = None
         self._sweeper: asyncio.TimerHandle | None = None
 
     async def start(self, host: str, port: int, tls: ssl.SSLContext | None = None) -> int:
@@ -51,30 +50,22 @@ class HttpServer:
 
         With `tls`, only TLS connections are accepted. Raises OSError.
         """
-        bound: socket.socket
-        if tls is None:
-            self._server = await self._loop.create_server(
-                self._accept, host, port, backlog=BACKLOG, reuse_address=True
-            )
-            bound = self._server.sockets[0]
-        else:
-            self._server = TlsListener((host, port), tls, self._accept, self._can_accept)
-            bound = self._server.socket
+        connections_max = self.state.limits.connections_max
+        listener = Listener(self._accept, tls, connections_max, on_refused=self._count_refused)
+        bound = await listener.start(host, port)
+        self._server = listener
         self._sweep()
-        return int(bound.getsockname()[1])
+        return bound
 
     async def run(self) -> None:
-        """Run the background tasks until cancelled: TLS handshakes and JWKS fetches."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._keys.run())
-            if isinstance(self._server, TlsListener):
-                group.create_task(self._server.run())
+        """Fetch JWKS in the background until cancelled."""
+        await self._keys.run()
 
     def _accept(self) -> "_Connection":
         return _Connection(self.state, self._connections)
 
-    def _can_accept(self, handshakes: int) -> bool:
-        return len(self._connections) + handshakes < self.state.limits.connections_max
+    def _count_refused(self) -> None:
+        self.state.connections_refused_total += 1
 
     async def drain(self, timeout_s: float) -> bool:
         """Stop accepting connections, abort streams and wait for the requests in flight.
@@ -97,6 +88,7 @@ class HttpServer:
             self._sweeper.cancel()
         if self._server is not None:
             self._server.close()
+            await self._server.wait_closed()
         for connection in list(self._connections):
             connection.abort()
         while self._connections:  # noqa: ASYNC110 - only at shutdown
@@ -126,7 +118,7 @@ class _Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         self._transport = transport = cast("asyncio.Transport", transport)
-        if len(self._connections) >= self._state.limits.connections_max or self._state.draining:
+        if self._state.draining:
             transport.abort()
             return
         self._connections.add(self)

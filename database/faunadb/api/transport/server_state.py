@@ -24,6 +24,7 @@ class ServerState:
         self.limits, self.now_s = limits, now_s
         self._routes = routes
         self.connections = 0
+        self.connections_refused_total = 0
         self.requests_in_flight = 0
         self.bodies_bytes = 0
         self.unsent_bytes = 0  # response bytes that clients have not read yet

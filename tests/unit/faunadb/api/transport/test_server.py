@@ -24,6 +24,7 @@ from support.http_server import ServerThread, query_body, running_server
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
 HANG_S = 10.0
+UPGRADE = b"connection: upgrade\r\nupgrade: h2c\r\n"
 AUTH = {"authorization": "Bearer secret"}
 
 
@@ -259,6 +260,16 @@ def test_partial_bodies_share_one_memory_limit() -> None:
         assert until_closed(second).startswith(b"HTTP/1.1 429")
         first.close()
         wait_until(lambda: server.http_server.state.bodies_bytes == 0)
+
+
+@pytest.mark.parametrize("after", [http1_query(), http1_query("1", UPGRADE), b"nonsense\r\n\r\n"])
+def test_upload_without_memory_is_429_whatever_follows_it(after: bytes) -> None:
+    """A pipelined request must not receive the response to the one before it."""
+    with running_server(Limits(bodies_bytes_max=500)) as server, connected(server) as sock:
+        sock.sendall(http1_query("x" * 1000) + after)
+
+        assert [b"429"] == re.findall(rb"HTTP/1.1 (\d+)", until_closed(sock))
+        assert 0 == server.http_server.state.bodies_bytes
 
 
 @pytest.mark.parametrize(

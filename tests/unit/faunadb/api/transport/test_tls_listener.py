@@ -134,3 +134,23 @@ def test_pending_handshakes_count_toward_the_connection_limit(
                     assert 200 == client.get(f"{server.url}/ping").status_code
                     return
         raise AssertionError("the connection slot was never released")
+
+
+@pytest.mark.parametrize("framing", ["content-length", "chunked", "HTTP/2"])
+@pytest.mark.parametrize("https", [False, True])
+def test_upload_without_memory_is_429(
+    credentials: Credentials, folder: Path, framing: str, https: bool
+) -> None:
+    """The client sends its entire body before it reads the response."""
+    body, http2 = query_body("x" * 4_000_000), framing == "HTTP/2"
+    tls = credentials.api_server if https else None
+    with (
+        running_server(Limits(bodies_bytes_max=300_000), tls) as server,
+        httpx.Client(verify=trusting_context(folder), http1=not http2, http2=http2) as client,
+    ):
+        url, content = f"{server.url}/query/1", iter([body]) if framing == "chunked" else body
+        response = client.post(url, headers=AUTH, content=content, timeout=30)
+
+        assert (429, "limit_exceeded") == (response.status_code, response.json()["error"]["code"])
+        assert 200 == client.post(url, headers=AUTH, content=query_body("1")).status_code
+        assert 0 == server.http_server.state.bodies_bytes

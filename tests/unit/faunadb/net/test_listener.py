@@ -1,0 +1,103 @@
+"""Tests of the connection limit that all ports share. TLS is tested with each port."""
+
+import asyncio
+import contextlib
+import errno
+import socket
+from collections.abc import AsyncIterator
+
+import pytest
+import uvloop
+
+from faunadb.net.listener import ACCEPT_RETRY_S, Listener
+
+HANG_S = 10.0
+Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Clients:
+    """Connections to a listener that greets each with one byte."""
+
+    def __init__(self) -> None:
+        self.port = 0
+        self.transports: list[asyncio.BaseTransport] = []
+
+    def protocol(self) -> asyncio.Protocol:
+        transports = self.transports
+
+        class Greeter(asyncio.Protocol):
+            def connection_made(self, transport: asyncio.BaseTransport) -> None:
+                transports.append(transport)
+                transport.write(b"!")  # type: ignore[attr-defined]
+
+        return Greeter()
+
+    async def connect(self, source: str = "127.0.0.1") -> tuple[bytes, Stream]:
+        """Return the greeting, which is empty if the connection was refused, and the stream."""
+        stream = await asyncio.open_connection("127.0.0.1", self.port, local_addr=(source, 0))
+        self.transports.append(stream[1].transport)
+        return await stream[0].read(1), stream
+
+
+@contextlib.asynccontextmanager
+async def listening(connections_max: int, *, evicts: bool) -> AsyncIterator[Clients]:
+    clients = Clients()
+    listener = Listener(clients.protocol, None, connections_max, evicts=evicts)
+    clients.port = await listener.start("127.0.0.1", 0)
+    try:
+        async with asyncio.timeout(HANG_S):
+            yield clients
+    finally:
+        listener.close()
+        await listener.wait_closed()
+        for transport in clients.transports:
+            transport.close()
+
+
+def test_connection_over_the_limit_is_refused_until_another_closes() -> None:
+    async def run() -> None:
+        async with listening(2, evicts=False) as clients:
+            connected = [await clients.connect() for _ in range(3)]
+            assert [b"!", b"!", b""] == [greeting for greeting, _ in connected]
+            reader, writer = connected[0][1]
+            writer.write_eof()
+            await reader.read()
+            assert b"!" == (await clients.connect())[0]
+
+    uvloop.run(run())
+
+
+def test_oldest_anonymous_connection_of_the_busiest_host_is_evicted() -> None:
+    async def run() -> None:
+        async with listening(3, evicts=True) as clients:
+            _, probe = await clients.connect("127.0.0.2")
+            flood = [await clients.connect() for _ in range(2)]
+            for oldest in range(20):
+                flood.append(await clients.connect())
+                assert b"!" == flood[-1][0]
+                assert b"" == await flood[oldest][1][0].read()
+            assert not probe[0].at_eof()
+
+    uvloop.run(run())
+
+
+def test_accept_is_retried_after_a_pause_when_descriptors_run_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    attempts_s: list[float] = []
+    accept = socket.socket.accept
+
+    def failing_accept(listening: socket.socket) -> object:
+        attempts_s.append(asyncio.get_running_loop().time())
+        if len(attempts_s) < 3:
+            raise OSError(errno.EMFILE, "Too many open files")
+        return accept(listening)
+
+    async def run() -> None:
+        async with listening(2, evicts=False) as clients:
+            assert b"!" == (await clients.connect())[0]
+
+    monkeypatch.setattr(socket.socket, "accept", failing_accept)
+    uvloop.run(run())
+
+    assert attempts_s[2] - attempts_s[0] > ACCEPT_RETRY_S
