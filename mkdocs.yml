@@ -53,6 +53,7 @@ nav:
           - how-to/install.md
           - how-to/scale.md
           - how-to/upgrade.md
+          - how-to/customize-pods.md
           - how-to/tls.md
           - how-to/kubectl-plugin.md
           - how-to/monitor.md

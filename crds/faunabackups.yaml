@@ -270,6 +270,12 @@ spec:
                 imagePullPolicy:
                   description: The image pull policy of the backup's Jobs.
                   type: string
+                podTemplate:
+                  description: >-
+                    The cluster's pod template for backups at the start of this backup. The Job that
+                    deletes the data uses it if the cluster no longer exists.
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
                 imagePullSecrets:
                   description: The image pull Secrets of the backup's Jobs.
                   type: array

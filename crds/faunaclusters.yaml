@@ -300,6 +300,48 @@ spec:
                       description: The PriorityClass of the member pods.
                       type: string
                       default: ''
+                podTemplates:
+                  description: >-
+                    Partial pods that are merged into the pods that the operator creates. The key
+                    selects the pods: `member`, `backup` (the Jobs that take and delete backups),
+                    `restore`, `archive` (the log archiver), or `all`, which is applied first. A
+                    change that affects the members starts a rolling update.
+                  type: object
+                  maxProperties: 5
+                  x-kubernetes-validations:
+                    - rule: self.all(key, key in ['all', 'member', 'backup', 'restore', 'archive'])
+                      message: the keys of podTemplates must be all, member, backup, restore or
+                        archive
+                  additionalProperties:
+                    description: The additions and changes to one kind of pod.
+                    type: object
+                    properties:
+                      metadata:
+                        description: >-
+                          The metadata to add to the pods, and to their Job or Deployment. Keys
+                          that begin with `fauna.dev/` are reserved.
+                        type: object
+                        properties:
+                          labels:
+                            description: The labels to add.
+                            type: object
+                            additionalProperties:
+                              type: string
+                          annotations:
+                            description: The annotations to add.
+                            type: object
+                            additionalProperties:
+                              type: string
+                      spec:
+                        description: >-
+                          Any fields of a pod's spec (see `kubectl explain pod.spec`), such as
+                          `serviceAccountName`, `affinity`, `topologySpreadConstraints` and
+                          `volumes`. The entry of `containers` with the name `faunadb` changes the
+                          operator's container, for example its `env` and `resources`. Other entries
+                          add sidecars. Setting `securityContext`, even to `{}`, removes the default
+                          `runAsUser`, `runAsGroup` and `fsGroup`.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                 auth:
                   description: Authentication settings.
                   type: object

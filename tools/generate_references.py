@@ -69,8 +69,9 @@ def _description(schema: Schema) -> str:
 
 
 def _children(schema: Schema) -> dict[str, Schema]:
-    """Return the fields of an object, or of the items of a list of objects."""
-    fields: dict[str, Schema] = schema.get("items", schema).get("properties", {})
+    """Return the fields of an object, or of the objects in a list or map."""
+    inner = schema.get("items") or schema.get("additionalProperties") or schema
+    fields: dict[str, Schema] = inner.get("properties", {})
     return fields
 
 
@@ -84,6 +85,7 @@ def _object_sections(path: str, schema: Schema) -> Iterator[str]:
         has_default = field.get("default", {}) != {}
         default = "required" if name in required else _code(field["default"]) if has_default else ""
         rows.append((f"`{name}`", _type_name(field), default, _description(field)))
+    path += ".*" if "additionalProperties" in schema else ""
     yield f"{'####' if '.' in path else '###'} {path}"
     yield _table(("Field", "Type", "Default", "Description"), rows)
     for name, field in fields.items():

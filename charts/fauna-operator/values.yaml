@@ -28,6 +28,7 @@ topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
+podSecurityContext: {}
 monitoring:
   podMonitor: Auto
   prometheusRule: Auto

@@ -30,11 +30,9 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . | quote }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile: {type: RuntimeDefault}
+      {{- /* The image names a numeric user, so the pod needs no fixed ID. */}}
+      {{- $restricted := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+      securityContext: {{ mergeOverwrite $restricted .Values.podSecurityContext | toYaml | nindent 8 }}
       containers:
         - name: operator
           image: {{ include "fauna-operator.image" . | quote }}

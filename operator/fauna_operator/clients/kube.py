@@ -72,6 +72,10 @@ class Kubernetes(Protocol):
         """Create an object. Raises `Stale` if it already exists."""
         ...
 
+    async def dry_run(self, manifest: Object) -> None:
+        """Validate and admit a new object without storing it. Unknown fields raise `Refused`."""
+        ...
+
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         """Patch an object, or its status, by server-side apply or else by JSON merge patch.
 
@@ -130,6 +134,12 @@ class Kube:
         if manifest["kind"] == "FaunaCluster":  # its spec is user input from a FaunaRestore
             query.append(("fieldValidation", "Strict"))
         return await self._call("post", path, body=manifest, query=query)
+
+    async def dry_run(self, manifest: Object) -> None:
+        """Validate and admit a new object without storing it. Unknown fields raise `Refused`."""
+        path = _path(manifest["kind"], manifest["metadata"]["namespace"])
+        query = [("dryRun", "All"), ("fieldValidation", "Strict")]
+        await self._call("post", path, body=manifest, query=query)
 
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         """Patch an object or its status. See `Kubernetes.patch`."""

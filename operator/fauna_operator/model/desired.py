@@ -93,6 +93,20 @@ class Scheduling(msgspec.Struct, frozen=True, rename="camel"):
     priority_class_name: str = ""
 
 
+class TemplateMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Labels and annotations to add to an object."""
+
+    labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
+
+
+class PodTemplate(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A partial pod that `render/customize.py` merges into the pods that the operator renders."""
+
+    metadata: TemplateMetadata | None = None
+    spec: dict[str, Any] = {}
+
+
 class SecretKey(msgspec.Struct, frozen=True, rename="camel"):
     """A reference to a key in a Secret. An empty `name` selects the Secret the operator creates."""
 
@@ -162,6 +176,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     image: Image = Image()
     resources: Resources = Resources()
     scheduling: Scheduling = Scheduling()
+    pod_templates: dict[str, PodTemplate] = {}  # by kind of pod, or "all"
     auth: Auth = Auth()
     tls: Tls = Tls()
     self_healing: SelfHealing = SelfHealing()

@@ -232,6 +232,7 @@ class Observed(msgspec.Struct, frozen=True):
     jobs: tuple[Job, ...] = ()  # the restore Jobs that write to volumes of this cluster
     # Recent errors from the API server, by the name or template hash of the rejected object.
     rejections: Mapping[str, str] = {}
+    template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod
     new_cluster_id: str = ""  # 32 random hex digits, used only if the cluster has no ID yet
 
     @property

@@ -1,6 +1,9 @@
 """The label keys, annotation keys, ports and owner references that manifests share."""
 
+import hashlib
 from typing import Any
+
+import msgspec
 
 from fauna_operator.model import Desired
 
@@ -59,3 +62,8 @@ def owner(desired: Desired, *, controller: bool = False) -> dict[str, Any]:
         "uid": desired.uid,
     }
     return {**reference, "controller": True} if controller else reference
+
+
+def digest(manifest: object) -> str:
+    """Return a 12-digit hex hash of a manifest, as a value for `TEMPLATE_HASH`."""
+    return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]

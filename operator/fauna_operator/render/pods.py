@@ -1,19 +1,23 @@
 """The manifest of a member pod, and the template hash that detects outdated pods.
 
-The hash covers the pod spec without any member-specific values. A golden test pins it, so that an
-operator upgrade cannot restart members by accident.
+The hash covers the pod, including `spec.podTemplates`, without any member-specific values. A
+golden test pins it, so that an operator upgrade cannot restart members by accident.
 
-Pods satisfy the "restricted" Pod Security Standard and have no service account token.
+By default, pods satisfy the "restricted" Pod Security Standard and have no service account token.
 """
 
-import hashlib
 from typing import Any
 
-import msgspec
-
 from fauna_operator.model import ClusterIdentity, Desired
-from fauna_operator.model.containers import CONTAINER
+from fauna_operator.model.containers import CONTAINER, container_spec
 from fauna_operator.render import names
+from fauna_operator.render.customize import (
+    JOB_CPU_MIN,
+    PROTECTED_VOLUMES,
+    REPLACEABLE_VOLUMES,
+    customize,
+    pod_template,
+)
 from fauna_operator.render.security import container_security_context, pod_security_context
 
 Manifest = dict[str, Any]
@@ -28,7 +32,7 @@ PLACEHOLDER_MEMBER_ID = 0  # never allocated; stands for any member in the templ
 
 def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> Manifest:
     """Return the manifest of a member's pod."""
-    return {
+    pod = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
@@ -43,6 +47,35 @@ def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> M
             identity,
             member_id,
         ),
+    }
+    return customize(pod, pod_template(desired.spec, "member"))
+
+
+def sample_pod(desired: Desired, kind: str) -> Manifest:
+    """Return a pod with which the API server can validate the template for `kind` in a dry run.
+
+    It has the resources of that kind of pod, and every volume that a template may mount.
+    """
+    spec = _spec(desired, PLACEHOLDER_MEMBER_ID, "", 0)
+    if kind in ("backup", "archive"):
+        container_spec({"spec": spec})["resources"] = job_resources(kind)
+    unused = {*PROTECTED_VOLUMES, *REPLACEABLE_VOLUMES} - {each["name"] for each in spec["volumes"]}
+    spec["volumes"] += [{"name": name, "emptyDir": {}} for name in sorted(unused)]
+    metadata = {
+        "name": f"{desired.name}-{kind}-dry-run",
+        "namespace": desired.namespace,
+        "labels": names.labels(desired, component=kind),
+    }
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+    return customize(pod, pod_template(desired.spec, kind))
+
+
+def job_resources(kind: str) -> Manifest:
+    """Return the default resources of a pod of the kind "backup" or "archive"."""
+    cpu = JOB_CPU_MIN if kind == "archive" else "50m"  # a small part of a member's usual request
+    return {
+        "requests": {"cpu": cpu, "memory": "256Mi", "ephemeral-storage": "64Mi"},
+        "limits": {"memory": "1Gi"},
     }
 
 
@@ -64,9 +97,10 @@ def _with_recovery_flags(spec: Manifest, identity: ClusterIdentity, member_id: i
 
 
 def template_hash(desired: Desired) -> str:
-    """Return a 12-digit hex hash that changes whenever the rendered pod spec changes."""
-    spec = _spec(desired, PLACEHOLDER_MEMBER_ID, "", 0)
-    return hashlib.sha256(msgspec.json.encode(spec, order="deterministic")).hexdigest()[:12]
+    """Return a 12-digit hex hash that changes whenever the rendered pod changes."""
+    pod = {"spec": _spec(desired, PLACEHOLDER_MEMBER_ID, "", 0)}
+    pod = customize(pod, pod_template(desired.spec, "member"))
+    return names.digest(pod["spec"] | pod.get("metadata", {}))
 
 
 def _spec(desired: Desired, member_id: int, cluster_id: str, incarnation: int) -> Manifest:

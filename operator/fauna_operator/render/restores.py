@@ -16,6 +16,7 @@ from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.restores import ExternalBackup, RestoreRequest
 from fauna_operator.render import names
+from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.identity import member_pvc
 from fauna_operator.render.pods import DATA_DIR
 from fauna_operator.render.security import container_security_context, pod_security_context
@@ -102,7 +103,7 @@ def _job(
             "controller": True,
         }
     labels = names.labels(desired, component="restore")
-    return {
+    job = {
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": {
@@ -133,6 +134,7 @@ def _job(
             },
         },
     }
+    return customize_workload(job, pod_template(desired.spec, "restore"))
 
 
 def _pod(

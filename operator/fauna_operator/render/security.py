@@ -1,7 +1,7 @@
 """Security contexts that satisfy the "restricted" Pod Security Standard.
 
-Every pod that the operator creates uses them. They are part of the member template hash, so a
-change here restarts the members of every cluster.
+Every pod that the operator creates starts from them; see `customize.py`. They are part of the
+member template hash, so a change here restarts the members of every cluster.
 """
 
 from typing import Any

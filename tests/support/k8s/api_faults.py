@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from fauna_operator.clients.kube import Object
-from fauna_operator.errors import Stale, Unreachable
+from fauna_operator.errors import Refused, Stale, Unreachable
 
 
 class Crash(BaseException):
@@ -46,6 +46,7 @@ class FaultyApiServer:
     faults: Faults = field(default_factory=Faults)
     last_id: int = 0  # the last uid or resourceVersion
     log: list[str] = field(default_factory=list)
+    dry_run_error: str = ""  # the message with which dry runs are rejected
 
     async def get(self, kind: str, namespace: str, name: str) -> Object | None:
         self._begin_read()
@@ -61,6 +62,11 @@ class FaultyApiServer:
             if item_kind == kind
             and (not key or item["metadata"].get("labels", {}).get(key) == value)
         ]
+
+    async def dry_run(self, manifest: Object) -> None:
+        self._begin_read()
+        if self.dry_run_error:
+            raise Refused(self.dry_run_error, code="403")
 
     def save_stale_view(self) -> None:
         """Save the current objects as the state that reads return while `faults.stale` is set."""

@@ -23,6 +23,7 @@ from fauna_operator.model import Apply, Certificate, Delete, Desired
 from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.observed import RENEW_BEFORE_S
+from fauna_operator.render.customize import template_error
 from fauna_operator.render.names import TEMPLATE_HASH
 
 Manifest = dict[str, Any]
@@ -93,7 +94,8 @@ def plan(observed: Observation, now: float) -> tuple[Action, ...]:
 def _plan_archiver(observed: Observation) -> tuple[Action, ...]:
     """Create or update the archiver's Deployment, or delete it if archiving is disabled."""
     live = observed.archiver
-    if observed.archive_enabled and observed.source.hosts:
+    valid = not template_error(observed.desired.spec, "archive")  # reported in the Ready condition
+    if observed.archive_enabled and observed.source.hosts and valid:
         wanted = archive_deployment(observed.desired, observed.source)
         return () if _template_hash(live) == _template_hash(wanted) else (Apply(wanted),)
     if live is None or observed.archive_enabled:

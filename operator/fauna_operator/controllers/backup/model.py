@@ -53,8 +53,8 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The facts about a backup that are persisted in its status.
 
     The fields up to `started_at` are written before the Job is created, and the rest when it ends.
-    The image and storage are copied from the cluster, so that the data can still be deleted after
-    the cluster is gone.
+    The image, pod template and storage are copied from the cluster, so that the data can still be
+    deleted after the cluster is gone.
     """
 
     backup_id: str = msgspec.field(name="backupID", default="")
@@ -63,6 +63,7 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     image: str = ""
     image_pull_policy: str = ""
     image_pull_secrets: tuple[str, ...] = ()
+    pod_template: Mapping[str, Any] = {}
     storage: BackupStore | None = None
     uri: str = ""
     started_at: str = ""
@@ -158,6 +159,8 @@ class SourceCluster(msgspec.Struct, frozen=True):
     image_pull_secrets: tuple[str, ...] = ()
     node_selector: Mapping[str, str] = {}
     tolerations: tuple[Mapping[str, Any], ...] = ()
+    pod_template: Mapping[str, Any] = {}  # for the Jobs that take and delete backups
+    template_error: str = ""  # why that template is invalid; "" if it is valid
 
 
 class JobState(msgspec.Struct, frozen=True):

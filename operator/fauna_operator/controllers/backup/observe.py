@@ -26,6 +26,7 @@ from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.containers import STARTING_REASONS, termination, waiting_state
 from fauna_operator.render import names
+from fauna_operator.render.customize import pod_template, template_error
 
 
 async def observe(kube: Kubernetes, backup: Backup) -> Observation:
@@ -100,6 +101,8 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
         image_pull_secrets=image.pull_secrets,
         node_selector=scheduling.node_selector,
         tolerations=scheduling.tolerations,
+        pod_template=pod_template(desired.spec, "backup"),
+        template_error=template_error(desired.spec, "backup"),
     )
 
 

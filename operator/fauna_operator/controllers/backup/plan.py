@@ -119,7 +119,7 @@ def delete_data(view: View) -> RuleResult:
     if view.observed.restores:
         return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
     if job is None:
-        return (Create(delete_job(view.backup)),)
+        return (Create(delete_job(view.backup, view.observed.cluster)),)
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
     return _wait("Deleting", job.waiting or f"Job {job.name} is deleting the data")
@@ -160,6 +160,7 @@ def record_start(view: View) -> RuleResult:
         image=cluster.image,
         image_pull_policy=cluster.image_pull_policy,
         image_pull_secrets=cluster.image_pull_secrets,
+        pod_template=cluster.pod_template,
         storage=storage,
         uri=f"{storage.location}/{cluster.cluster_id}/{backup.backup_id}",
         started_at=iso(view.now),
@@ -179,6 +180,7 @@ def _start_blocker(view: View) -> Blocked | None:
         (not cluster.cluster_id, "NoMembers", f"FaunaCluster {name} has no identity yet"),
         (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
         (view.storage is None, "NoStorage", no_storage),
+        (bool(cluster.template_error), "InvalidPodTemplate", cluster.template_error),
         (unavailable, "ClusterUnavailable", f"FaunaCluster {name} is not Available"),
         (bool(view.observed.missing), "DependencyMissing", view.observed.missing),
         (bool(view.observed.running_backups), "Waiting", others),

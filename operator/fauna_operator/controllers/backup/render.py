@@ -5,10 +5,8 @@ match no member selector and no Service. A Job is owned by its FaunaBackup and i
 Exit code 64 means invalid arguments, so it fails the Job without a retry.
 """
 
-import hashlib
+from collections.abc import Mapping
 from typing import Any, NamedTuple
-
-import msgspec
 
 from fauna_operator.controllers.backup.model import KIND, Backup, Record, SourceCluster
 from fauna_operator.model import Desired
@@ -16,7 +14,8 @@ from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
 from fauna_operator.render import names
-from fauna_operator.render.pods import TLS_DIR
+from fauna_operator.render.customize import customize_workload, pod_template
+from fauna_operator.render.pods import TLS_DIR, job_resources
 from fauna_operator.render.security import container_security_context, pod_security_context
 from fauna_operator.render.stores import store_access
 
@@ -74,7 +73,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
     pod["tolerations"] = [dict(each) for each in cluster.tolerations]
     pod["affinity"] = _anti_affinity(spec.cluster_ref.name)
     assert record.started_at, "set by plan.record_start"
-    return _job(
+    job = _job(
         backup,
         backup.backup_job_name,
         "backup",
@@ -82,6 +81,14 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         backoff_limit=spec.backoff_limit,
         deadline_s=remaining_s,
     )
+    return customize_workload(job, _template(backup, cluster))
+
+
+def _template(backup: Backup, cluster: SourceCluster | None) -> Mapping[str, Any]:
+    """Return the cluster's backup template, or the recorded one if that is gone or invalid."""
+    if cluster is None or cluster.template_error or cluster.cluster_id != backup.record.cluster_id:
+        return backup.record.pod_template
+    return cluster.pod_template
 
 
 def _anti_affinity(cluster: str) -> Manifest:
@@ -101,7 +108,7 @@ def _anti_affinity(cluster: str) -> Manifest:
     return {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
 
 
-def delete_job(backup: Backup) -> Manifest:
+def delete_job(backup: Backup, cluster: SourceCluster | None = None) -> Manifest:
     """Return the Job that deletes the backup data. It works even if the cluster is gone."""
     pod = _pod(
         PodConfig.from_record(backup.record),
@@ -110,9 +117,10 @@ def delete_job(backup: Backup) -> Manifest:
         [],
     )
     deadline_s = min(DELETE_JOB_S_MAX, seconds(backup.spec.timeout))
-    return _job(
+    job = _job(
         backup, backup.delete_job_name, "delete", pod, backoff_limit=3, deadline_s=deadline_s
     )
+    return customize_workload(job, _template(backup, cluster))
 
 
 def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
@@ -135,7 +143,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         args,
         [{"name": "tls", "secret": tls}],
         [{"name": "tls", "mountPath": TLS_DIR, "readOnly": True}],
-        cpu="100m",
+        kind="archive",
     )
     pod["restartPolicy"] = "Always"
     pod["nodeSelector"] = dict(cluster.node_selector)
@@ -155,19 +163,22 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         "selector": {"matchLabels": selected},
         "template": {"metadata": {"labels": labels}, "spec": pod},
     }
-    digest = hashlib.sha256(msgspec.json.encode(spec, order="deterministic")).hexdigest()[:12]
-    return {
+    deployment = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {
             "name": f"{desired.name}-archive",
             "namespace": desired.namespace,
             "labels": labels,
-            "annotations": {names.TEMPLATE_HASH: digest},
             "ownerReferences": [names.owner(desired, controller=True)],
         },
         "spec": spec,
     }
+    manifest = customize_workload(deployment, pod_template(desired.spec, "archive"))
+    digest = names.digest(manifest["spec"])
+    metadata = manifest["metadata"]
+    metadata["annotations"] = {**metadata.get("annotations", {}), names.TEMPLATE_HASH: digest}
+    return manifest
 
 
 def tls_secret(cluster: str) -> str:
@@ -236,7 +247,7 @@ def _pod(
     volumes: list[Manifest],
     mounts: list[Manifest],
     *,
-    cpu: str = "50m",  # about a tenth of a member's usual CPU request
+    kind: str = "backup",
 ) -> Manifest:
     access = store_access(config.storage.as_dict, writes=True)
     spec: Manifest = {
@@ -251,10 +262,7 @@ def _pod(
                 "image": config.image,
                 "imagePullPolicy": config.pull_policy,
                 "args": [*args, *access.arguments],
-                "resources": {
-                    "requests": {"cpu": cpu, "memory": "256Mi", "ephemeral-storage": "64Mi"},
-                    "limits": {"memory": "1Gi"},
-                },
+                "resources": job_resources(kind),
                 "securityContext": container_security_context(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": [

@@ -21,6 +21,7 @@ PROGRESS_REASONS = {
     "Retiring": "Scaling",
     "WaitingForMember": "Updating",
     "RolloutStuck": "Stalled",
+    "InvalidPodTemplate": "Stalled",
     "RemoveBlocked": "Stalled",
     "ReplaceBlocked": "Stalled",
     "Unschedulable": "Unschedulable",

@@ -26,6 +26,7 @@ from fauna_operator.controllers.cluster.act import Actor, write_status
 from fauna_operator.controllers.cluster.observe import observe, requery_members
 from fauna_operator.controllers.cluster.plan import plan
 from fauna_operator.controllers.cluster.status import status
+from fauna_operator.controllers.cluster.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.timers import Timers
 from fauna_operator.errors import Refused
 from fauna_operator.model import Action, Create, Desired, Observed, Plan
@@ -75,6 +76,7 @@ class ClusterReconciler(Reconciler):
         self._members = members
         self._metrics = metrics or Metrics()
         self._timers = Timers()
+        self._templates = TemplateCheck(kube)
         self._events = EventRecorder(kube)
         self._uid = ""
 
@@ -100,7 +102,9 @@ class ClusterReconciler(Reconciler):
         if self._uid != desired.uid:  # the resource was recreated, so discard the old state
             self._uid, self._timers, self._last_error = desired.uid, Timers(), None
         now = time.time()
+        rejections = await self._templates.rejections(desired, self._clock())
         raw = await observe(self._kube, self._members, resource, desired, now=now)
+        raw = msgspec.structs.replace(raw, template_rejections=rejections)
         observed = self._timers.update(raw, self._clock())
         decision = plan(desired, observed, now)
         blocked = [*decision.blocked, *([self._last_error] if self._last_error else [])]

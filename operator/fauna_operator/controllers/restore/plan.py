@@ -39,6 +39,7 @@ from fauna_operator.model.restores import (
     RestoreStatus,
 )
 from fauna_operator.render import names
+from fauna_operator.render.customize import template_error
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
 
 
@@ -205,7 +206,9 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
             timeout=request.spec.timeout,
             owner=request,
         )
-        return Step(create=trial_job(_desired(request, observed), job_spec))
+        desired = _desired(request, observed)
+        error = template_error(desired.spec, "restore")
+        return _wait(request, now, error) if error else Step(create=trial_job(desired, job_spec))
     if job.pvc_uid != request.uid:
         why = f"Job {job.name} from an earlier restore with this name still exists"
         return _wait(request, now, why)

@@ -106,6 +106,12 @@ def test_pods_meet_the_restricted_pod_security_standard(default: list[Object]) -
     assert "memory" in container["resources"]["limits"]
 
 
+def test_pods_have_no_fixed_user_unless_one_is_set(default: list[Object]) -> None:
+    assert {"runAsNonRoot", "seccompProfile"} == set(pod(default)["securityContext"])
+    security = pod(render("podSecurityContext.runAsUser=1000"))["securityContext"]
+    assert (1000, True) == (security["runAsUser"], security["runAsNonRoot"])
+
+
 def test_replicas_have_anti_affinity_and_a_disruption_budget(default: list[Object]) -> None:
     terms = pod(default)["affinity"]["podAntiAffinity"]
     terms = terms["preferredDuringSchedulingIgnoredDuringExecution"]

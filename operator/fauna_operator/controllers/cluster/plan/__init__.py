@@ -70,6 +70,7 @@ RULES = (
     Rule("ensure_identity", identity.ensure_identity, polls=False),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
     Rule("ensure_objects", resources.ensure_objects),
+    Rule("report_invalid_templates", rollout.report_invalid_templates, polls=False),
     Rule("ensure_pvcs", resources.ensure_pvcs),
     Rule(
         "restore_bootstrap_volume", recovery.restore_bootstrap_volume, progress_reason="Restoring"

@@ -218,6 +218,8 @@ def _ensure_job(view: View, job_spec: RestoreJobSpec) -> tuple[Job | None, Actio
     job = next((job for job in view.observed.jobs if job.name == job_spec.name), None)
     if job is None:
         good = view.observed.inventory.templates.spec  # the current spec may be untested
+        if good and "restore" not in view.template_errors:  # members do not test this template
+            good = msgspec.structs.replace(good, pod_templates=view.desired.spec.pod_templates)
         last_good = msgspec.structs.replace(view.desired, spec=good) if good else view.desired
         return None, Create(restore_job(last_good, job_spec))
     if job.pvc_uid and job.pvc_uid != job_spec.pvc_uid:

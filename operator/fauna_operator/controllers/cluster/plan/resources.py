@@ -174,6 +174,8 @@ def ensure_pods(view: View) -> Outcome:
 
     New members wait until all members with data have a node; see `scheduling.py`.
     """
+    if "member" in view.template_errors and view.observed.inventory.templates.spec is None:
+        return NOTHING  # there is no earlier template to fall back to
     actions, others_waiting = [], bool(members_awaiting_node(view))
     rejections = (
         view.observed.rejections

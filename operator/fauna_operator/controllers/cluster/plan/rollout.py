@@ -25,10 +25,20 @@ from fauna_operator.model.actions import Delete, TransferLeadership
 from fauna_operator.render import template_config_map, template_hash
 
 
+def report_invalid_templates(view: View) -> Outcome:
+    """Report an invalid entry of `spec.podTemplates`. A new cluster waits until it is corrected."""
+    error = next(iter(view.template_errors.values()), "")
+    if not error:
+        return NOTHING
+    if not view.identity.bootstrapped:
+        return Outcome.stop("InvalidPodTemplate", error)
+    return Outcome.note("InvalidPodTemplate", f"{error} (running pods are not changed)")
+
+
 def detect_failed_rollout(view: View) -> Outcome:
     """Record the desired template as failed if it was rejected or a member did not become Ready."""
     history = view.observed.inventory.templates
-    if view.server_secret_unusable:  # reported by `ensure_objects`
+    if view.spec_unusable:  # reported by an earlier rule
         return NOTHING
     if view.template_failed:
         remaining = [
@@ -104,7 +114,7 @@ def protect_deleted_pvcs(view: View) -> Outcome:
 
 def roll_out(view: View) -> Outcome:
     """Delete the next outdated pod. `ensure_pods` recreates it from the current template."""
-    if view.server_secret_unusable:  # an updated pod could not start
+    if view.spec_unusable:  # an updated pod could not start
         return NOTHING
     target_hash = template_hash(view.effective_desired)
     outdated = [pod for pod in view.observed.inventory.pods if _is_outdated(view, pod, target_hash)]

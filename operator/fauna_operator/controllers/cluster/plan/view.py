@@ -26,6 +26,7 @@ from fauna_operator.model.desired import quorum, seconds
 from fauna_operator.model.identity import merge
 from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.render import template_hash
+from fauna_operator.render.customize import KINDS, template_error
 
 LAG_ENTRIES_MAX = 1_000  # same limit as the member's readiness probe
 EXIT_IDENTITY = 78  # EX_CONFIG: the data directory is corrupt or has the wrong identity
@@ -94,6 +95,17 @@ class View:
         return bool(self.observed.inventory.server_secret_error)
 
     @cached_property
+    def template_errors(self) -> dict[str, str]:
+        """Return the error for each kind of pod whose entry in `spec.podTemplates` is invalid."""
+        errors = {kind: template_error(self.desired.spec, kind) for kind in KINDS}
+        return {**self.observed.template_rejections, **{k: why for k, why in errors.items() if why}}
+
+    @property
+    def spec_unusable(self) -> bool:
+        """Return whether a member pod is known not to work with the current spec."""
+        return self.server_secret_unusable or "member" in self.template_errors
+
+    @cached_property
     def joining_member_ids(self) -> range:
         """Return the member IDs that are allocated but have never been in the configuration."""
         configuration = self.observed.configuration
@@ -129,7 +141,7 @@ class View:
     def effective_desired(self) -> Desired:
         """Return the desired state, using the last good spec if the current one is unusable."""
         good = self.observed.inventory.templates.spec
-        if good is None or not (self.template_failed or self.server_secret_unusable):
+        if good is None or not (self.template_failed or self.spec_unusable):
             return self.desired
         return msgspec.structs.replace(self.desired, spec=good)
 

@@ -53,7 +53,7 @@ def fields(struct: Any, prefix: str = "") -> set[str]:
 
 def properties(schema: dict[str, Any], prefix: str = "") -> set[str]:
     found = set()
-    for key, inner in schema.get("properties", {}).items():
+    for key, inner in schema.get("additionalProperties", schema).get("properties", {}).items():
         found |= {prefix + key, *properties(inner, f"{prefix}{key}.")}
     return found
 

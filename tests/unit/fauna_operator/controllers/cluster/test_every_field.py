@@ -42,6 +42,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("image", "digest"): "sha256:" + "ab" * 32,
     ("image", "pullSecrets"): ["registry"],
     ("scheduling", "tolerations"): [{"key": "dedicated", "operator": "Exists"}],
+    ("podTemplates",): {"all": {"metadata": {"labels": {"team": "shop"}}}},
     ("selfHealing", "unreachableAfter"): "10m",
     ("tls", "extraDNSNames"): ["orders.example.com"],
     ("updateStrategy", "memberReadyTimeout"): "20m",

@@ -1,0 +1,50 @@
+"""Validation of `spec.podTemplates` by the API server, before any member is restarted.
+
+Each template is applied to a sample pod, which is created as a dry run. That finds misspelled
+fields, invalid values, a missing service account and violations of admission policies.
+"""
+
+from contextlib import suppress
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.errors import Refused, Stale
+from fauna_operator.model import Desired
+from fauna_operator.render.customize import KINDS, is_customized, template_error
+from fauna_operator.render.pods import sample_pod
+
+RETRY_S = 10.0  # a rejection can end without a change of the spec
+# The sample is an additional pod, whereas a restarted member reuses its share of the quota. The API
+# server gives this rejection the same status and reason as any other, and checks the quota last.
+QUOTA_EXCEEDED = "exceeded quota"
+
+
+class TemplateCheck:
+    """Remembers the API server's verdict on one cluster's templates until the spec changes."""
+
+    def __init__(self, kube: Kubernetes) -> None:
+        self._kube = kube
+        self._checked: tuple[str, int] | None = None  # the UID and generation of the FaunaCluster
+        self._checked_at_s = 0.0
+        self._rejections: dict[str, str] = {}
+
+    async def rejections(self, desired: Desired, now_s: float) -> dict[str, str]:
+        """Return the error for each kind of pod that the API server rejects.
+
+        Raises `Unreachable` if the API server does not respond.
+        """
+        version, spec = (desired.uid, desired.generation), desired.spec
+        if version != self._checked or (self._rejections and now_s > self._checked_at_s + RETRY_S):
+            kinds = [k for k in KINDS if is_customized(spec, k) and not template_error(spec, k)]
+            errors = {kind: await self._rejection(desired, kind) for kind in kinds}
+            self._rejections = {kind: error for kind, error in errors.items() if error}
+            self._checked, self._checked_at_s = version, now_s
+        return self._rejections
+
+    async def _rejection(self, desired: Desired, kind: str) -> str:
+        try:
+            with suppress(Stale):
+                await self._kube.dry_run(sample_pod(desired, kind))
+        except Refused as refused:
+            if QUOTA_EXCEEDED not in str(refused):
+                return f"the API server rejects {kind} pods with spec.podTemplates: {refused}"
+        return ""

@@ -1,0 +1,182 @@
+"""Tests of `spec.podTemplates`: merging, protected fields, and what the controllers do with it."""
+
+import asyncio
+import re
+from typing import Any
+
+import msgspec
+import pytest
+import yaml
+
+from fauna_operator.controllers.backup.model import Backup, Observation
+from fauna_operator.controllers.backup.observe import parse_cluster
+from fauna_operator.controllers.backup.plan import plan
+from fauna_operator.controllers.backup.render import archive_deployment, backup_job, delete_job
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.model import ClusterIdentity, Desired
+from fauna_operator.model.containers import container_spec
+from fauna_operator.model.restores import ExternalBackup
+from fauna_operator.model.stores import BackupStore, S3Store
+from fauna_operator.render import member_pod, template_hash
+from fauna_operator.render.customize import KINDS, template_error
+from fauna_operator.render.restores import RestoreJobSpec, restore_job, trial_job
+from support.chart import ROOT
+from support.k8s import fake_cluster, fake_jobs
+
+Object = dict[str, Any]
+
+IDENTITY = ClusterIdentity(fake_jobs.CLUSTER_ID, 1, 1, 4, bootstrapped=True)
+SOURCE = ExternalBackup(BackupStore(s3=S3Store("backups")), "c", "b")
+RESTORE = RestoreJobSpec("r", "pvc", 1, "c", 1, SOURCE, None, "", 0, "1h", None)
+PAGE = (ROOT / "docs/how-to/customize-pods.md").read_text()
+
+
+def cluster(**spec: Any) -> Object:
+    resource = fake_jobs.new_environment().objects["FaunaCluster", fake_jobs.CLUSTER]
+    return {**resource, "spec": {**resource["spec"], **spec}}
+
+
+def first_step(resource: Object) -> tuple[Backup, Any]:
+    """Return a new backup of the cluster and the plan for it."""
+    env = fake_jobs.new_environment()
+    backup = Backup.from_resource(env.put(fake_jobs.backup(deletionPolicy="Retain")))
+    return backup, plan(backup, Observation(parse_cluster(resource)), env.now)
+
+
+def pods(**spec: Any) -> dict[str, Object]:
+    """Render every kind of pod. The deletion Job is rendered as if the cluster were gone."""
+    resource = cluster(**spec)
+    desired, source = Desired.from_resource(resource), parse_cluster(resource)
+    assert source is not None
+    backup, step = first_step(resource)
+    backup = msgspec.structs.replace(backup, record=step.actions[0].record)
+    workloads = {
+        "backup": backup_job(backup, source, 60),
+        "delete": delete_job(backup, None),
+        "restore": restore_job(desired, RESTORE),
+        "validate": trial_job(desired, RESTORE),
+        "archive": archive_deployment(desired, source),
+    }
+    for each in workloads.values():
+        assert each["metadata"]["labels"] == each["spec"]["template"]["metadata"]["labels"]
+    templates = {name: each["spec"]["template"] for name, each in workloads.items()}
+    return {"member": member_pod(desired, IDENTITY, 1), **templates}
+
+
+def own(**fields: Any) -> Object:
+    return {"spec": {"containers": [{"name": "faunadb", **fields}]}}
+
+
+def test_template_for_all_reaches_every_pod_and_keeps_the_operators_fields() -> None:
+    template = own(env=[{"name": "A", "value": "1"}], resources={"limits": {"memory": "3Gi"}})
+    template["spec"]["containers"].insert(0, {"name": "agent", "image": "agent"})
+    template["spec"] |= {"serviceAccountName": "mine", "volumes": [{"name": "tmp", "csi": {}}]}
+    template["metadata"] = {"labels": {"team": "shop"}}
+    plain = pods()
+
+    for name, pod in pods(podTemplates={"all": template}).items():
+        container, before = container_spec(pod), container_spec(plain[name])
+        assert {**plain[name]["metadata"]["labels"], "team": "shop"} == pod["metadata"]["labels"]
+        assert "mine" == pod["spec"]["serviceAccountName"]
+        assert ["faunadb", "agent"] == [each["name"] for each in pod["spec"]["containers"]]
+        assert [*before.get("env", ()), {"name": "A", "value": "1"}] == container["env"]
+        assert {**before["resources"], "limits": {"memory": "3Gi"}} == container["resources"]
+        assert before["args"] == container["args"]
+        assert {"name": "tmp", "csi": {}} in pod["spec"]["volumes"]
+
+
+def test_specific_template_overrides_all_and_only_members_affect_the_hash() -> None:
+    templates = {kind: {"spec": {"serviceAccountName": kind}} for kind in ("all", *KINDS[1:])}
+    accounts = [pod["spec"]["serviceAccountName"] for pod in pods(podTemplates=templates).values()]
+
+    def digest(*kinds: str) -> str:
+        chosen = {kind: {"metadata": {"labels": {"a": "b"}}} for kind in kinds}
+        return template_hash(Desired.from_resource(cluster(podTemplates=chosen)))
+
+    assert ["all", "backup", "backup", "restore", "restore", "archive"] == accounts
+    assert digest() == digest(*KINDS[1:]) != digest("member")
+
+
+@pytest.mark.parametrize(("security", "mode"), [({}, 0o444), ({"fsGroup": 7}, 0o440)])
+def test_security_context_removes_the_fixed_ids(security: Object, mode: int) -> None:
+    """Without a group that owns the Secrets, any user must be able to read them."""
+    for pod in pods(podTemplates={"all": {"spec": {"securityContext": security}}}).values():
+        context, volumes = pod["spec"]["securityContext"], pod["spec"]["volumes"]
+        assert security == {key: value for key, value in context.items() if type(value) is int}
+        assert context["runAsNonRoot"]
+        assert {mode} >= {each["secret"]["defaultMode"] for each in volumes if "secret" in each}
+
+
+@pytest.mark.parametrize(("limit", "inherited"), [(1, "1"), ("20m", "100m")])
+def test_every_pod_has_a_cpu_limit_if_the_members_have_one(limit: object, inherited: str) -> None:
+    found = pods(resources={"limits": {"cpu": limit}})
+    limits = [container_spec(pod)["resources"]["limits"]["cpu"] for pod in found.values()]
+
+    assert [limit, inherited, inherited, limit, limit, inherited] == limits
+
+
+def test_probe_timings_apply_only_to_pods_that_have_the_probe() -> None:
+    found = pods(podTemplates={"all": own(startupProbe={"failureThreshold": 900})})
+
+    assert 900 == container_spec(found["member"])["startupProbe"]["failureThreshold"]
+    assert "httpGet" in container_spec(found["member"])["startupProbe"]
+    assert "startupProbe" not in container_spec(found["backup"])
+
+
+@pytest.mark.parametrize(
+    ("template", "message"),
+    [
+        ({"metadata": {"labels": {"fauna.dev/role": "x"}}}, "metadata.labels[fauna.dev/role]"),
+        ({"spec": {"hostname": "x"}}, "spec.hostname"),
+        ({"spec": {"volumes": [{"name": "data", "emptyDir": {}}]}}, "the volume data"),
+        (own(args=["dev"]), "args of the container faunadb"),
+        (own(livenessProbe={"exec": {}}), "livenessProbe.exec"),
+        (own(volumeMounts=[{"name": "x", "mountPath": "/var/lib/faunadb/wal"}]), "a mount at"),
+        ({"spec": {"containers": {"name": "faunadb"}}}, "Expected `array`"),
+        ({"spec": {"securityContext": None}}, "$.securityContext"),
+        (own(env=[{"value": "1"}]), "missing required field `name`"),
+    ],
+)
+def test_invalid_template_is_explained_and_delays_backups(template: Object, message: str) -> None:
+    _, step = first_step(cluster(podTemplates={"all": template}))
+
+    assert "InvalidPodTemplate" == step.blocked.reason
+    assert "spec.podTemplates.all" in step.blocked.message
+    assert message in step.blocked.message
+
+
+@pytest.mark.parametrize("example", re.findall(r"```yaml\n(.*?)```", PAGE, re.DOTALL), ids=len)
+def test_examples_in_the_manual_are_valid_and_change_a_pod(example: str) -> None:
+    spec = yaml.safe_load(example)["spec"]
+
+    assert {""} == {template_error(Desired.from_resource(cluster(**spec)).spec, k) for k in KINDS}
+    assert pods() != pods(**spec)
+
+
+@pytest.mark.parametrize(
+    ("field", "dry_run_error", "reason"),
+    [
+        ("hostname", "", "InvalidPodTemplate"),
+        ("serviceAccountName", 'serviceaccount "x" not found', "InvalidPodTemplate"),
+        ("serviceAccountName", "exceeded quota: q", "AllMembersReady"),
+    ],
+)
+def test_invalid_template_restarts_no_member_and_a_lost_pod_uses_the_previous_one(
+    field: str, dry_run_error: str, reason: str
+) -> None:
+    env = fake_cluster.new_environment(replicas=1)
+    reconciler = ClusterReconciler(env, env, (fake_cluster.NAMESPACE, fake_cluster.NAME))
+    asyncio.run(fake_cluster.converge(env, reconciler))
+    key, valid = ("Pod", f"{fake_cluster.NAME}-1"), reason == "AllMembersReady"
+    uid, resource = env.objects[key]["metadata"]["uid"], env.objects["FaunaCluster", key[1][:-2]]
+    resource["spec"]["podTemplates"] = {"member": {"spec": {field: "x"}}}
+    resource["metadata"]["generation"] += 1
+    env.dry_run_error = dry_run_error
+
+    asyncio.run(fake_cluster.converge(env, reconciler))
+    assert reason == fake_cluster.conditions(env)["Ready"][1]
+    assert valid == (uid != env.objects[key]["metadata"]["uid"])
+
+    del env.objects[key]
+    asyncio.run(fake_cluster.converge(env, reconciler))
+    assert valid == ("x" == env.objects[key]["spec"].get(field))
