@@ -179,16 +179,41 @@ spec:
                     - rule: has(self.storageClassName) == has(oldSelf.storageClassName)
                       message: storageClassName cannot be added or removed; restore a backup into
                         a new cluster instead
+                    - rule: '!has(self.autoGrow) || !has(self.autoGrow.limit) || !isQuantity(self.autoGrow.limit)
+                        || !isQuantity(self.size) || !quantity(self.autoGrow.limit).isLessThan(quantity(self.size))'
+                      message: autoGrow.limit must not be less than size
                   properties:
+                    autoGrow:
+                      description: >-
+                        Automatic expansion. When a volume is nearly full, the operator expands all
+                        volumes by half, up to `limit`. It does not change `size`. The StorageClass
+                        must allow expansion.
+                      type: object
+                      default: {}
+                      properties:
+                        limit:
+                          description: >-
+                            The largest size to which a volume grows automatically, such as `100Gi`.
+                            If empty, volumes do not grow automatically.
+                          type: string
+                          default: ''
+                          maxLength: 32
+                          x-kubernetes-validations:
+                            - rule: self == '' || isQuantity(self)
+                              message: autoGrow.limit must be a quantity, such as 100Gi
                     size:
                       description: >-
-                        The size of each volume, such as `20Gi`. Increasing it expands existing
-                        volumes if their StorageClass allows expansion. Volumes never shrink.
+                        The size of each volume, such as `20Gi`, and at least `128Mi`. Increasing
+                        it expands existing volumes if their StorageClass allows expansion. Volumes
+                        never shrink.
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
                         - rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
                           message: size must be a positive quantity, such as 20Gi
+                        - rule: '!isQuantity(self) || !quantity(self).isLessThan(quantity(''128Mi''))'
+                          message: size must be at least 128Mi, because a smaller volume has no room
+                            for the log and snapshots
                     storageClassName:
                       description: >-
                         The StorageClass of the volumes. If omitted, the default StorageClass
@@ -927,6 +952,11 @@ spec:
                       claimName:
                         description: The name of the member's PVC.
                         type: string
+                      volumeState:
+                        description: >-
+                          The free space on the member's volume: Healthy, NearlyFull or Full. It is
+                          empty until the member has reported it.
+                        type: string
                       node:
                         description: The node that runs the member's pod.
                         type: string
@@ -936,8 +966,8 @@ spec:
                       state:
                         description: >-
                           The member's state, such as Member, Starting, Waiting (to join), Unreachable,
-                          Unschedulable, Quarantined (its data directory is unusable), Removed
-                          or NoPod.
+                          Unschedulable, Quarantined (its data directory is unusable), Removed,
+                          NoPod or NoVolume.
                         type: string
                       ready:
                         description: Whether the member's pod is Ready.
@@ -968,6 +998,11 @@ spec:
                     blockedBy:
                       description: What the operation is waiting for, if anything.
                       type: string
+                volumeSize:
+                  description: >-
+                    The largest size that a member's PVC requests. After automatic growth, it
+                    exceeds `spec.storage.size`.
+                  type: string
                 quarantinedVolumes:
                   description: >-
                     The PVCs of former members that are retained but no longer used.

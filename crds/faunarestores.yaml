@@ -292,6 +292,20 @@ spec:
                           description: The spec of the new FaunaCluster, without `bootstrap`.
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
+                          properties:
+                            storage:
+                              description: The volumes, as in `spec.storage` of a FaunaCluster.
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                size:
+                                  description: The size of each volume, at least `128Mi`.
+                                  type: string
+                                  maxLength: 32
+                                  x-kubernetes-validations:
+                                    - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('128Mi'))
+                                      message: size must be at least 128Mi, because a smaller volume
+                                        has no room for the log and snapshots
                 confirm:
                   description: >-
                     The confirmation that an in-place restore requires, unless it is a dry run.

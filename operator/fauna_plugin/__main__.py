@@ -1,8 +1,12 @@
-"""The commands of `kubectl fauna`. Exit codes: 0 for success, 1 for failure, 2 for bad usage."""
+"""The commands of `kubectl fauna`. Exit codes: 0 for success, 1 for failure, 2 for bad usage.
+
+`status` exits with 3 for a cluster that accepts writes but is running out of disk space.
+"""
 
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NoReturn
 
 import click
@@ -17,7 +21,7 @@ from fauna_plugin.member_client import (
     transfer_leadership,
 )
 
-FAILED, USAGE = 1, 2
+FAILED, USAGE, SHORT_OF_SPACE = 1, 2, 3
 POLL_S = 1.0
 API_OUTAGE_S_MAX = 60.0
 PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
@@ -72,8 +76,8 @@ def commands(context: click.Context, namespace: str, context_name: str, program:
 def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
     """Show a cluster's members, problems, current operation and backups.
 
-    Exits with 1 if the cluster NAME is not available for writes. Without NAME, lists all clusters
-    in the namespace.
+    Exits with 1 if the cluster NAME is not available for writes, and with 3 if it is available but
+    a volume is full or nearly full. Without NAME, lists all clusters in the namespace.
     """
     if not name:
         found = kubectl.text("get", CLUSTER, "-o", "wide")
@@ -90,8 +94,14 @@ def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
         click.echo(line)
     if warning:
         click.echo(warning, err=True)
+    with suppress(Refused):  # the user may not be allowed to list pods
+        pods = kubectl.find("pods", f"fauna.dev/cluster={name},fauna.dev/component=member")
+        if stale := output.stale_status_warning(cluster, pods):
+            _exit(stale)
     if not output.is_available(cluster):
         sys.exit(FAILED)
+    if output.is_short_of_space(cluster):
+        sys.exit(SHORT_OF_SPACE)
 
 
 @commands.command()

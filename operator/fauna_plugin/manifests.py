@@ -65,6 +65,8 @@ def restore_in_place(
 def restore_to_new(name: str, source: RestoreSource, cluster: str, spec_from: Object) -> Object:
     """Return a FaunaRestore that creates `cluster` with the spec of the cluster `spec_from`."""
     spec = {key: value for key, value in spec_from["spec"].items() if key not in NOT_COPIED}
+    if size := (spec_from.get("status") or {}).get("volumeSize"):  # includes automatic growth
+        spec["storage"] = {**spec["storage"], "size": size}
     target = {"newCluster": {"name": cluster, "spec": spec}}
     return _resource("FaunaRestore", name, {"source": source.as_spec(), "target": target})
 

@@ -46,8 +46,30 @@ def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
 
 
 def is_available(cluster: Object) -> bool:
-    """Return whether the cluster accepts writes."""
-    return _condition(cluster, "Available").get("status") == "True"
+    """Return whether the cluster accepts writes. It does not during a leader election."""
+    has_leader = (cluster.get("status") or {}).get("leader") != ""
+    return has_leader and _condition(cluster, "Available").get("status") == "True"
+
+
+def is_short_of_space(cluster: Object) -> bool:
+    """Return whether the volume of any member is full or nearly full."""
+    members = (cluster.get("status") or {}).get("members", ())
+    return any(each.get("volumeState") in ("NearlyFull", "Full") for each in members)
+
+
+def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
+    """Return a warning if the status reports a quorum that the member `pods` rule out, or "".
+
+    The status lags by a few seconds, and does not change at all while the operator is down.
+    """
+    voters = (cluster.get("status") or {}).get("voters", 0)
+    ready = sum(_condition(pod, "Ready").get("status") == "True" for pod in pods)
+    if not voters or not is_available(cluster) or ready > voters // 2:
+        return ""
+    return (
+        f"The status above is out of date: {ready} member pods are Ready, and a quorum requires"
+        f" {voters // 2 + 1}. If it does not change, check that the operator is running."
+    )
 
 
 def is_ready(cluster: Object) -> bool:

@@ -22,10 +22,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} has less redundancy than its spec requires'
+          summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} has less redundancy than its spec requires, or is short of disk space'
           runbook_url: RUNBOOKS/FaunaClusterDegraded.md
       - alert: FaunaClusterBlocked
-        expr: 'fauna_operator_blocked{reason!~"Paused|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring"} == 1'
+        expr: 'fauna_operator_blocked{reason!~"Paused|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring|Retiring|Waiting"} == 1'
         for: 15m
         labels: {severity: warning}
         annotations:

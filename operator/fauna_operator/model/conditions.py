@@ -36,6 +36,12 @@ def conditions(
     return entries
 
 
+def has_quorum(status: Mapping[str, Any]) -> bool:
+    """Return whether a FaunaCluster serves reads, even if it has no disk space for writes."""
+    available = find_condition(status, "Available")
+    return available.get("status") == "True" or available.get("reason") == "DiskFull"
+
+
 def find_condition(
     status: Mapping[str, Any], condition_type: str, value: str | None = None
 ) -> Mapping[str, Any]:

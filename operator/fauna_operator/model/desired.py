@@ -65,12 +65,19 @@ class VolumePolicy(msgspec.Struct, frozen=True, rename="camel"):
     quarantine_for: str = "168h"  # how long such a volume is kept before it is deleted
 
 
+class AutoGrow(msgspec.Struct, frozen=True, rename="camel"):
+    """The automatic expansion of volumes that are nearly full."""
+
+    limit: str = ""  # the largest size to grow to; "" disables automatic growth
+
+
 class Storage(msgspec.Struct, frozen=True, rename="camel"):
     """The persistent volume of each member. Ephemeral storage is not supported."""
 
     size: str
     storage_class_name: str | None = None  # None selects the default StorageClass
     volume_policy: VolumePolicy = VolumePolicy()
+    auto_grow: AutoGrow = AutoGrow()
 
 
 class Resources(msgspec.Struct, frozen=True, rename="camel"):

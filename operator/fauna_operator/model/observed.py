@@ -58,6 +58,7 @@ class Pvc(msgspec.Struct, frozen=True):
     size: str = ""  # requested size
     capacity: str = ""  # actual size; "" until the PVC is bound
     resize_error: str = ""  # "<size>: <error>" of the last rejected resize
+    resize_retry_at: float = 0.0  # when the rejected size is requested again; 0 means never
     nonce: str = ""  # nonce of its data directory, recorded when the member joined
     restore: str = ""  # UID of the FaunaRestore that writes to it; "" once that has completed
     replaces: int = 0  # ID of the lost member that this member replaces; 0 if none
@@ -118,6 +119,14 @@ class Progress(msgspec.Struct, frozen=True):
     receiving_snapshot: bool = False
 
 
+class Disk(msgspec.Struct, frozen=True):
+    """A member's report on the file system of its data directory."""
+
+    total_bytes: int = 0  # 0 if unknown
+    available_bytes: int = 0  # what may still be used before the member refuses ordinary writes
+    writes: str = "all"  # the writes that it has space for: "all", "deletes_only" or "none"
+
+
 class MemberResponse(msgspec.Struct, frozen=True):
     """The fields that the operator uses from a member's response to `GET /cluster`."""
 
@@ -137,6 +146,8 @@ class MemberResponse(msgspec.Struct, frozen=True):
     leader_silent_ms: int | None = None  # time since contact with a leader; None if not reported
     ts_ceiling: int = 0  # upper bound of the timestamps issued, in microseconds
     open: bool = False  # whether the cluster accepts client writes
+    writes: str | None = None  # as in `Disk`, for the whole cluster; None except on the leader
+    disk: Disk = Disk()
     version: str = ""
     cluster_feature_level: int = 1  # the feature level that all members support
     configuration: Configuration | None = None

@@ -49,12 +49,12 @@ def pvc_annotations(desired: Desired, identity: ClusterIdentity) -> dict[str, st
 
 
 def member_pvc(
-    desired: Desired, identity: ClusterIdentity, member_id: int, *, replaces: int = 0
+    desired: Desired, identity: ClusterIdentity, member_id: int, size: str, *, replaces: int = 0
 ) -> Manifest:
     """Return the manifest of a member's PVC. `replaces` is the ID of a lost member, or 0."""
     spec: Manifest = {
         "accessModes": ["ReadWriteOnce"],
-        "resources": {"requests": {"storage": desired.spec.storage.size}},
+        "resources": {"requests": {"storage": size}},
     }
     if desired.spec.storage.storage_class_name is not None:
         spec["storageClassName"] = desired.spec.storage.storage_class_name

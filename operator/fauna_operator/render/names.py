@@ -30,6 +30,7 @@ RESTORE = f"{GROUP}/restore"  # on a PVC: the UID of the FaunaRestore that write
 PVC_UID = f"{GROUP}/pvc-uid"  # on a restore Job: the UID of its target PVC
 RESULT = f"{GROUP}/result"  # on a suspended Job: the termination message of its successful run
 RESIZE_ERROR = f"{GROUP}/resize-error"
+RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
 

@@ -46,10 +46,10 @@ class RestoreJobSpec(msgspec.Struct, frozen=True):
 
 
 def restore_pvc(
-    desired: Desired, identity: ClusterIdentity, member_id: int, *, restore: str
+    desired: Desired, identity: ClusterIdentity, member_id: int, size: str, *, restore: str
 ) -> Manifest:
     """Return a member PVC that is annotated with `restore`, the UID of its FaunaRestore."""
-    manifest = member_pvc(desired, identity, member_id)
+    manifest = member_pvc(desired, identity, member_id, size)
     manifest["metadata"]["annotations"][names.RESTORE] = restore
     return manifest
 

@@ -27,8 +27,9 @@ from fauna_operator.model import (
     TransferLeadership,
     UpdateRestoreStatus,
 )
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.dates import iso
+from fauna_operator.model.desired import quantity
 from fauna_operator.render import names
 
 CONTROLLER = "fauna.dev/fauna-operator"
@@ -99,18 +100,41 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
         *_outage_events(before, after),
         *_operation_events(before, after),
         *_member_events(before, after),
+        *_volume_events(before, after),
     ]
 
 
 def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
     previous, current = find_condition(before, "Available"), find_condition(after, "Available")
     lost = current.get("status") == "False" and current.get("reason") in OUTAGE_REASONS
-    if lost and previous.get("status") == "True":
+    if lost and has_quorum(before):
         yield Event(
             "QuorumLost", f"{current['reason']}: {current.get('message', '')}", warning=True
         )
-    if current.get("status") == "True" and previous.get("reason") in OUTAGE_REASONS:
+    if has_quorum(after) and previous.get("reason") in OUTAGE_REASONS:
         yield Event("QuorumRestored", str(current.get("message", "")))
+    if current.get("reason") == "DiskFull" != previous.get("reason"):
+        yield Event("WritesRefused", current["message"], warning=True)
+    if previous.get("reason") == "DiskFull" and current.get("status") == "True":
+        yield Event("WritesResumed", "a majority of the voters has disk space again")
+
+
+def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    previous, current = (find_condition(status, "VolumesReady") for status in (before, after))
+    states = {member["name"]: member.get("volumeState") for member in before.get("members") or ()}
+    changed = {
+        member.get("volumeState")
+        for member in after.get("members") or ()
+        if member.get("volumeState") != states.get(member["name"])
+    }
+    for state in ("NearlyFull", "Full"):
+        if state in changed:
+            yield Event(f"Volume{state}", current.get("message", ""), warning=True)
+    if current.get("reason") == "ResizeRefused" != previous.get("reason"):
+        yield Event("ResizeRefused", current["message"], warning=True)
+    old_size, size = before.get("volumeSize", ""), after.get("volumeSize", "")
+    if old_size and quantity(size) > quantity(old_size):
+        yield Event("VolumeExpansionRequested", f"expanding the PVCs from {old_size} to {size}")
 
 
 def _operation_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:

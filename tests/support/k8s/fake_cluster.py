@@ -20,6 +20,7 @@ from fauna_operator.clients.kube import Object
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.errors import OperatorError, Refused, Stale, Unreachable
 from fauna_operator.model import Configuration, ConfigurationId, MemberResponse, Peer, Progress
+from fauna_operator.model.observed import Disk
 from fauna_operator.pki import KeyPair
 from fauna_operator.render import names
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
@@ -52,6 +53,7 @@ class ClusterEnvironment(FaultyApiServer):
     idle_entries: int = 0  # entries that an idle leader appended by itself
     ts_ceiling: int = 0  # in µs; advances when clients write
     refuse_resize: bool = False  # whether the storage class refuses to grow a volume
+    disk_reports: dict[int, Disk] = field(default_factory=dict)  # by member ID
     nodes: int = 100  # each node fits one pod; the oldest pending pod is scheduled first
     preferred_leader: int = 0  # the target of the last leadership transfer
     events: list[tuple[str, str]] = field(default_factory=list)  # (reason, note) of each Event
@@ -330,6 +332,7 @@ class ClusterEnvironment(FaultyApiServer):
             open=self.open,
             last=self.idle_entries,
             ts_ceiling=self.ts_ceiling,
+            disk=self.disk_reports.get(member_id, Disk()),
             **common,
         )
         if self.leader() != member_id:
@@ -340,6 +343,9 @@ class ClusterEnvironment(FaultyApiServer):
         return msgspec.structs.replace(
             response,
             role="leader",
+            writes=sorted(self.disk_reports.get(s, Disk()).writes for s in self.voters)[
+                len(self.voters) // 2
+            ],
             configuration=Configuration(
                 id=ConfigurationId(1, 1, self.index),
                 voters=tuple(Peer(s, "", n) for s, n in self.voters.items()),
@@ -371,7 +377,8 @@ def _merged(live: Object, manifest: Object) -> Object:
     for key, value in manifest.items():
         if key == "metadata":
             for part in ("labels", "annotations"):
-                live["metadata"].setdefault(part, {}).update(value.get(part, {}))
+                merged = {**live["metadata"].get(part, {}), **value.get(part, {})}
+                live["metadata"][part] = {k: v for k, v in merged.items() if v is not None}
             if "ownerReferences" in value:
                 live["metadata"]["ownerReferences"] = copy.deepcopy(value["ownerReferences"])
         elif isinstance(value, dict):

@@ -105,6 +105,33 @@ class Plugin:
         return result
 
 
+def test_status_exits_with_3_and_names_the_pvc_if_a_volume_is_nearly_full(plugin: Plugin) -> None:
+    problem = {"type": "VolumesReady", "status": "False", "message": "PVC data-orders-1 is full"}
+    status = {
+        "members": [{"name": "orders-1", "volumeState": "NearlyFull"}],
+        "conditions": [*CLUSTER["status"]["conditions"], problem],
+    }
+    plugin.put(**{"faunaclusters.fauna.dev/orders": {**CLUSTER, "status": status}})
+
+    result = plugin.run("status", "orders")
+
+    assert (3, True) == (result.exit_code, "data-orders-1" in result.output)
+
+
+@pytest.mark.parametrize(
+    ("leader", "ready_pods", "exit_code"), [("orders-1", 2, 0), ("orders-1", 1, 1), ("", 3, 1)]
+)
+def test_status_fails_without_a_quorum_although_available_is_still_true(
+    plugin: Plugin, leader: str, ready_pods: int, exit_code: int
+) -> None:
+    status = {**CLUSTER["status"], "voters": 3, "leader": leader}
+    pod = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    plugin.put(**{f"pods/orders-{number}": pod for number in range(ready_pods)})
+    plugin.put(**{"faunaclusters.fauna.dev/orders": {**CLUSTER, "status": status}})
+
+    assert exit_code == plugin.run("status", "orders").exit_code
+
+
 @pytest.fixture
 def plugin(tmp_path: Path) -> Plugin:
     plugin = Plugin(tmp_path)

@@ -23,7 +23,7 @@ from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.controllers.job.outcome import job_pods, job_state, success_message
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
-from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.containers import STARTING_REASONS, termination, waiting_state
 from fauna_operator.render import names
 from fauna_operator.render.customize import pod_template, template_error
@@ -93,7 +93,7 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
         name=desired.name,
         cluster_id=status.get("clusterID", ""),
         incarnation=int(status.get("incarnation", 0)),
-        available=bool(find_condition(status, "Available", "True")),
+        available=has_quorum(status),
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
         image=image.reference,

@@ -40,9 +40,11 @@ from fauna_operator.model import (
     TransferLeadership,
     UpdateRestoreStatus,
 )
+from fauna_operator.model.dates import iso
 from fauna_operator.render import names
 
 ROOT_SECRET_BYTES = 32
+RESIZE_RETRY_S = 60.0  # a quota or a StorageClass may be corrected at any time
 LEADER_STATUS_AGE_S_MAX = 2.0  # destructive actions require a status this recent
 
 
@@ -146,11 +148,15 @@ class Actor:
             return
         target = ("PersistentVolumeClaim", action.name, action.uid, action.resource_version)
         spec = {"resources": {"requests": {"storage": action.size}}}
+        annotations: dict[str, str | None] = {names.RESIZE_ERROR: None, names.RESIZE_RETRY_AT: None}
         try:
-            manifest = _metadata_patch(self.desired, Annotate(*target))
+            manifest = _metadata_patch(self.desired, Annotate(*target, annotations=annotations))
             await self.kube.patch({**manifest, "spec": spec}, apply=False)
         except Refused as refused:
-            annotations: dict[str, str | None] = {names.RESIZE_ERROR: f"{action.size}: {refused}"}
+            annotations = {
+                names.RESIZE_ERROR: f"{action.size}: {refused}",
+                names.RESIZE_RETRY_AT: iso(self.now + RESIZE_RETRY_S),
+            }
             manifest = _metadata_patch(self.desired, Annotate(*target, annotations=annotations))
             await self.kube.patch(manifest, apply=False)
 

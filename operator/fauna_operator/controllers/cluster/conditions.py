@@ -7,9 +7,10 @@ has confirmed with a majority does.
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
+from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import ConditionState, find_condition
-from fauna_operator.model.desired import quantity, quorum
+from fauna_operator.model.desired import quorum
 from fauna_operator.model.observed import CONTACT_MS_MAX
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
@@ -47,7 +48,7 @@ def condition_states(
         "QuorumAtRisk": _quorum_at_risk(observed),
         "TopologySatisfied": _topology_satisfied(observed),
         "TLSReady": _tls_ready(observed, blocked),
-        "VolumesReady": _volumes_ready(desired, observed),
+        "VolumesReady": volumes_ready(desired, observed),
         "Paused": ("True", "Paused", "") if desired.spec.paused else ("False", "NotPaused", ""),
     }
 
@@ -85,26 +86,32 @@ def _available(desired: Desired, observed: Observed) -> ConditionState:
         voters = len(config.voters)
         if not leader.open:
             return "False", "Bootstrapping", f"{voters} of {desired.spec.voters} voters have joined"
+        if leader.writes not in ("all", None):
+            refused = "all writes" if leader.writes == "none" else "writes other than deletions"
+            _, cause = space_shortage(desired, observed) or ("", "a majority has no disk space")
+            return "False", "DiskFull", f"{refused} are refused: {cause}"
         down = [peer.id for peer in config.voters if not is_reachable(observed, peer.id)]
-        if down:
-            return "True", "QuorumDegraded", f"the leader cannot reach members {down}"
-        return "True", "QuorumHealthy", f"all {voters} voters are in contact with the leader"
+        healthy = "True", "QuorumHealthy", f"all {voters} voters are in contact with the leader"
+        degraded = "True", "QuorumDegraded", f"the leader cannot reach members {down}"
+        return degraded if down else healthy
     if identity is None or not identity.bootstrapped:
         return "False", "Bootstrapping", "the cluster has not been bootstrapped yet"
     return _available_without_leader(desired, observed)
 
 
 def _available_without_leader(desired: Desired, observed: Observed) -> ConditionState:
-    """Keep the previous state for the length of an election, then report the outage's cause."""
+    """Report the cause of an outage, but keep the previous state while an election can succeed."""
     previous, elapsed_s = find_condition(observed.status, "Available"), observed.since_leader_s
-    if previous and elapsed_s is not None and elapsed_s < ELECTION_S_MAX:
+    voters = int(observed.status.get("voters", desired.spec.voters))
+    members = {key for key, response in observed.responses.items() if response.state == "member"}
+    running = members | {pod.member_id for pod in observed.inventory.pods if pod.ready}
+    electing = elapsed_s is not None and elapsed_s < ELECTION_S_MAX
+    if previous and electing and len(running) >= quorum(voters):
         return previous.get("status", ""), previous.get("reason", ""), previous.get("message", "")
     if not observed.responses:
         return "False", "Unreachable", "the operator cannot reach any member"
-    responding = sum(response.state == "member" for response in observed.responses.values())
-    voters = int(observed.status.get("voters", desired.spec.voters))
-    if responding < quorum(voters):
-        message = f"{responding} of {voters} voters respond; a quorum requires {quorum(voters)}"
+    if len(members) < quorum(voters):
+        message = f"{len(members)} of {voters} voters respond; a quorum requires {quorum(voters)}"
         return "False", "QuorumLost", message
     return "False", "NoLeader", "members respond, but none of them can reach a majority"
 
@@ -117,7 +124,11 @@ def _ready(
     available: ConditionState,
 ) -> ConditionState:
     for blocker in blocked:
-        return "False", blocker.reason, blocker.message
+        if blocker.reason != "NoLeader" or available[0] == "True":
+            return "False", blocker.reason, blocker.message
+        # Available has the more specific reason for a missing leader.
+        available = "False", available[1], f"{available[2]}; {blocker.message}"
+        break
     if available[0] != "True":
         return "False", available[1], available[2]
     if plan.actions:
@@ -164,7 +175,9 @@ def _degraded(desired: Desired, observed: Observed, blocked: Iterable[Blocked]) 
     if observed.configuration is None:
         formed = observed.status_identity is not None and observed.status_identity.bootstrapped
         return ("Unknown" if formed else "False"), "NoLeader", "the Raft configuration is unknown"
-    return _redundancy_shortfall(desired, observed) or ("False", "FullRedundancy", "")
+    shortage = space_shortage(desired, observed)
+    otherwise = ("True", *shortage) if shortage else ("False", "FullRedundancy", "")
+    return _redundancy_shortfall(desired, observed) or otherwise
 
 
 def _redundancy_shortfall(desired: Desired, observed: Observed) -> ConditionState | None:
@@ -230,22 +243,6 @@ def _quorum_at_risk(observed: Observed) -> ConditionState:
     if healthy - 1 < quorum(voters):
         return "True", "FaultToleranceZero", f"{healthy} of {voters} voters are healthy"
     return "False", "SurvivesOneLoss", ""
-
-
-def _volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
-    """Report whether every volume in use is at least as large as `spec.storage.size`."""
-    size = desired.spec.storage.size
-    in_use = [pvc for pvc in observed.inventory.pvcs if not pvc.quarantined and pvc.capacity]
-    too_small = [pvc for pvc in in_use if quantity(pvc.capacity) < quantity(size)]
-    for pvc in too_small:
-        rejected_size, _, error = pvc.resize_error.partition(":")
-        if rejected_size == size:
-            message = f"cannot resize {pvc.name} from {pvc.capacity} to {size}:{error}"
-            return "False", "ResizeRefused", message
-    if too_small:
-        capacities = ", ".join(f"{pvc.name} has {pvc.capacity}" for pvc in too_small)
-        return "False", "Resizing", f"resizing to {size}: {capacities}"
-    return "True", "SizeMatchesSpec", ""
 
 
 def _tls_ready(observed: Observed, blocked: Iterable[Blocked]) -> ConditionState:

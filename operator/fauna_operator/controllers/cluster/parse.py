@@ -124,6 +124,7 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         size=item["spec"].get("resources", {}).get("requests", {}).get("storage", ""),
         capacity=item.get("status", {}).get("capacity", {}).get("storage", ""),
         resize_error=annotation(item, names.RESIZE_ERROR),
+        resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
         nonce=annotation(item, names.NONCE),
         replaces=int(annotation(item, names.REPLACES) or 0),
         created=epoch(created) if (created := metadata.get("creationTimestamp")) else 0.0,

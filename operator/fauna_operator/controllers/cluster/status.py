@@ -12,9 +12,11 @@ import msgspec
 
 from fauna_operator.controllers.cluster.conditions import condition_states, is_reachable, phase
 from fauna_operator.controllers.cluster.operation import current_operation
+from fauna_operator.controllers.cluster.volumes import in_use, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import conditions
 from fauna_operator.model.dates import iso
+from fauna_operator.model.desired import quantity
 from fauna_operator.render import template_hash
 from fauna_operator.render.names import CLUSTER, COMPONENT
 
@@ -50,6 +52,9 @@ def status(
         **({"operation": operation} if operation else {}),
         **_restore_fields(desired, observed),
         **_watermarks(observed, now),
+        "volumeSize": max(
+            (pvc.size for pvc in in_use(desired, observed)), key=quantity, default=""
+        ),
         "quarantinedVolumes": _quarantined_volumes(observed),
         "conditions": [
             *conditions(states, previous, desired.generation, now),
@@ -145,6 +150,8 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
     voters = {peer.id for peer in config.voters} if config else set()
     learners = {peer.id for peer in config.learners} if config else set()
     member_ids = {pod.member_id for pod in observed.inventory.pods} | voters | learners
+    if config is None:  # a member stays listed during an outage, even without a pod and a PVC
+        member_ids |= {int(entry["memberID"]) for entry in observed.status.get("members") or ()}
     entries = []
     for member_id in sorted(member_ids):
         pod, response = observed.pod(member_id), observed.responses.get(member_id)
@@ -156,6 +163,7 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
                 "name": desired.member(member_id),
                 "memberID": str(member_id),
                 "claimName": desired.pvc_name(member_id),
+                "volumeState": volume_state(observed, member_id),
                 "node": pod.node if pod else "",
                 "role": role,
                 "state": _member_state(observed, member_id),
@@ -169,7 +177,7 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
 def _member_state(observed: Observed, member_id: int) -> str:
     pod, response = observed.pod(member_id), observed.responses.get(member_id)
     if pod is None:
-        return "NoPod"
+        return "NoPod" if observed.pvc(member_id) else "NoVolume"
     if response is not None:
         return {"waiting": "Waiting", "member": "Member", "removed": "Removed"}.get(
             response.state, response.state

@@ -5,6 +5,7 @@ from fauna_operator.controllers.backup.model import Backup
 from fauna_operator.controllers.cluster.observe import read_job
 from fauna_operator.controllers.restore.plan import Observation, TargetCluster, validation_job_name
 from fauna_operator.model import Desired, RestoreRequest
+from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.restores import (
     CLUSTER_OWNED_PHASES,
     PENDING,
@@ -53,9 +54,8 @@ async def _conflicting_restores(
     A restore in the phase `ScalingUp` does not count if the cluster has become unavailable again,
     because it cannot finish without another restore.
     """
-    conditions = (cluster.get("status") or {}).get("conditions") or ()
-    unavailable = {"type": "Available", "status": "False"}.items()
-    quorum_lost = any(unavailable <= condition.items() for condition in conditions)
+    status = cluster.get("status") or {}
+    quorum_lost = find_condition(status, "Available", "False") and not has_quorum(status)
     blocking_phases = CLUSTER_OWNED_PHASES - {SCALING_UP} if quorum_lost else CLUSTER_OWNED_PHASES
     conflicts = []
     for item in await kube.find("FaunaRestore", request.namespace):

@@ -100,7 +100,7 @@ def test_cluster_owns_pods_and_services_but_not_pvcs() -> None:
         o["controller"] for o in member_pod(desired(), IDENTITY, 1)["metadata"]["ownerReferences"]
     ]
     assert all(s["metadata"]["ownerReferences"][0]["uid"] == "u1" for s in services(desired()))
-    assert "ownerReferences" not in member_pvc(desired(), IDENTITY, 1)["metadata"]
+    assert "ownerReferences" not in member_pvc(desired(), IDENTITY, 1, "1Gi")["metadata"]
 
 
 def test_only_headless_service_publishes_unready_addresses() -> None:

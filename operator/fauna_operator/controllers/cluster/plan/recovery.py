@@ -28,6 +28,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
 )
 from fauna_operator.controllers.cluster.plan.survivors import select_and_fence
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity
 from fauna_operator.model.dates import iso
 from fauna_operator.model.identity import RestoreOrigin
@@ -198,7 +199,8 @@ def _create_pvc(view: View, request: RestoreRequest) -> Outcome:
     member_id = request.status.member
     if why := view.observed.rejections.get(view.desired.pvc_name(member_id)):
         return fail_restore(view, request, why)
-    manifest = restore_pvc(view.desired, view.identity, member_id, restore=request.uid)
+    size = new_volume_size(view.desired, view.observed)
+    manifest = restore_pvc(view.desired, view.identity, member_id, size, restore=request.uid)
     return Outcome((Create(manifest),))
 
 

@@ -10,6 +10,7 @@ its data is lost and the member must be replaced.
 
 from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.volumes import in_use, new_volume_size, target_size
 from fauna_operator.model import (
     Action,
     Annotate,
@@ -137,9 +138,10 @@ def ensure_pvcs(view: View) -> Outcome:
     ]
     rejections = view.observed.rejections
     names = {member_id: view.desired.pvc_name(member_id) for member_id in missing}
+    size = new_volume_size(view.desired, view.observed)
     return Outcome(
         tuple(
-            Create(member_pvc(view.desired, view.identity, member_id, replaces=replaces))
+            Create(member_pvc(view.desired, view.identity, member_id, size, replaces=replaces))
             for member_id in missing
             if names[member_id] not in rejections
         ),
@@ -148,17 +150,16 @@ def ensure_pvcs(view: View) -> Outcome:
 
 
 def resize_pvcs(view: View) -> Outcome:
-    """Request the desired size for all smaller PVCs at once, online. Volumes never shrink."""
-    size = view.desired.spec.storage.size
+    """Request the target size for all smaller PVCs at once, online. Volumes never shrink."""
+    size = target_size(view.desired, view.observed)
     return Outcome(
         tuple(
             ResizePvc(pvc.name, pvc.uid, pvc.resource_version, size)
-            for pvc in view.observed.inventory.pvcs
-            if pvc.cluster_uid == view.desired.uid
-            and pvc.phase == "Bound"  # Kubernetes resizes only bound PVCs
-            and not (pvc.deleting or pvc.quarantined)
+            for pvc in in_use(view.desired, view.observed)
+            if pvc.phase == "Bound"  # Kubernetes resizes only bound PVCs
+            and not pvc.deleting
             and quantity(pvc.size) < quantity(size)
-            and pvc.resize_error.partition(":")[0] != size
+            and (pvc.resize_error.partition(":")[0] != size or 0 < pvc.resize_retry_at <= view.now)
         )
     )
 

@@ -47,6 +47,7 @@ TEST_VALUES: dict[Field, Any] = {
     ("tls", "extraDNSNames"): ["orders.example.com"],
     ("updateStrategy", "memberReadyTimeout"): "20m",
     ("storage", "size"): "1000Gi",
+    ("storage", "autoGrow", "limit"): "10Gi",
     ("storage", "volumePolicy", "quarantineFor"): "24h",
     ("backup", "storage", "s3", "endpoint"): "http://minio:9000",
 }

@@ -1,0 +1,157 @@
+"""The free space and the target size of member volumes, for both the planner and the status.
+
+Automatic growth never changes the spec, so it cannot conflict with a GitOps tool. The grown size is
+stored only in the requests of the PVCs, and `spec.storage.size` acts as a minimum.
+
+Note: messages contain no byte counts. The status would otherwise be rewritten after every write.
+"""
+
+import math
+
+from fauna_operator.model import Desired, Observed, Pvc
+from fauna_operator.model.conditions import ConditionState
+from fauna_operator.model.desired import quantity
+
+HEALTHY, NEARLY_FULL, FULL = "Healthy", "NearlyFull", "Full"
+# A volume becomes nearly full below the first share of available space, and stays so up to the
+# second. The gap keeps log compaction from toggling the state.
+NEARLY_FULL_SHARE, RECOVERED_SHARE = 0.15, 0.20
+GROWTH_FACTOR = 1.5  # large steps, because some providers allow only a few expansions a day
+# A file system below this share of its volume has not been expanded yet. It lies between
+# 1 / GROWTH_FACTOR and the share that remains after a file system's own overhead.
+EXPANDED_SHARE = 0.72
+MIB = 2**20
+
+
+def volume_state(observed: Observed, member_id: int) -> str:
+    """Return `HEALTHY`, `NEARLY_FULL` or `FULL`, or "" if the member has never reported its disk.
+
+    A member that does not respond keeps its last state, because a restart frees no space.
+    """
+    entries = observed.status.get("members") or ()
+    states = {entry.get("memberID"): entry.get("volumeState", "") for entry in entries}
+    previous: str = states.get(str(member_id), "")
+    response, pvc = observed.responses.get(member_id), observed.pvc(member_id)
+    if pvc is None:
+        return ""
+    if response is None or not response.disk.total_bytes:
+        return previous
+    if response.disk.writes != "all":
+        return FULL
+    share = RECOVERED_SHARE if previous in (NEARLY_FULL, FULL) else NEARLY_FULL_SHARE
+    is_low = response.disk.available_bytes < share * _usable_bytes(observed, pvc)
+    return NEARLY_FULL if is_low else HEALTHY
+
+
+def target_size(desired: Desired, observed: Observed) -> str:
+    """Return the size that every PVC in use should request, including any automatic growth."""
+    storage, pvcs = desired.spec.storage, in_use(desired, observed)
+    if not storage.auto_grow.limit:
+        return storage.size
+    sizes = [storage.size, *(pvc.size for pvc in pvcs)]
+    sizes += [_next_size(pvc) for pvc in pvcs if _needs_growth(observed, pvc)]
+    grown = min(max(sizes, key=quantity), storage.auto_grow.limit, key=quantity)
+    return max(storage.size, grown, key=quantity)
+
+
+def new_volume_size(desired: Desired, observed: Observed) -> str:
+    """Return the size for a new PVC, which must hold a copy of the other members' data.
+
+    It is smaller than the existing PVCs only without automatic growth, and only if the members
+    report that their data fits into `spec.storage.size`.
+    """
+    storage, pvcs = desired.spec.storage, in_use(desired, observed)
+    used_bytes = [
+        _usable_bytes(observed, pvc) - response.disk.available_bytes
+        for pvc in pvcs
+        if (response := observed.responses.get(pvc.member_id)) and response.disk.total_bytes
+    ]
+    fits = used_bytes and max(used_bytes) <= (1 - NEARLY_FULL_SHARE) * quantity(storage.size)
+    if fits and not storage.auto_grow.limit:
+        return storage.size
+    return max([storage.size, *(pvc.size for pvc in pvcs)], key=quantity)
+
+
+def in_use(desired: Desired, observed: Observed) -> list[Pvc]:
+    """Return the cluster's PVCs that are not quarantined, ordered by member ID."""
+    pvcs = sorted(observed.inventory.pvcs, key=lambda pvc: pvc.member_id)
+    return [pvc for pvc in pvcs if pvc.cluster_uid == desired.uid and not pvc.quarantined]
+
+
+def space_shortage(desired: Desired, observed: Observed) -> tuple[str, str] | None:
+    """Return a reason and a message that name the full and nearly full PVCs, or None."""
+    states = {pvc.name: volume_state(observed, pvc.member_id) for pvc in in_use(desired, observed)}
+    parts = [
+        f"PVC {names[0]} is {text}" if len(names) == 1 else f"PVCs {', '.join(names)} are {text}"
+        for state, text in ((FULL, "full"), (NEARLY_FULL, "nearly full"))
+        if (names := [name for name in states if states[name] == state])
+    ]
+    if not parts:
+        return None
+    reason = "VolumeFull" if FULL in states.values() else "VolumeNearlyFull"
+    return reason, "; ".join([*parts, _remedy(desired, observed)])
+
+
+def volumes_ready(desired: Desired, observed: Observed) -> ConditionState:
+    """Return the VolumesReady condition: whether every volume has its size and has free space."""
+    size, shortage = target_size(desired, observed), space_shortage(desired, observed)
+    if refusal := _refusal(desired, observed):
+        return "False", "ResizeRefused", shortage[1] if shortage else refusal
+    if shortage:
+        return "False", *shortage
+    if too_small := _too_small(desired, observed):
+        capacities = ", ".join(f"{pvc.name} has {pvc.capacity}" for pvc in too_small)
+        return "False", "Resizing", f"resizing to {size}: {capacities}"
+    return "True", "SizeMatchesSpec", ""
+
+
+def _remedy(desired: Desired, observed: Observed) -> str:
+    limit, size = desired.spec.storage.auto_grow.limit, target_size(desired, observed)
+    if refusal := _refusal(desired, observed):
+        return f"{refusal}; correct that, or delete data"
+    if _too_small(desired, observed):
+        return f"waiting for the expansion to {size}; if it does not finish, describe the PVC"
+    if not limit:
+        return "increase spec.storage.size, or delete data"
+    if quantity(size) >= quantity(limit):
+        return f"spec.storage.autoGrow.limit ({limit}) is reached; increase it, or delete data"
+    return f"waiting for the file system to grow to {size}; if it does not, restart the member"
+
+
+def _refusal(desired: Desired, observed: Observed) -> str:
+    """Return the API server's reason for rejecting the target size, or "" if it has not."""
+    size = target_size(desired, observed)
+    for pvc in _too_small(desired, observed):
+        rejected_size, _, error = pvc.resize_error.partition(":")
+        if rejected_size == size and quantity(pvc.size) < quantity(size):
+            return f"cannot resize {pvc.name} from {pvc.capacity} to {size}:{error}"
+    return ""
+
+
+def _too_small(desired: Desired, observed: Observed) -> list[Pvc]:
+    size = quantity(target_size(desired, observed))
+    pvcs = in_use(desired, observed)
+    return [pvc for pvc in pvcs if pvc.capacity and quantity(pvc.capacity) < size]
+
+
+def _needs_growth(observed: Observed, pvc: Pvc) -> bool:
+    """Return whether a volume is short of space although its last expansion has taken effect."""
+    response, capacity = observed.responses.get(pvc.member_id), quantity(pvc.capacity)
+    return (
+        response is not None
+        and volume_state(observed, pvc.member_id) in (NEARLY_FULL, FULL)
+        and capacity >= quantity(pvc.size)
+        and response.disk.total_bytes >= EXPANDED_SHARE * capacity
+    )
+
+
+def _next_size(pvc: Pvc) -> str:
+    """Return the size after one step of growth, in whole GiB above 2 GiB."""
+    size_mib = math.ceil(quantity(pvc.capacity) * GROWTH_FACTOR / MIB)
+    return f"{math.ceil(size_mib / 1024)}Gi" if size_mib > 2048 else f"{size_mib}Mi"
+
+
+def _usable_bytes(observed: Observed, pvc: Pvc) -> int:
+    """Return the size of a responding member's volume, which may share a larger file system."""
+    total_bytes = observed.responses[pvc.member_id].disk.total_bytes
+    return min(total_bytes, int(quantity(pvc.capacity)) or total_bytes)

@@ -1,0 +1,132 @@
+"""What the status, the events and `kubectl fauna` report about faults on a real cluster."""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.commands import wait_for
+from devcluster.deploy import Database
+from devcluster.failures import CommandFailed
+from support.e2e.markers import local_provider_only
+
+pytestmark = [pytest.mark.e2e, pytest.mark.extended]
+
+TIMEOUT_S = 90.0
+BALLAST = "/var/lib/faunadb/ballast"
+# Runs in a member's container. It allocates until the given share of the volume is available.
+FILL = f"""
+import json, os, ssl, sys, time, urllib.request
+context = ssl._create_unverified_context()
+context.load_cert_chain("/etc/faunadb/tls/tls.crt", "/etc/faunadb/tls/tls.key")
+file = os.open("{BALLAST}", os.O_CREAT | os.O_WRONLY)
+while True:
+    report = urllib.request.urlopen("https://localhost:8444/cluster", context=context)
+    disk = json.load(report)["disk"]
+    excess = disk["available_bytes"] - int(float(sys.argv[1]) * disk["total_bytes"])
+    if excess <= 0:
+        break
+    os.posix_fallocate(file, os.fstat(file).st_size, excess + 2**21)
+    time.sleep(3)
+"""
+
+
+def plugin(database: Database, *arguments: str) -> tuple[int, str]:
+    """Run `kubectl fauna` and return its exit code and output."""
+    cluster = database.cluster
+    result = subprocess.run(
+        [sys.executable, "-m", "fauna_plugin", "-n", database.namespace, *arguments],
+        env={"KUBECONFIG": str(cluster.kubeconfig), "KUBECTL": str(cluster.kubectl_program)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    print(result.stdout + result.stderr)
+    return result.returncode, result.stdout + result.stderr
+
+
+def await_condition(database: Database, path: str, kind: str, reason: str) -> str:
+    """Wait until a condition of the resource at `path` has `reason`, and return its message."""
+
+    def found() -> Json | None:
+        conditions = database.cluster.api.get(path).get("status", {}).get("conditions", ())
+        return next((c for c in conditions if (c["type"], c["reason"]) == (kind, reason)), None)
+
+    message = str(wait_for(f"{kind} to be {reason}", found, seconds_max=TIMEOUT_S)["message"])
+    print(f"{kind} {reason}: {message}")
+    return message
+
+
+def warnings(database: Database) -> dict[str, str]:
+    """Return the message of each warning event of the FaunaCluster, by reason."""
+    events = database.cluster.api.items(f"/api/v1/namespaces/{database.namespace}/events")
+    return {
+        each["reason"]: each["message"]
+        for each in events
+        if (each["involvedObject"]["kind"], each["type"]) == ("FaunaCluster", "Warning")
+    }
+
+
+def allow_expansion(cluster: Cluster, *, allowed: bool) -> None:
+    patch = json.dumps({"allowVolumeExpansion": allowed})
+    cluster.kubectl("patch", "storageclass", str(cluster.capped_storage_class), "-p", patch)
+
+
+@pytest.fixture
+def capped(installed: Database) -> Iterator[Database]:
+    """A ready one-member cluster on a file system of 512Mi that may grow to 600Mi."""
+    cluster = installed.cluster
+    storage = {
+        "size": "512Mi",
+        "storageClassName": cluster.capped_storage_class,
+        "autoGrow": {"limit": "600Mi"},
+    }
+    installed.create(deploy.manifest(cluster, "single", name=installed.name, storage=storage))
+    installed.await_ready()
+    yield installed
+    allow_expansion(cluster, allowed=False)
+
+
+@local_provider_only
+def test_full_volume_is_reported_and_expanded(capped: Database) -> None:
+    """The capped file system cannot really grow, so deleting the ballast ends the shortage."""
+    cluster, pvc = capped.cluster, f"data-{capped.name}-1"
+    python = ("exec", "-n", capped.namespace, f"{capped.name}-1", "--", "python3", "-c")
+    assert 0 == plugin(capped, "status", capped.name)[0]
+
+    cluster.kubectl(*python, FILL, "0.1")
+    assert "resize" in await_condition(capped, capped.path, "VolumesReady", "ResizeRefused")
+    code, output = plugin(capped, "status", capped.name)
+    assert (3, True) == (code, f"PVC {pvc} is nearly full" in output)
+
+    cluster.kubectl(*python, FILL, "0")
+    assert f"PVC {pvc} is full" in await_condition(capped, capped.path, "Available", "DiskFull")
+    code, output = plugin(capped, "status", capped.name)
+    assert (1, True) == (code, f"PVC {pvc} is full" in output)
+    assert 0 != plugin(capped, "shell", capped.name, "-c", 'Collection.create({name: "T"})')[0]
+    for reason in ("VolumeNearlyFull", "VolumeFull", "WritesRefused", "ResizeRefused"):
+        assert pvc in warnings(capped)[reason]
+
+    allow_expansion(cluster, allowed=True)
+    wait_for("the expansion", lambda: capped.status()["volumeSize"] == "600Mi", seconds_max=120)
+    assert "512Mi" == capped.resource()["spec"]["storage"]["size"]
+
+    cluster.kubectl(*python, f"import os; os.remove('{BALLAST}')")
+    await_condition(capped, capped.path, "VolumesReady", "SizeMatchesSpec")
+    assert 0 == plugin(capped, "status", capped.name)[0]
+
+
+def test_volume_that_is_too_small_is_rejected_at_apply(installed: Database) -> None:
+    spec = {"replicas": 1, "storage": {"size": "100Mi"}}
+    target = {"newCluster": {"name": "copy", "spec": spec}}
+    restore = {"source": {"backupName": "first"}, "target": target}
+    for kind, body in (("FaunaCluster", spec), ("FaunaRestore", restore)):
+        metadata = {"name": "small", "namespace": installed.namespace}
+        manifest = {"apiVersion": "fauna.dev/v1alpha1", "kind": kind, "metadata": metadata}
+        with pytest.raises(CommandFailed, match="size must be at least 128Mi"):
+            installed.cluster.apply({**manifest, "spec": body})

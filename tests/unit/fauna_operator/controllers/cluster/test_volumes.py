@@ -1,0 +1,183 @@
+"""Tests of how full volumes are reported, and of automatic volume growth."""
+
+import asyncio
+import time
+from typing import Any
+
+import pytest
+
+from fauna_operator.controllers.backup.observe import parse_cluster
+from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.observed import Disk
+from fauna_plugin import output
+from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, converge, new_environment
+
+MIB = 2**20
+PVC = "PersistentVolumeClaim"
+
+
+class Cluster:
+    """A three-member cluster with 1Gi volumes whose members report the disks that a test sets."""
+
+    def __init__(self, **storage: Any) -> None:
+        self.env = new_environment(replicas=3, storage={"size": "1Gi", **storage})
+        self.report(1, 2, 3, available_mib=900)
+        self.env.events.clear()
+
+    @property
+    def resource(self) -> dict[str, Any]:
+        return self.env.objects["FaunaCluster", NAME]
+
+    def report(self, *members: int, available_mib: int, total_mib: int = 1000) -> None:
+        disk = Disk(
+            total_mib * MIB, available_mib * MIB, "all" if available_mib else "deletes_only"
+        )
+        self.env.disk_reports |= dict.fromkeys(members, disk)
+        self.converge()
+
+    def converge(self) -> None:
+        """Reconcile with a new operator process, since nothing may depend on its memory."""
+        asyncio.run(converge(self.env, ClusterReconciler(self.env, self.env, (NAMESPACE, NAME))))
+
+    def lose(self, member: int) -> None:
+        del self.env.objects[PVC, f"data-{NAME}-{member}"]
+        del self.env.objects["Pod", f"{NAME}-{member}"]
+        self.converge()
+
+    def message(self, condition: str) -> str:
+        return str(find_condition(self.resource["status"], condition)["message"])
+
+    def events(self) -> list[str]:
+        return [reason for reason, _ in self.env.events]
+
+    def sizes(self) -> list[str]:
+        return [
+            item["spec"]["resources"]["requests"]["storage"]
+            for (kind, _), item in sorted(self.env.objects.items())
+            if kind == PVC
+        ]
+
+
+def test_nearly_full_volume_is_named_while_the_cluster_stays_ready() -> None:
+    cluster = Cluster()
+
+    cluster.report(2, available_mib=100)
+
+    found = conditions(cluster.env)
+    assert ("False", "VolumeNearlyFull") == found["VolumesReady"]
+    assert ("True", "VolumeNearlyFull") == found["Degraded"]
+    assert ("True", "True") == (found["Available"][0], found["Ready"][0])
+    message = "PVC data-orders-2 is nearly full; increase spec.storage.size, or delete data"
+    assert [("VolumeNearlyFull", message)] == cluster.env.events
+    assert output.is_short_of_space(cluster.resource)
+    assert ["1Gi"] * 3 == cluster.sizes()
+
+
+def test_refused_writes_are_reported_until_space_returns() -> None:
+    cluster = Cluster()
+    cluster.report(1, available_mib=0)
+    assert "True" == conditions(cluster.env)["Available"][0]
+
+    cluster.report(3, available_mib=0)
+
+    found = conditions(cluster.env)
+    assert ("False", "DiskFull") == found["Available"] == found["Ready"]
+    assert "PVCs data-orders-1, data-orders-3 are full" in cluster.message("Available")
+    assert not output.is_available(cluster.resource)
+    source = parse_cluster(cluster.resource)
+    assert source is not None
+    assert source.available, "a full cluster can be backed up"
+
+    cluster.report(1, 3, available_mib=500)
+
+    assert ["VolumeFull", "WritesRefused", "VolumeFull", "WritesResumed"] == cluster.events()
+    assert "Running" == cluster.resource["status"]["phase"]
+
+
+def test_fluctuating_free_space_does_not_rewrite_the_status() -> None:
+    cluster = Cluster()
+    cluster.report(1, available_mib=149)
+    writes = len(cluster.env.log)
+
+    for available_mib in (160, 120, 199, 1):
+        cluster.report(1, available_mib=available_mib)
+
+    assert writes == len(cluster.env.log)
+
+
+def test_small_volume_on_a_large_shared_file_system_is_not_nearly_full() -> None:
+    cluster = Cluster()
+    cluster.report(1, 2, 3, available_mib=5_000, total_mib=100_000)
+    assert ("True", "SizeMatchesSpec") == conditions(cluster.env)["VolumesReady"]
+
+
+def test_volumes_grow_in_steps_up_to_the_limit_without_changing_the_spec() -> None:
+    cluster = Cluster(autoGrow={"limit": "2Gi"})
+
+    cluster.report(2, available_mib=100)
+
+    assert ["1536Mi"] * 3 == cluster.sizes(), "the next step waits for the file system"
+    assert "waiting for the file system" in cluster.message("VolumesReady")
+    cluster.report(1, 2, 3, available_mib=600, total_mib=1500)
+    assert ("True", "SizeMatchesSpec") == conditions(cluster.env)["VolumesReady"]
+
+    cluster.report(2, available_mib=100, total_mib=1500)
+    cluster.report(1, 2, 3, available_mib=100, total_mib=2000)
+
+    assert ["2Gi"] * 3 == cluster.sizes()
+    assert "autoGrow.limit (2Gi) is reached" in cluster.message("VolumesReady")
+    assert 2 == cluster.events().count("VolumeExpansionRequested")
+    assert "1Gi" == cluster.resource["spec"]["storage"]["size"]
+    assert "2Gi" == cluster.resource["status"]["volumeSize"]
+
+
+@pytest.mark.parametrize(
+    ("limit", "available_mib", "expected"),
+    [("10Gi", 1400, "1536Mi"), ("1Gi", 400, "1536Mi"), ("", 400, "1536Mi"), ("", 1400, "1Gi")],
+)
+def test_new_member_gets_a_volume_that_holds_the_data(
+    limit: str, available_mib: int, expected: str
+) -> None:
+    cluster = Cluster(autoGrow={"limit": "10Gi"})
+    cluster.report(2, available_mib=100)
+    cluster.report(1, 2, 3, available_mib=available_mib, total_mib=1500)
+    cluster.resource["spec"]["storage"]["autoGrow"]["limit"] = limit
+
+    cluster.lose(3)
+
+    assert ["1536Mi", "1536Mi", expected] == cluster.sizes()
+
+
+def test_storage_class_that_cannot_expand_is_reported_and_tried_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = Cluster(autoGrow={"limit": "2Gi"})
+    cluster.env.refuse_resize = True
+
+    cluster.report(2, available_mib=100)
+
+    assert ("False", "ResizeRefused") == conditions(cluster.env)["VolumesReady"]
+    assert "PVC data-orders-2 is nearly full" in cluster.message("Degraded")
+    assert "must support resize" in cluster.message("Degraded")
+    assert 1 == cluster.events().count("ResizeRefused")
+
+    cluster.env.refuse_resize, later = False, time.time() + 61
+    monkeypatch.setattr(time, "time", lambda: later)
+    cluster.converge()
+
+    assert ["1536Mi"] * 3 == cluster.sizes()
+
+
+def test_lost_quorum_is_reported_at_once_and_lists_members_without_a_volume() -> None:
+    env = new_environment(replicas=3)
+    reconciler = ClusterReconciler(env, env, (NAMESPACE, NAME))
+    asyncio.run(converge(env, reconciler))
+    for member in (2, 3):
+        del env.objects[PVC, f"data-{NAME}-{member}"], env.objects["Pod", f"{NAME}-{member}"]
+
+    asyncio.run(reconciler.reconcile())
+
+    assert ("False", "QuorumLost") == conditions(env)["Available"] == conditions(env)["Ready"]
+    members = env.objects["FaunaCluster", NAME]["status"]["members"]
+    assert ["Member", "NoVolume", "NoVolume"] == [member["state"] for member in members]
