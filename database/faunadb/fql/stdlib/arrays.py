@@ -138,14 +138,7 @@ def entries(rt: Runtime, this: Items) -> Items:
 @method("Array#", "filter", "(predicate: (A => Boolean | Null)) => Array<A>")
 def filter_(rt: Runtime, this: Items, predicate: Any) -> Items:
     """Return the elements for which the predicate is true."""
-    kept = []
-    for item in this:
-        chosen = call_value(rt, predicate, (item,))
-        if chosen is True:
-            kept.append(item)
-        elif chosen is not False and chosen is not None:
-            raise type_mismatch("Boolean", type_name(item))
-    return kept
+    return [item for item in this if predicate_result(call_value(rt, predicate, (item,)))]
 
 
 @method("Array#", "where", "(predicate/pred: (A => Boolean | Null)) => Array<A>")

@@ -31,7 +31,7 @@ cases:
   - {query: "[1, 2].take(-1)", is: []}
   - {query: "[5, 6].entries()", is: [[0, 5], [1, 6]]}
   - {query: "[1, 2, 3].filter(x => x > 1)", is: [2, 3]}
-  - {query: "[\"a\"].filter(x => 1)", fails: type_mismatch, message: "expected type: Boolean, received String"}
+  - {query: "[\"a\"].filter(x => 1)", fails: type_mismatch, message: "expected type: Boolean, received Int"}
   - {query: "[1, 2].where(x => x > 1)", is: [2]}
   - {query: "[1].where(x => \"a\")", fails: type_mismatch, message: "expected type: Boolean, received String"}
   - {query: "[1].where((a, b) => true)", fails: invalid_argument, message: "`pred` should accept 1 parameter, provided function requires exactly 2 parameters."}
