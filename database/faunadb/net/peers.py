@@ -83,7 +83,10 @@ class PeerHandler(Protocol):
         ...
 
     def on_rejected(self, member: MemberId, rejection: Rejection) -> None:
-        """Handle a handshake that `member` rejected. `REMOVED` means that this member can stop."""
+        """Handle a rejection by `member`, unless it repeats the previous attempt's.
+
+        `REMOVED` means that this member can stop.
+        """
         ...
 
     def is_removed(self, member: MemberId) -> bool:
@@ -438,8 +441,9 @@ class _OutboundLink:
             self._on_welcome(channel, decode_hello(frame.body))
         elif frame.kind is FrameType.REJECTION and not self.established:
             rejection = decode_rejection(frame.body)
-            self._network.rejections[self.peer.id] = rejection
-            self._network.handler.on_rejected(self.peer.id, rejection)
+            if rejection != self._network.rejections.get(self.peer.id):
+                self._network.rejections[self.peer.id] = rejection
+                self._network.handler.on_rejected(self.peer.id, rejection)
             self._finish_handshake(accepted=False)
         elif frame.kind is FrameType.PONG:
             return

@@ -9,12 +9,13 @@ import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.errors import Corrupt, Malformed
-from faunadb.net.frames import FrameType, Rejection, RejectReason, encode_frame
+from faunadb.net.frames import FrameType, Hello, Rejection, RejectReason, encode_frame
 from faunadb.net.peers import PeerNetwork, PeerSettings
 from faunadb.net.tls import Credentials, client_context
 from faunadb.ports import Identity
@@ -238,6 +239,24 @@ async def test_connected_member_is_notified_of_its_removal(folder: Path) -> None
         await until(
             lambda: RejectReason.REMOVED in {rejection.reason for rejection in b.handler.rejections}
         )
+
+
+async def test_repeated_rejection_is_reported_once(folder: Path) -> None:
+    """Otherwise a removed member would log each of its attempts."""
+    a, b = Host(folder / "ours/m-1", 1), Host(folder / "ours/m-2", 2)
+    a.handler.removed.add(b.id)
+    attempts: list[MemberId] = []
+    validate = a.network.validate_hello
+
+    def count(hello: Hello, certificate: dict[str, Any] | None) -> Rejection | None:
+        attempts.append(hello.member_id)
+        return validate(hello, certificate)
+
+    a.network.validate_hello = count  # type: ignore[method-assign]
+    async with started(a, b):
+        a.network.set_peers(Configuration(voters=(a.peer,)))
+        await until(lambda: len(attempts) > 5)
+        assert 1 == len(b.handler.rejections)
 
 
 async def test_removed_member_is_notified_when_it_connects(folder: Path) -> None:
