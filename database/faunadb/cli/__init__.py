@@ -7,4 +7,13 @@
     inspect, dev-ca            offline tools               inspect_data.py, dev_ca.py
 
 The exit codes are defined in `server/exit_codes.py`.
+
+Note: the kernel discards a signal that PID 1 does not handle. In a container, SIGTERM therefore
+gets its default effect here, before the slow imports. A command may install its own handler later.
 """
+
+import os
+import signal
+
+if os.getpid() == 1:
+    signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
