@@ -6,7 +6,8 @@ together with the new applied index. No entry is ever skipped: an undecodable en
 that was already applied crashes the member (safety rules 5 and 12 in `docs/internals/safety.md`).
 
 The state hash is the sum, modulo 2^128, of the BLAKE2b hashes of all key-value pairs except the
-metadata record. Members compare it at each `HashPoint` entry to detect divergence.
+metadata record. Members compare it at each `HashPoint` entry to detect divergence. The hash is
+updated incrementally, so `verify_hash` also recomputes it from the stored pairs (safety rule 18).
 
 Note: members split the log into different batches, so no result may depend on batch boundaries.
 """
@@ -161,6 +162,8 @@ class StateMachine:
             self._record = read_metadata(reader)
             self._oldest_request = oldest_request_us(reader)
         check_feature_level(self._record.feature_level, supported_level)
+        self._verified_end = b""  # `_verified_hash` covers the pairs with lower keys
+        self._verified_hash = 0
 
     @property
     def record(self) -> StateMetadata:
@@ -180,8 +183,32 @@ class StateMachine:
             outcomes = tuple([batch.apply(entry) for entry in entries])
             check_feature_level(batch.record().feature_level, self._supported_level)
             batch.finish()
+        if end := self._verified_end:
+            self._verified_hash += sum([change for key, change in batch.changes if key < end])
         self._record, self._oldest_request = batch.record(), batch.oldest_request
         return outcomes
+
+    def verify_hash(self, start: bytes, end: bytes | None) -> bool:
+        """Add a range of keys to a recomputation of the state hash, which begins at `b""`.
+
+        Entries may be applied between calls. The last range has no `end`, and raises `Corrupt` if
+        the result is not the recorded hash. Returns False if the range does not continue the
+        previous one, in which case the caller must begin again.
+        """
+        if start and start != self._verified_end:
+            return False
+        with self._kv.read() as reader:
+            pairs = (pair for pair in reader.scan(start, end) if not pair[0].startswith(keys.META))
+            total = _sum_hashes(pairs) + (self._verified_hash if start else 0)
+        self._verified_end, self._verified_hash = end or b"", total
+        found = (total % _HASH_MODULUS).to_bytes(16, "big")
+        if end is None and found != self._record.state_hash:
+            raise Corrupt(
+                "state",
+                f"the state at index {self._record.applied[1]} hashes to {found.hex()}, but its"
+                f" recorded state hash is {self._record.state_hash.hex()}",
+            )
+        return True
 
     def find_request(self, reader: Reader, request: RequestId) -> IdempotencyRecord | None:
         """Return the stored outcome of an applied request, or None if there is none."""
@@ -222,10 +249,13 @@ class StateHash:
 
 def _sum_hashes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
     """Return the contribution of `pairs` to the state hash."""
-    total, digest, to_int = 0, keys.digest, int.from_bytes
-    for key, raw in pairs:
-        total += to_int(digest(_pack_length(len(key)) + key + raw))
-    return total
+    return sum([value for _, value in _hash_pairs(pairs, 1)])
+
+
+def _hash_pairs(pairs: Iterable[tuple[bytes, bytes]], sign: int) -> list[tuple[bytes, int]]:
+    """Return each key with the pair's contribution to the state hash, multiplied by `sign`."""
+    digest, to_int = keys.digest, int.from_bytes
+    return [(key, sign * to_int(digest(_pack_length(len(key)) + key + raw))) for key, raw in pairs]
 
 
 class _Batch:
@@ -236,6 +266,7 @@ class _Batch:
         self._record = record
         self.oldest_request = oldest_request
         self._puts: list[tuple[bytes, bytes]] = []
+        self.changes: list[tuple[bytes, int]] = []  # The effect of each key on the state hash.
         self._requests: set[bytes] = set()
         self._hash = int.from_bytes(record.state_hash, "big")
         self._applied = record.applied
@@ -345,8 +376,13 @@ class _Batch:
             self._delete([(key, raw)])
 
     def _delete(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
-        self._hash -= _sum_hashes(pairs)
+        self._update_hash(pairs, -1)
         self._writer.delete_many([key for key, _ in pairs])
+
+    def _update_hash(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
+        changes = _hash_pairs(pairs, sign)
+        self.changes += changes
+        self._hash += sum([change for _, change in changes])
 
     def _state_hash(self) -> bytes:
         self._flush()
@@ -354,6 +390,6 @@ class _Batch:
 
     def _flush(self) -> None:
         if self._puts:
-            self._hash += _sum_hashes(self._puts)
+            self._update_hash(self._puts, 1)
             self._writer.put_many(self._puts)
             self._puts = []

@@ -3,11 +3,15 @@
 Rule numbers refer to `docs/internals/safety.md`.
 """
 
+import os
+import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from faunadb.disk.lmdb_engine import LmdbEngine
 from support.process.cluster import (
     CONNECTION_ERRORS,
     SECRET,
@@ -19,6 +23,12 @@ from support.process.cluster import (
 pytestmark = pytest.mark.process
 CORRUPTION = 78
 EMPTY = bytes([24, 0, 0, 0, 1])  # the start of a DATA frame that holds only the hard state
+OTHER_COLLATION = """
+from faunadb.store.keyspace import collation
+original = collation.string_key
+collation.COLLATION_VERSION += 1
+collation.string_key = lambda text: bytes(255 - byte for byte in original(text))
+"""
 MARKER = "this document is not queried"
 
 
@@ -62,6 +72,63 @@ def test_scrubber_detects_corruption_and_state_is_rebuilt(member: MemberProcess)
     assert (CORRUPTION, "state") == (code, report["reason"])
     assert "does not match its checksum" in report["detail"]
     assert MARKER == member.query("A.byId(1)!.text").data
+
+
+def test_scrubber_detects_missing_pair_by_its_state_hash(member: MemberProcess) -> None:
+    """Every remaining checksum is valid."""
+    assert member.query('Collection.create({name: "A"})').status == 200
+    assert member.query(f'A.create({{id: 1, text: "{MARKER}"}})').status == 200
+    assert _responds(member), "a read flushes earlier writes to the state"
+    member.kill()
+    engine = LmdbEngine(member.data_dir, next(member.data_dir.glob("state-*")).name)
+    with engine.write() as writer:
+        writer.delete_many([key for key, raw in writer.scan(b"d", b"e") if MARKER.encode() in raw])
+    engine.close()
+    member.start()
+    code, report = member.exit_code(), member.last_line()
+    member.start()
+    wait_until(lambda: _responds(member), "the member has restarted")
+
+    assert (CORRUPTION, "state") == (code, report["reason"])
+    assert "recorded state hash" in report["detail"]
+    assert MARKER == member.query("A.byId(1)!.text").data
+
+
+def test_changed_collation_is_detected_and_the_documented_query_rebuilds_indexes(
+    member: MemberProcess, tmp_path: Path
+) -> None:
+    """`Small` is rebuilt within the query, and `Large` in the background."""
+    indexes = '{sorted: {values: [{field: ".s"}]}, byS: {terms: [{field: ".s"}]}}'
+    for name, count in (("Small", 3), ("Large", 200)):
+        assert (
+            200 == member.query(f'Collection.create({{name: "{name}", indexes: {indexes}}})').status
+        )
+        fill = f'Set.sequence(0, {count}).forEach(n => {name}.create({{s: "s#{{n}}"}}))'
+        assert 200 == member.query(fill).status
+    member.kill()
+    assert "collation_mismatch" not in member.log.read_text()
+    next(member.data_dir.glob("state-*/VALID")).unlink()  # the state is rebuilt from the log
+    (tmp_path / "sitecustomize.py").write_text(OTHER_COLLATION)
+    member.environment = {"PYTHONPATH": os.pathsep.join([str(tmp_path), *sys.path])}
+    member.start()
+    wait_until(lambda: member.log.read_text().count("collation_mismatch") == 2, "it is logged")
+    wait_until(lambda: _responds(member), "the member has restarted")
+    assert (
+        "collection=Large message=The index `sorted` was built with collation version 1"
+        in member.log.read_text()
+    )
+    for text in ("Small.sorted().first()", 'Small.create({s: "new"})'):
+        assert "c.update({})" in member.query(text).body["error"]["message"]
+    assert 1 == member.query('Small.byS("s1").count()').data
+
+    page = (Path(__file__).parents[2] / "docs/how-to/upgrade.md").read_text()
+    rebuild, status = re.findall(r"shell orders -c '(Collection.*)'", page)
+    assert 200 == member.query(rebuild).status
+    wait_until(lambda: "building" not in str(member.query(status).data), "the indexes are built")
+
+    assert 200 == member.query('Small.create({s: "t"})').status
+    assert ["t", "s2", "s1", "s0"] == member.query("Small.sorted().map(.s).toArray()").data
+    assert [200, "s99"] == member.query("[Large.sorted().count(), Large.sorted().first()!.s]").data
 
 
 def test_damage_to_last_write_of_idle_member_is_detected(member: MemberProcess) -> None:

@@ -24,15 +24,15 @@ MUTATIONS = (
     Mutation(
         name="removed pairs remain in the state hash",
         file="state_machine.py",
-        old="        self._hash -= _sum_hashes(pairs)\n",
+        old="        self._update_hash(pairs, -1)\n",
         new="",
         test=f"{MACHINE}::test_deleted_key_is_removed_from_state_hash",
     ),
     Mutation(
         name="state hash depends on Python's hash seed",
         file="state_machine.py",
-        old="total += to_int(digest(_pack_length(len(key)) + key + raw))",
-        new="total += hash((key, raw))",
+        old="to_int(digest(_pack_length(len(key)) + key + raw))",
+        new="hash((key, raw))",
         test=f"{MACHINE}::test_state_is_independent_of_python_hash_seed",
     ),
     Mutation(
@@ -113,5 +113,22 @@ MUTATIONS = (
         new="            pass\n",
         test=f"{STORE}/test_unique.py::test_write_is_rejected_exactly_when_tuple_is_taken",
         fails_with="Failed",
+    ),
+    Mutation(
+        name="scrub does not compare the state hash",
+        file="state_machine.py",
+        old="if end is None and found != self._record.state_hash:",
+        new="if False:",
+        test="tests/unit/faunadb/test_state_machine.py"
+        "::test_recomputed_hash_detects_damage_that_checksums_miss[missing]",
+        fails_with="Failed",
+    ),
+    Mutation(
+        name="index with another collation is used",
+        file="store/index_entries.py",
+        old="if index.values and index.collation != COLLATION_VERSION:",
+        new="if False:",
+        test=f"{STORE}/test_collation_version.py"
+        "::test_index_with_another_collation_is_unusable_until_it_is_rebuilt",
     ),
 )

@@ -234,6 +234,10 @@ class AppliedState:
             query, self.last_ts, self._clock.monotonic_s() + query.timeout_ms / 1000, on_outcome
         )
 
+    def verify_hash(self, start: bytes, end: bytes | None) -> bool:
+        """Continue a recomputation of the state hash. See `StateMachine.verify_hash`."""
+        return self._machine.verify_hash(start, end)
+
     def take_hashes(self) -> list[tuple[Index, bytes]]:
         hashes, self._new_hashes = self._new_hashes, []
         return hashes

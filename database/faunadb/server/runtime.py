@@ -17,6 +17,7 @@ import os
 import sys
 import traceback
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
@@ -37,6 +38,7 @@ from faunadb.raft.core import Core
 from faunadb.raft.events import Role, Token
 from faunadb.raft.state import CoreConfig, Restored
 from faunadb.server.bootstrap import DirectoryOpener
+from faunadb.server.collation_check import log_collation_mismatches
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.log_reader_thread import LogReaderThread
@@ -53,6 +55,7 @@ TRANSFER_TIMEOUT_S = 1.0
 GC_THRESHOLDS = (50_000, 20, 50)
 POLL_S = 0.005
 WARM_UP_INTERVAL_S = 1.0
+REPLAY_POLL_S = 0.25
 # With less free space than this, an I/O error is attributed to a full disk. LMDB reports a partial
 # write as a generic I/O error.
 DISK_FULL_BYTES = 1024 * 1024
@@ -76,7 +79,7 @@ class RunningMember:
         identity = self.directory.identity
         clock, random = SystemClock(), SystemRandom()
         process = random.bytes(16)
-        logger = Logger(settings.log_format, settings.name)
+        logger = self._logger = Logger(settings.log_format, settings.name)
         key, incarnation = cursor_key(settings), incarnation_bytes(identity)
         self.workers = WorkerPool(
             worker_command(settings, incarnation),
@@ -110,6 +113,7 @@ class RunningMember:
             self._flusher,
             transfer=transfer,
             swapped=self._on_state_swapped,
+            verify_hash=self.state.verify_hash,
             act=self._act,
             on_fatal=self.fatal,
         )
@@ -135,6 +139,7 @@ class RunningMember:
             group.create_task(self.node.run_ticker())
             group.create_task(self.workers.run())
             group.create_task(self._keep_worker_ready())
+            group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
 
     async def _keep_worker_ready(self) -> None:
@@ -143,6 +148,18 @@ class RunningMember:
             await asyncio.sleep(WARM_UP_INTERVAL_S)
             if self.node.member.leadership is not None:
                 self.workers.warm_up()
+
+    async def _check_collation(self) -> None:
+        """Log the indexes that another collation has sorted, once the log has been replayed."""
+        core = self.node.member.core
+        last = max(1, core.last.index)
+        while self.state.applied < max(last, core.commit):  # noqa: ASYNC110 - only at startup
+            await asyncio.sleep(REPLAY_POLL_S)
+        await asyncio.sleep(REPLAY_POLL_S)  # the next tick writes the applied entries to the store
+        try:
+            await self.snapshots.read_state(partial(log_collation_mismatches, self._logger))
+        except Corrupt as error:
+            self.fatal(error)
 
     async def transfer_leadership(self) -> None:
         """If this member leads other voters, transfer leadership and wait briefly for the

@@ -1,10 +1,12 @@
-"""Background scrubbing: a slow scan that verifies the checksum of every key-value pair in the
-state.
+"""Background scrubbing: a slow scan that verifies every checksum and the state hash.
 
 Values are verified whenever they are read. The scrubber finds corruption in data that is rarely
-read (safety rule 18 in `docs/internals/safety.md`). It works in batches of a few milliseconds on
-the snapshot thread. It reads at most about 1,000 pairs or 4 MiB per second and pauses for an hour
-between scans.
+read, and pairs that are missing, stale or extra although every checksum is valid (safety rule 18 in
+`docs/internals/safety.md`). It reads at most about 1,000 pairs or 4 MiB per second and pauses for
+an hour between scans.
+
+A batch is first verified on the snapshot thread, which brings its pages into memory. It is then
+hashed on the event loop, where it is ordered with the application of log entries.
 
 Note: each batch holds a read transaction, which prevents page reuse, so batches must be short.
 """
@@ -19,6 +21,7 @@ from faunadb.disk.ports import Engine
 BATCH_PAIRS = 256
 BATCH_INTERVAL_S = 0.25
 SCAN_INTERVAL_S = 3600.0
+VerifyHash = Callable[[bytes, bytes | None], bool]  # see `StateMachine.verify_hash`
 
 
 class Scrubber:
@@ -27,6 +30,7 @@ class Scrubber:
     def __init__(
         self,
         engine: Callable[[], Engine],
+        verify_hash: VerifyHash,
         *,
         batch_interval_s: float = BATCH_INTERVAL_S,
         scan_interval_s: float = SCAN_INTERVAL_S,
@@ -36,15 +40,19 @@ class Scrubber:
             batch_interval_s,
             scan_interval_s,
         )
+        self._verify_hash = verify_hash
         self.completed_scans = 0
 
     async def run(self, executor: Executor) -> None:
-        """Scrub on `executor` until cancelled. Raises `Corrupt` on a checksum mismatch."""
+        """Scrub on `executor` until cancelled. Raises `Corrupt` if the state is damaged."""
         loop = asyncio.get_running_loop()
         next_key: bytes | None = b""
         while True:
-            next_key = await loop.run_in_executor(executor, self._scrub_batch, next_key or b"")
-            if next_key is None:
+            start, engine = next_key or b"", self._engine()
+            next_key = await loop.run_in_executor(executor, self._scrub_batch, start)
+            if engine is not self._engine() or not self._verify_hash(start, next_key):
+                next_key = b""  # the state was replaced
+            elif next_key is None:
                 self.completed_scans += 1
             await asyncio.sleep(
                 self._scan_interval_s if next_key is None else self._batch_interval_s

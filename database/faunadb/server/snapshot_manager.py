@@ -22,9 +22,9 @@ from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.ports import Files, Log
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
-from faunadb.server.scrubber import Scrubber
+from faunadb.server.scrubber import Scrubber, VerifyHash
 from faunadb.server.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
-from faunadb.store.keyspace.ports import KeyValue
+from faunadb.store.keyspace.ports import KeyValue, Reader
 
 
 class Transfer(Protocol):
@@ -49,6 +49,7 @@ class SnapshotManager:
         *,
         transfer: Transfer | None,
         swapped: Callable[[KeyValue], None],
+        verify_hash: VerifyHash,
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
     ) -> None:
@@ -57,7 +58,7 @@ class SnapshotManager:
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
         self._executor = ThreadPoolExecutor(1, "snapshots")
-        self._scrubber = Scrubber(lambda: directory.engine)
+        self._scrubber = Scrubber(lambda: directory.engine, verify_hash)
         self._has_work = asyncio.Event()
         self._take_requests: list[asyncio.Future[bool]] = []
         self._sends = asyncio.Queue[tuple[SendSnapshot, Callable[[bool], None]]](SENDS_QUEUED_MAX)
@@ -111,6 +112,15 @@ class SnapshotManager:
         """Return the metadata of the newest retained snapshot, if there is one."""
         snapshot = self._directory.snapshots.newest()
         return snapshot.meta if snapshot is not None else None
+
+    async def read_state(self, work: Callable[[Reader], None]) -> None:
+        """Run `work` on the snapshot thread, where the state cannot be closed under it."""
+
+        def read() -> None:
+            with self._directory.engine.read() as reader:
+                work(reader)
+
+        await asyncio.get_running_loop().run_in_executor(self._executor, read)
 
     async def take_now(self) -> bool:
         """Take a snapshot of the applied state, unless the newest one is already up to date.

@@ -24,6 +24,7 @@ from faunadb.model.codec import decode_value, encode_value
 from faunadb.model.schema import CollectionDefinition, Document, IndexDefinition, Path
 from faunadb.model.values import TRANSACTION_TIME, Ref, Time, Value, resolved
 from faunadb.store.keyspace import keys
+from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.keyspace.key_encoding import has_transaction_time
 from faunadb.store.keyspace.mvcc import encode_version
 
@@ -77,6 +78,21 @@ class IndexContext(msgspec.Struct, frozen=True, gc=False):
     now_us: int
 
 
+def check_collation(index: IndexDefinition) -> None:
+    """Raise `invalid_request` if the index was sorted with another collation version.
+
+    Reading it could miss entries, and writing it would mix two orders. Terms are hashed and not
+    sorted, so an index without values is not affected.
+    """
+    if index.values and index.collation != COLLATION_VERSION:
+        raise QueryError(
+            "invalid_request",
+            f"The index `{index.name}` was built with collation version {index.collation}, but "
+            f"this server uses version {COLLATION_VERSION}. Abandon any staged schema, then "
+            "rebuild the indexes with `Collection.all().forEach(c => c.update({}))`.",
+        )
+
+
 def compute_entries(
     context: IndexContext, index: IndexDefinition, document: Document
 ) -> dict[bytes, Entry]:
@@ -84,6 +100,7 @@ def compute_entries(
 
     Raises `invalid_request` if there are too many entries or one is too large.
     """
+    check_collation(index)
     columns = [_column(context, path, document) for path in index.terms]
     descending = []
     for item in index.values:

@@ -2,7 +2,8 @@
 
 An index is reused if its entries would stay the same. This is the case if its shape is unchanged,
 or differs only by a migration that moves fields. An index built for the staged schema is reused if
-the migration matches the staged one. All other indexes must be built.
+the migration matches the staged one. All other indexes must be built, and so must an index whose
+values were sorted with another collation version.
 
 Note: a unique constraint is enforced only for the documents in its index. A complete unique index
 must therefore not be replaced with one that is still building, except in a staged schema, which is
@@ -24,6 +25,7 @@ from faunadb.model.migration_steps import (
 )
 from faunadb.model.schema import IndexStatus, IndexValue, Path
 from faunadb.model.values import TRANSACTION_TIME, Fields, Time, Value
+from faunadb.store.keyspace.collation import COLLATION_VERSION
 from faunadb.store.schema import BACKING, STAGED, STEPS, Shape, shape_key, shapes
 
 Backing = dict[str, Any]  # One item of a definition's `$backing` field.
@@ -65,7 +67,9 @@ class ReusableIndexes:
         if found is None:
             key = self._former_key(shape) if self.steps else shape.key
             found = None if key is None else self._before.get(key)
-        return None if found is None else {**found, "shape": shape.key}
+        if found is None or (shape.values and found["collation"] != COLLATION_VERSION):
+            return None
+        return {**found, "shape": shape.key}
 
     def check_unique_constraints(
         self, new_shapes: Sequence[Shape], backing: Mapping[bytes, Backing]

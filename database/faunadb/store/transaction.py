@@ -37,7 +37,13 @@ from faunadb.store.document_writes import WrittenDocument, encode_document
 from faunadb.store.documents import as_staged, decode_document
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
-from faunadb.store.index_entries import Compute, Entry, IndexContext, compute_entries
+from faunadb.store.index_entries import (
+    Compute,
+    Entry,
+    IndexContext,
+    check_collation,
+    compute_entries,
+)
 from faunadb.store.index_history import historical_entries
 from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.keyspace.key_encoding import order_keys
@@ -212,6 +218,7 @@ class QueryView:
         `charge` is called for each entry with a truncated key, which must be sorted in memory.
         """
         assert len(terms) == len(index.terms)
+        check_collation(index)
         if terms and all(term is None for term in terms):
             return
         now = Time.from_micros(self._buffer.ts)

@@ -141,6 +141,44 @@ def test_state_is_independent_of_batching_and_crashes(
         )
 
 
+@settings(max_examples=50, deadline=None)
+@given(steps, st.integers(0, 25))
+def test_hash_is_recomputed_while_entries_are_applied(
+    log_steps: list[tuple[int, int, int]], applied_first: int
+) -> None:
+    """Entries add and remove pairs on both sides of the position that the scan has reached."""
+    log, kv = build_log(log_steps), MemoryKeyValue()
+    machine = StateMachine(kv)
+    machine.apply(log[:applied_first])
+    position = b""
+    for item in log[applied_first:]:
+        end = min((key for key in kv.pairs if key > position), default=position)
+        assert machine.verify_hash(position, end)
+        machine.apply([item])
+        position = end
+
+    assert machine.verify_hash(position, None)
+
+
+@pytest.mark.parametrize("damage", ["missing", "stale", "extra"])
+def test_recomputed_hash_detects_damage_that_checksums_miss(damage: str) -> None:
+    kv, write = MemoryKeyValue(), transaction(START, {1: 1, 2: 2})
+    machine = StateMachine(kv)
+    machine.apply([entry(1, write)])
+    assert machine.verify_hash(b"", None)
+    key = write.writes[0][0]
+    with kv.write() as writer:
+        if damage == "missing":
+            writer.delete_many([key])
+        else:
+            writer.put_many([(key if damage == "stale" else key + b"x", _raw(9))])
+
+    assert machine.verify_hash(b"", b"e")
+    assert not StateMachine(kv).verify_hash(b"e", None), "a replaced state starts again"
+    with pytest.raises(Corrupt, match="recorded state hash"):
+        machine.verify_hash(b"e", None)
+
+
 def test_every_entry_kind_returns_its_outcome_in_log_order() -> None:
     kv = MemoryKeyValue()
     machine = StateMachine(kv)

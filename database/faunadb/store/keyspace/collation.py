@@ -12,8 +12,8 @@ It is empty for printable ASCII, whose weights are unambiguous.
 Invariants: only the first `COLLATED_CHARS_MAX` characters get weights, because index keys are
 limited in size and the collator takes quadratic time on long strings.
 
-Note: sort keys are stored. Changing the table requires a new `COLLATION_VERSION` and a rebuild of
-every index (safety rule 13 in `docs/internals/safety.md`).
+Note: sort keys are stored. Any change to them requires a new `COLLATION_VERSION`, which disables
+every index with values until it is rebuilt (safety rule 13 in `docs/internals/safety.md`).
 """
 
 from functools import cache

@@ -108,6 +108,7 @@ class Harness:
             flusher,
             transfer=None if transfer_succeeds is None else chosen,
             swapped=self.swapped.append,
+            verify_hash=lambda _start, _end: True,
             act=self._act,
             on_fatal=self.fatal.append,
         )
@@ -558,7 +559,10 @@ def test_scrubber_scans_the_state_repeatedly() -> None:
         harness = Harness()
         harness.apply_writes(300)
         scrubber = Scrubber(
-            lambda: harness.directory.engine, batch_interval_s=0.0, scan_interval_s=0.001
+            lambda: harness.directory.engine,
+            lambda _start, _end: True,
+            batch_interval_s=0.0,
+            scan_interval_s=0.001,
         )
         executor = harness.manager._executor
         task = asyncio.create_task(scrubber.run(executor))

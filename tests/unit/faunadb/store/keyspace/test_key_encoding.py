@@ -1,11 +1,13 @@
 """Tests that index keys sort in the documented order and keep distinct values distinct."""
 
+import hashlib
+
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from faunadb.model.values import TRANSACTION_TIME, Long, Time, Value, resolved
-from faunadb.store.keyspace.collation import string_key
+from faunadb.store.keyspace.collation import COLLATION_VERSION, string_key
 from faunadb.store.keyspace.key_encoding import (
     array_prefix,
     has_transaction_time,
@@ -163,3 +165,11 @@ def test_transaction_time_has_no_key_until_resolved() -> None:
 def test_successor_skips_trailing_ff_bytes() -> None:
     assert b"b" == successor(b"a\xff\xff")
     assert b"ab" == successor(b"aa")
+
+
+def test_sort_keys_change_only_with_the_collation_version() -> None:
+    """If a change to the code or to a library alters this digest, raise `COLLATION_VERSION`."""
+    codes = (*range(0x530), *range(0x3041, 0x3097), *range(0x4E00, 0x4E20), 0xAC00, 0x1F600)
+    digest = hashlib.sha256(b"".join(string_key(f"a{chr(code)}B") for code in codes)).hexdigest()
+
+    assert (1, "e211ca10126a3556") == (COLLATION_VERSION, digest[:16])
