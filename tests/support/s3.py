@@ -56,7 +56,7 @@ def s3_server(folder: Path, host: str = "127.0.0.1") -> Iterator[S3Server]:
     access, secret = secrets.token_hex(8), secrets.token_hex(16)
     (credentials / "access-key-id").write_text(access)
     (credentials / "secret-access-key").write_text(secret)
-    server = S3Server(host, _free_port(host), data, credentials)
+    server = S3Server(host, free_port(host), data, credentials)
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(
             [
@@ -74,23 +74,24 @@ def s3_server(folder: Path, host: str = "127.0.0.1") -> Iterator[S3Server]:
             stderr=log,
         )
     try:
-        _wait_until_ready(server, process, folder / "log")
+        wait_until_listening(host, server.port, process, folder / "log")
         yield server
     finally:
         process.kill()
         process.wait()
 
 
-def _wait_until_ready(server: S3Server, process: subprocess.Popen[bytes], log: Path) -> None:
+def wait_until_listening(host: str, port: int, process: subprocess.Popen[bytes], log: Path) -> None:
+    """Wait until a server answers HTTP requests. Raises `WaitTimeout` with its log."""
     deadline_s = time.monotonic() + START_S_MAX
     while True:
-        connection = http.client.HTTPConnection(server.host, server.port, timeout=5)
+        connection = http.client.HTTPConnection(host, port, timeout=5)
         try:
             connection.request("GET", "/")
             connection.getresponse().read()
         except OSError:
             if process.poll() is not None or time.monotonic() > deadline_s:
-                raise WaitTimeout(f"versitygw did not start: {log.read_text()}") from None
+                raise WaitTimeout(f"the server did not start: {log.read_text()}") from None
             time.sleep(POLL_S)
         else:
             return
@@ -98,7 +99,8 @@ def _wait_until_ready(server: S3Server, process: subprocess.Popen[bytes], log: P
             connection.close()
 
 
-def _free_port(host: str) -> int:
+def free_port(host: str) -> int:
+    """Return a TCP port that is unused now."""
     with socket.socket() as probe:
         probe.bind((host, 0))
         port: int = probe.getsockname()[1]

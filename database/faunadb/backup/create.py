@@ -80,6 +80,7 @@ class BackupOptions:
     scratch_dir: Path | None
     source: SnapshotSource
     part_bytes: int = PART_BYTES
+    cluster: str = ""  # the name under which the catalog lists the backup
 
 
 @dataclass(frozen=True)
@@ -147,8 +148,9 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
         progress.stage("partial_backup_removed", objects_removed=removed)
     with _scratch(options.scratch_dir) as folder:
         (folder / "snapshot").mkdir()
+        created = dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds")
         fetched = asyncio.run(options.source.fetch(folder / "snapshot", progress))
-        manifest = _upload(options, folder, fetched, context)
+        manifest = _upload(options, folder, fetched, created, context)
         (folder / "snapshot" / "data.mdb").unlink()
         if options.verify == "checksum":
             read_back(objects, manifest, progress)
@@ -159,7 +161,11 @@ def _make(options: BackupOptions, context: BackupContext) -> Manifest:
 
 
 def _upload(
-    options: BackupOptions, scratch: Path, fetched: FetchedSnapshot, context: BackupContext
+    options: BackupOptions,
+    scratch: Path,
+    fetched: FetchedSnapshot,
+    created: str,
+    context: BackupContext,
 ) -> Manifest:
     """Upload all parts and return their manifest, which is not written yet."""
     engines, path = LmdbEngines(scratch), "snapshot"
@@ -189,7 +195,9 @@ def _upload(
             f"the state of {fetched.candidate.address} hashes to {state_hash.digest().hex()},"
             f" but its recorded hash is {record.state_hash.hex()}",
         )
-    return _build_manifest(options, fetched, record, parts.done, counts.documents())
+    return _build_manifest(
+        options, fetched, record, parts.done, counts.documents(), created=created
+    )
 
 
 def _build_manifest(
@@ -198,6 +206,8 @@ def _build_manifest(
     record: StateMetadata,
     parts: list[Part],
     documents: dict[str, int],
+    *,
+    created: str,
 ) -> Manifest:
     report = fetched.candidate.report
     return Manifest(
@@ -206,7 +216,9 @@ def _build_manifest(
         incarnation_salt=report["incarnation_salt"],
         backup_id=options.backup_id,
         member=report["name"],
-        created=dt.datetime.fromtimestamp(time.time(), dt.UTC).isoformat(timespec="seconds"),
+        cluster=options.cluster,
+        created=created,
+        verified=options.verify,
         term=fetched.term,
         index=fetched.index,
         last_ts=record.last_ts,

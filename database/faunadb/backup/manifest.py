@@ -56,7 +56,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     incarnation_salt: str
     backup_id: str
     member: str
-    created: str  # RFC 3339
+    cluster: str = ""  # "namespace/name" or "name"; "" if the backup was taken without a name
+    created: str  # when the snapshot was requested, in RFC 3339
+    verified: str = ""  # "none", "checksum" or "restore": the check before the manifest was written
     term: int
     index: int
     last_ts: int

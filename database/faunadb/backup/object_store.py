@@ -1,47 +1,61 @@
-"""The object store interface for backups, with S3 and local folder implementations.
+"""The object store interface for backups, with cloud and local folder implementations.
 
     s3://bucket/prefix?region=us-east-1&endpoint=http://host:port&path_style=true
+    gs://bucket/prefix?endpoint=http://host:port
+    az://container/prefix?account=name&endpoint=http://host:port/name
     file:///absolute/folder
 
 Object keys are relative to the URL.
 
 Invariants:
 - Only this module imports obstore.
-- Credentials are never command-line arguments. They come from a folder with the files
-  `access-key-id`, `secret-access-key` and optionally `session-token` and `ca.crt`. Without a
-  folder, they come from the environment, such as the role of the machine or pod.
+- Credentials are never command-line arguments. They come from a folder with the files in
+  `CREDENTIAL_FILES`. Without a folder, they come from the environment, such as the workload
+  identity of the pod.
 
 Note: an object must be complete and durable when `put` returns. The folder implementation has to
 fsync for that.
 """
 
 import contextlib
-import datetime as dt
+import json
 import os
-import re
+import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
-from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, Protocol
+from typing import Any, NamedTuple, NoReturn, Protocol
 from urllib.parse import parse_qs, unquote, urlsplit
 
 import obstore
-from obstore.exceptions import AlreadyExistsError, BaseError, NotSupportedError
-from obstore.store import S3Store
+from obstore.exceptions import AlreadyExistsError, BaseError, NotSupportedError, PreconditionError
+from obstore.store import AzureStore, GCSStore, S3Store
 
-if TYPE_CHECKING:
-    from obstore.store import S3Credential
+from faunadb.backup.store_errors import error_code, summarize
 
 TRANSFER_S_MAX = 600  # per object: 64 MiB at 0.1 MiB/s
 RETRY_S_MAX = 60  # for longer outages, the Job is retried
 RETRIES_MAX = 40
-ALREADY_EXPIRED = dt.datetime.fromtimestamp(0, dt.UTC)
-_CODE = re.compile(r"<Code>(\w+)</Code>")  # a missing bucket also returns 404
-_CAUSE = re.compile(r'(?<=message: ")[^"]+|InvalidCertificate\([^)]*\)|dns error')
-_S3_OPTIONS = frozenset({"region", "endpoint", "path_style"})
+CA_FILE = "ca.crt"
+# For each URL scheme, the alternative sets of files that a credentials folder must contain.
+CREDENTIAL_FILES = {
+    "s3": (("access-key-id", "secret-access-key"),),
+    "gs": (("service-account.json",),),
+    "az": (("account-key",), ("sas-token",)),
+}
+_OPTIONAL_FILES = ("session-token", CA_FILE)
+_URL_OPTIONS = {
+    "s3": frozenset({"region", "endpoint", "path_style"}),
+    "gs": frozenset({"endpoint"}),
+    "az": frozenset({"account", "endpoint"}),
+}
+# A missing bucket or container also returns 404, with another code.
+_MISSING_OBJECT_CODES = frozenset({"", "NoSuchKey", "BlobNotFound"})
+
+_Client = S3Store | GCSStore | AzureStore
 
 
 class StoreFailed(OSError):
@@ -116,99 +130,129 @@ def parse_store_url(text: str) -> StoreUrl:
         if url.netloc or not url.path.startswith("/") or options or url.path == "/":
             raise InvalidStoreConfig(f"{text!r} is not file:///absolute/folder")
         return StoreUrl("file", "", unquote(url.path))
-    if url.scheme != "s3":
+    known = _URL_OPTIONS.get(url.scheme)
+    if known is None:
         raise InvalidStoreConfig(
-            f"{text!r}: expected s3://bucket/prefix or file:///absolute/folder"
+            f"{text!r}: expected s3://bucket/prefix, gs://bucket/prefix,"
+            " az://container/prefix?account=name or file:///absolute/folder"
         )
     if not url.netloc:
         raise InvalidStoreConfig(f"{text!r} has no bucket name")
-    if unknown := sorted(options.keys() - _S3_OPTIONS):
+    if unknown := sorted(options.keys() - known):
         raise InvalidStoreConfig(
-            f"{text!r}: unknown option {unknown[0]}; use {', '.join(sorted(_S3_OPTIONS))}"
+            f"{text!r}: unknown option {unknown[0]}; use {', '.join(sorted(known))}"
         )
     if options.get("path_style", "true") not in {"true", "false"}:
         raise InvalidStoreConfig(f"{text!r}: path_style must be true or false")
-    return StoreUrl("s3", url.netloc, unquote(url.path).strip("/"), options)
+    if url.scheme == "az" and "account" not in options:
+        raise InvalidStoreConfig(f"{text!r} has no storage account: append ?account=NAME")
+    return StoreUrl(url.scheme, url.netloc, unquote(url.path).strip("/"), options)
 
 
-def open_store(url: str, credentials_dir: Path | None = None) -> ObjectStore:
-    """Open the store at `url`.
+def open_store(
+    url: str, credentials_dir: Path | None = None, ca_file: Path | None = None
+) -> ObjectStore:
+    """Open the store at `url`. The CAs in `ca_file` are trusted in addition to the system's.
 
     Raises `InvalidStoreConfig`, or OSError if the credentials cannot be read.
     """
     parsed = parse_store_url(url)
     if parsed.kind == "file":
         return FolderObjectStore(Path(parsed.path))
-    return S3ObjectStore(parsed, credentials_dir)
+    return CloudObjectStore(parsed, credentials_dir, ca_file)
 
 
-def _read_credentials(folder: Path | None) -> dict[str, str]:
-    if folder is None:
-        return {}
-    found = {
-        name: (folder / name).read_text().strip()
-        for name in ("access-key-id", "secret-access-key", "session-token", "ca.crt")
-        if (folder / name).exists()
-    }
-    for name in ("access-key-id", "secret-access-key"):
-        if not found.get(name):
-            raise InvalidStoreConfig(f"credentials file {name} is missing or empty in {folder}")
+def _read_secrets(kind: str, folder: Path | None, ca_file: Path | None) -> dict[str, str]:
+    """Return the contents of the credential files and the CA bundle, by file name."""
+    found: dict[str, str] = {}
+    if folder is not None:
+        choices = CREDENTIAL_FILES[kind]
+        for name in (*(name for choice in choices for name in choice), *_OPTIONAL_FILES):
+            if (folder / name).exists() and (text := (folder / name).read_text().strip()):
+                found[name] = text
+        missing = [[name for name in choice if name not in found] for choice in choices]
+        if all(missing):
+            names = " or ".join(each[0] for each in missing)
+            raise InvalidStoreConfig(f"credentials file {names} is missing or empty in {folder}")
+    if ca_file is not None:
+        bundle = ca_file.read_text(errors="replace")
+        if "BEGIN CERTIFICATE" not in bundle:
+            raise InvalidStoreConfig(f"CA file {ca_file} contains no certificate in PEM format")
+        found[CA_FILE] = f"{bundle}\n{found.get(CA_FILE, '')}"
     return found
 
 
-def _current_credentials(folder: Path) -> "S3Credential":
-    """Reread the credentials, because the Secret may be rotated while an archiver is running."""
-    found = _read_credentials(folder)
-    return {
-        "access_key_id": found["access-key-id"],
-        "secret_access_key": found["secret-access-key"],
-        "token": found.get("session-token"),
-        "expires_at": ALREADY_EXPIRED,  # makes obstore call this for every request
+def _connect(url: StoreUrl, secrets: dict[str, str]) -> _Client:
+    """Create a client. Without credentials in `secrets`, it finds them in the environment."""
+    endpoint = url.options.get("endpoint", "").rstrip("/")
+    client: dict[str, Any] = {
+        "timeout": timedelta(seconds=TRANSFER_S_MAX),
+        "connect_timeout": timedelta(seconds=10),
+        "allow_http": endpoint.startswith("http://"),
     }
+    if CA_FILE in secrets:
+        client["root_certificate"] = secrets[CA_FILE]
+    retry = {"retry_timeout": timedelta(seconds=RETRY_S_MAX), "max_retries": RETRIES_MAX}
+    common: dict[str, Any] = {
+        "prefix": url.path or None,
+        "client_options": client,
+        "retry_config": retry,
+    }
+    if endpoint:
+        common["base_url" if url.kind == "gs" else "endpoint"] = endpoint
+    connect = {"s3": _connect_s3, "gs": _connect_gcs, "az": _connect_azure}[url.kind]
+    try:
+        return connect(url, secrets, common)
+    except (BaseError, ValueError) as error:
+        raise InvalidStoreConfig(f"{url.kind}://{url.bucket}: {summarize(str(error))}") from error
 
 
-class S3ObjectStore:
-    """An S3 bucket and prefix. Each object is uploaded in one request, so it is never partial."""
+def _connect_s3(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any]) -> _Client:
+    if "access-key-id" in secrets:  # a provider is never mixed with keys from the environment
+        common["credential_provider"] = lambda: {
+            "access_key_id": secrets["access-key-id"],
+            "secret_access_key": secrets["secret-access-key"],
+            "token": secrets.get("session-token"),
+            "expires_at": None,
+        }
+    path_style = url.options.get("path_style", "true" if "endpoint" in common else "false")
+    return S3Store(
+        url.bucket,
+        region=url.options.get("region", "us-east-1"),
+        virtual_hosted_style_request=path_style == "false",
+        **common,
+    )
 
-    def __init__(self, url: StoreUrl, credentials_dir: Path | None) -> None:
-        credentials = _read_credentials(credentials_dir)
-        endpoint = url.options.get("endpoint")
-        config: dict[str, Any] = {
-            "bucket": url.bucket,
-            "region": url.options.get("region", "us-east-1"),
-            "virtual_hosted_style_request": url.options.get("path_style") == "false"
-            or (endpoint is None and url.options.get("path_style") is None),
-        }
-        if endpoint is not None:
-            config["endpoint"] = endpoint
-        client: dict[str, Any] = {
-            "timeout": timedelta(seconds=TRANSFER_S_MAX),
-            "connect_timeout": timedelta(seconds=10),
-            "allow_http": endpoint is not None and endpoint.startswith("http://"),
-        }
-        if "ca.crt" in credentials:
-            client["root_certificate"] = credentials["ca.crt"]
-        retry: dict[str, Any] = {
-            "retry_timeout": timedelta(seconds=RETRY_S_MAX),
-            "max_retries": RETRIES_MAX,
-        }
-        try:
-            self._store = S3Store(
-                prefix=url.path or None,
-                config=config,  # type: ignore[arg-type]  # built as a plain dict
-                client_options=client,  # type: ignore[arg-type]  # as above
-                retry_config=retry,  # type: ignore[arg-type]  # as above
-                credential_provider=partial(_current_credentials, credentials_dir)
-                if credentials_dir
-                else None,
-            )
-        except (BaseError, ValueError) as error:
-            raise InvalidStoreConfig(f"s3://{url.bucket}: {error}") from error
-        self._name = f"s3://{url.bucket}/{url.path}".rstrip("/")
+
+def _connect_gcs(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any]) -> _Client:
+    if "service-account.json" in secrets:
+        common["service_account_key"] = secrets["service-account.json"]
+    elif common["client_options"]["allow_http"]:  # a bearer token must not travel unencrypted
+        anonymous = {"disable_oauth": True, "client_email": "", "private_key": ""}
+        common["service_account_key"] = json.dumps({**anonymous, "private_key_id": ""})
+    return GCSStore(url.bucket, **common)
+
+
+def _connect_azure(url: StoreUrl, secrets: dict[str, str], common: dict[str, Any]) -> _Client:
+    if "account-key" in secrets:
+        common |= {"account_key": secrets["account-key"], "credential_type": "access_key"}
+    elif "sas-token" in secrets:
+        common |= {"sas_key": secrets["sas-token"], "credential_type": "sas_token"}
+    return AzureStore(url.bucket, account_name=url.options["account"], **common)
+
+
+class CloudObjectStore:
+    """A prefix in an S3, GCS or Azure bucket. An upload is one request, so it is never partial."""
+
+    def __init__(self, url: StoreUrl, credentials_dir: Path | None, ca_file: Path | None) -> None:
+        self._url, self._credentials_dir, self._ca_file = url, credentials_dir, ca_file
+        secrets = _read_secrets(url.kind, credentials_dir, ca_file)
+        self._connection = secrets, _connect(url, secrets)
+        self._name = f"{url.kind}://{url.bucket}/{url.path}".rstrip("/")
 
     def put(self, key: str, data: bytes | bytearray) -> None:
         try:
-            obstore.put(self._store, key, data, use_multipart=False)
+            self._upload(key, data, must_be_new=False)
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
@@ -217,18 +261,18 @@ class S3ObjectStore:
         if self._exists(key):
             raise ObjectExists(f"{self._name}/{key} exists")
         try:
-            obstore.put(self._store, key, data, mode="create", use_multipart=False)
-        except AlreadyExistsError:
+            self._upload(key, data, must_be_new=True)
+        except (AlreadyExistsError, PreconditionError):
             raise ObjectExists(f"{self._name}/{key} exists") from None
         except (BaseError, OSError) as error:
-            if isinstance(error, NotSupportedError) or _s3_error_code(error) == "NotImplemented":
+            if isinstance(error, NotSupportedError) or error_code(str(error)) == "NotImplemented":
                 self.put(key, data)
             else:
                 self._fail(key, error)
 
     def get(self, key: str, bytes_max: int) -> memoryview:
         try:
-            found = obstore.get(self._store, key)
+            found = obstore.get(self._client(), key)
             if found.meta["size"] > bytes_max:
                 raise StoreFailed(
                     f"{self._name}/{key} has {found.meta['size']} bytes; the limit is {bytes_max}"
@@ -239,7 +283,7 @@ class S3ObjectStore:
 
     def list(self, prefix: str) -> Iterator[StoredObject]:
         try:
-            for page in obstore.list(self._store, prefix.rstrip("/") or None):
+            for page in obstore.list(self._client(), prefix.rstrip("/") or None):
                 for found in page:
                     yield StoredObject(found["path"], found["size"])
         except (BaseError, OSError) as error:
@@ -247,15 +291,61 @@ class S3ObjectStore:
 
     def delete(self, key: str) -> None:
         try:
-            obstore.delete(self._store, key)
+            obstore.delete(self._client(), key)
         except FileNotFoundError:
             pass
         except (BaseError, OSError) as error:
             self._fail(key, error)
 
+    def _client(self) -> _Client:
+        """Return the client, reconnecting if a Secret was rotated: an archiver runs for months."""
+        try:
+            secrets = _read_secrets(self._url.kind, self._credentials_dir, self._ca_file)
+            if secrets != self._connection[0]:
+                self._connection = secrets, _connect(self._url, secrets)
+        except InvalidStoreConfig as error:
+            raise StoreFailed(str(error)) from error
+        return self._connection[1]
+
+    def _upload(self, key: str, data: bytes | bytearray, *, must_be_new: bool) -> None:
+        try:
+            obstore.put(
+                self._client(),
+                key,
+                data,
+                mode="create" if must_be_new else "overwrite",
+                use_multipart=False,
+            )
+        except BaseError as error:
+            if self._url.kind != "gs" or "invalid uploadType" not in str(error):
+                raise
+            self._upload_to_gcs_emulator(key, data, must_be_new=must_be_new)
+
+    def _upload_to_gcs_emulator(
+        self, key: str, data: bytes | bytearray, *, must_be_new: bool
+    ) -> None:
+        """Upload with the JSON API. fake-gcs-server implements the XML API except for uploads."""
+        import httpx  # noqa: PLC0415 - only an emulator needs it
+
+        url = self._url
+        query = {"uploadType": "media", "name": f"{url.path}/{key}".lstrip("/")}
+        try:
+            response = httpx.post(
+                f"{url.options['endpoint'].rstrip('/')}/upload/storage/v1/b/{url.bucket}/o",
+                params=query | ({"ifGenerationMatch": "0"} if must_be_new else {}),
+                content=bytes(data),
+                verify=ssl.create_default_context(cadata=self._connection[0].get(CA_FILE)),
+                timeout=TRANSFER_S_MAX,
+            )
+            if response.status_code == HTTPStatus.PRECONDITION_FAILED:
+                raise ObjectExists(f"{self._name}/{key} exists")
+            response.raise_for_status()
+        except httpx.HTTPError as error:
+            raise StoreFailed(f"{self._name}/{key}: {summarize(str(error))}") from error
+
     def _exists(self, key: str) -> bool:
         try:
-            obstore.head(self._store, key)
+            obstore.head(self._client(), key)
         except FileNotFoundError:
             return False
         except (BaseError, OSError) as error:
@@ -265,18 +355,10 @@ class S3ObjectStore:
     def _fail(self, key: str, error: Exception) -> NoReturn:
         if isinstance(error, StoreFailed):
             raise error
-        if isinstance(error, FileNotFoundError) and _s3_error_code(error) in {"", "NoSuchKey"}:
-            raise ObjectMissing(f"{self._name}/{key} does not exist") from error
-        message, _, source = str(error).partition("\n\nDebug source:")
-        cause = _CAUSE.search(source)
-        why = f" ({cause[0]})" if cause else ""
-        raise StoreFailed(f"{self._name}/{key}: {message}{why}") from error
-
-
-def _s3_error_code(error: Exception) -> str:
-    """Return the S3 error code in an exception's message, or "" if there is none."""
-    found = _CODE.search(str(error))
-    return found[1] if found else ""
+        location, text = f"{self._name}/{key}".rstrip("/"), str(error)
+        if isinstance(error, FileNotFoundError) and error_code(text) in _MISSING_OBJECT_CODES:
+            raise ObjectMissing(f"{location} does not exist") from error
+        raise StoreFailed(f"{location}: {summarize(text)}") from error
 
 
 class FolderObjectStore:

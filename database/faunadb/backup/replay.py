@@ -62,6 +62,16 @@ class Target:
             return f"index {self.index}"
         return "" if self.ts_us is None else f"ts {self.ts_us}"
 
+    @classmethod
+    def parse(cls, text: str) -> "Target":
+        """Parse the result of `str`.
+
+        >>> Target.parse(str(Target(index=7))), Target.parse("")
+        (Target(index=7, ts_us=None), Target(index=None, ts_us=None))
+        """
+        kind, _, number = text.partition(" ")
+        return cls(int(number) if kind == "index" else None, int(number) if kind == "ts" else None)
+
 
 @dataclass(frozen=True)
 class ReplayEnd:
@@ -129,6 +139,11 @@ def predict_end(plan: Plan, objects: ObjectStore, progress: Progress) -> ReplayE
     return point
 
 
+def transaction_times(objects: ObjectStore, segment: Segment) -> list[int]:
+    """Return the times of a segment's transactions. Raises `Corrupt` or `StoreFailed`."""
+    return _times(_read(objects, segment))
+
+
 def parse_time(text: str) -> int:
     """Parse an RFC 3339 time into microseconds since the Unix epoch. Raises ValueError.
 
@@ -179,7 +194,7 @@ def _check_reaches(
     last_ts = manifest.last_ts
     for segment in reversed(path):
         try:
-            times = _times(_read(objects, segment))
+            times = transaction_times(objects, segment)
         except Corrupt:
             continue  # the replay reports the damage if it needs this segment
         if times:

@@ -18,6 +18,7 @@ attempt that writes IDENTITY is ever used.
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 import msgspec
 
@@ -87,6 +88,8 @@ class RestoreOptions(msgspec.Struct, frozen=True):
     name: str
     min_timestamp_us: int = msgspec.field(default=0, name="floor_us")
     target: str = ""  # point-in-time target: "", "index I" or "ts T"
+    # The request from which the backup and the target were selected; "" if both were given.
+    query: str = ""
 
 
 class RestoreResult(msgspec.Struct, frozen=True):
@@ -104,6 +107,18 @@ class RestoreResult(msgspec.Struct, frozen=True):
 
 class DirectoryTaken(Exception):
     """The directory already belongs to a member. A restore never overwrites it."""
+
+
+def earlier_attempt(files: Files) -> RestoreOptions | None:
+    """Return the options of the last restore that started in a directory, or None.
+
+    A retry of a request such as "latest" uses them, because the store may have changed since.
+    """
+    with suppress(FileNotFoundError, Malformed):
+        return decode_marker(_MAGIC_OPTIONS, RestoreOptions, read_small_file(files, RESTORING))
+    with suppress(FileNotFoundError, Malformed):
+        return decode_marker(_MAGIC_RESULT, RestoreResult, read_small_file(files, RESTORED)).options
+    return None
 
 
 class Restorer:

@@ -36,7 +36,7 @@ def run_archive(options: dict[str, Any]) -> None:
     try:
         options["cluster_id"] = check_cluster_id(options["cluster_id"])
         listen = Address.parse(options["listen"])
-        objects = open_store(options["store"], options["credentials_dir"])
+        objects = open_store(options["store"], options["credentials_dir"], options["ca_file"])
     except (InvalidStoreConfig, ValueError) as error:
         fail(USAGE, "usage", str(error))
     except OSError as error:

@@ -1,8 +1,8 @@
-"""The implementation of `faunadb backup`, `verify`, `restore` and `delete-backup`.
+"""The implementation of `faunadb backup`, `list-backups`, `verify`, `restore` and `delete-backup`.
 
 Each command logs its progress to standard error and exits with one of these codes:
 
-    0    success; the last line of standard output is the result as JSON
+    0    success; the last line of standard output is the result as JSON, except for a table
     1    the request was rejected; the reason code identifies the cause
     64   invalid command line
     74   a member, the object store or the disk failed; a retry may succeed
@@ -12,6 +12,7 @@ The result or the error is also written to the container's termination message.
 """
 
 import asyncio
+import json
 import os
 import signal
 import sys
@@ -21,6 +22,7 @@ from typing import Any
 
 from faunadb.backup import manifest, replay, verify
 from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.catalog import read_catalog
 from faunadb.backup.create import (
     BackupContext,
     BackupOptions,
@@ -31,8 +33,16 @@ from faunadb.backup.create import (
 )
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
 from faunadb.backup.progress import Progress
-from faunadb.backup.restore import DirectoryTaken, RestoreOptions, Restorer, RestoreResult
+from faunadb.backup.restore import (
+    DirectoryTaken,
+    RestoreOptions,
+    Restorer,
+    RestoreResult,
+    earlier_attempt,
+)
+from faunadb.backup.restore_point import RestorePoint, RestoreQuery, select
 from faunadb.backup.snapshot_source import MemberRefused, MemberSnapshotSource, NoMemberAvailable
+from faunadb.cli.catalog_output import catalog_json, catalog_lines
 from faunadb.disk.files import DirectoryFiles, DirectoryInUse
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.errors import Corrupt
@@ -40,6 +50,7 @@ from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, USAGE, f
 from faunadb.server.log import Logger
 from faunadb.server.system import SystemRandom
 
+LATEST = "latest"
 SYNC_PAUSE_S = 0.001
 CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
@@ -60,10 +71,23 @@ def run_backup(options: dict[str, Any]) -> None:
             verify=options["verify"],
             scratch_dir=options["scratch_dir"],
             source=source,
+            cluster=options["cluster_name"],
         )
         return make_backup(backup_options, context)
 
     _run("backup", options, work)
+
+
+def run_list_backups(options: dict[str, Any]) -> None:
+    """Run `faunadb list-backups` and exit."""
+
+    def work(context: BackupContext) -> dict[str, Any]:
+        return catalog_json(read_catalog(context.objects), options["cluster"])
+
+    def print_tables(listing: dict[str, Any]) -> None:
+        sys.stdout.writelines(f"{line}\n" for line in catalog_lines(listing))
+
+    _run("list-backups", options, work, finish if options["output"] == "json" else print_tables)
 
 
 def run_verify(options: dict[str, Any]) -> None:
@@ -96,7 +120,7 @@ def run_restore(options: dict[str, Any]) -> None:
     def work(context: BackupContext) -> dict[str, Any]:
         if options["dry_run"]:
             return _dry_run(context, options)
-        return _restore_result(_restore(context, options))
+        return _restore(context, options)
 
     _run("restore", options, work)
 
@@ -106,25 +130,86 @@ def _parse_target(options: dict[str, Any]) -> replay.Target:
     if index is not None and time_ is not None:
         fail(USAGE, "usage", "--target-index and --target-time are mutually exclusive")
     try:
-        return replay.Target(index, None if time_ is None else replay.parse_time(time_))
+        return replay.Target(index, None if time_ in (None, LATEST) else replay.parse_time(time_))
     except ValueError as error:
         fail(USAGE, "usage", str(error))
 
 
-def _restore(context: BackupContext, options: dict[str, Any]) -> RestoreResult:
-    options["data_dir"].mkdir(parents=True, exist_ok=True)
-    restore_options = RestoreOptions(
-        from_cluster_id=options["from_cluster_id"],
+def _query(options: dict[str, Any]) -> RestoreQuery | None:
+    """Return what to look up in the catalog, or None if the options identify the point exactly."""
+    if options["from_cluster_id"] and options["backup_id"] and options["target_time"] != LATEST:
+        return None
+    return RestoreQuery(
+        cluster=options["from_cluster"],
+        cluster_id=options["from_cluster_id"],
+        incarnation=options["from_incarnation"],
         backup_id=options["backup_id"],
+        target=options["target"],
+        replays=not options["backup_id"] or options["target_time"] == LATEST,
+        preferred_cluster=options["prefer_cluster"],
+    )
+
+
+def _select_point(context: BackupContext, options: dict[str, Any]) -> RestorePoint:
+    """Return the backup and the target to restore. Raises `TargetUnreachable`."""
+    query = _query(options)
+    if query is None:
+        found = _require_manifest(context.objects, options["from_cluster_id"], options["backup_id"])
+        return RestorePoint(found, options["target"])
+    context.progress.stage("list_backups")
+    point = select(read_catalog(context.objects, query.cluster_id), query)
+    context.progress.stage(
+        "restore_point_selected", target=str(point.target), **_source_fields(point)
+    )
+    return point
+
+
+def _source_fields(point: RestorePoint) -> dict[str, Any]:
+    return {
+        "from_cluster": point.manifest.cluster,
+        "from_cluster_id": point.manifest.cluster_id,
+        "from_incarnation": point.manifest.incarnation,
+        "backup_id": point.manifest.backup_id,
+        "warnings": list(point.warnings),
+    }
+
+
+def _restore_options(
+    context: BackupContext, options: dict[str, Any], earlier: RestoreOptions | None
+) -> tuple[RestoreOptions, dict[str, Any]]:
+    """Return the options of this attempt, and result fields that describe a new selection.
+
+    If the `earlier` attempt had the same query, this one keeps its backup and target.
+    """
+    query, fields = _query(options), {}
+    query_text = "" if query is None else json.dumps(query, default=str)
+    if query is None:
+        source = options["from_cluster_id"], options["backup_id"], str(options["target"])
+    elif earlier is not None and earlier.query == query_text:
+        source = earlier.from_cluster_id, earlier.backup_id, earlier.target
+    else:
+        point = _select_point(context, options)
+        source = point.manifest.cluster_id, point.manifest.backup_id, str(point.target)
+        fields = _source_fields(point)
+    restore_options = RestoreOptions(
+        from_cluster_id=source[0],
+        backup_id=source[1],
         cluster_id=bytes.fromhex(options["cluster_id"]),
         incarnation=options["incarnation"],
         member_id=options["member_id"],
         name=options["name"],
         min_timestamp_us=options["min_timestamp"],
-        target=str(options["target"]),
+        target=source[2],
+        query=query_text,
     )
+    return restore_options, fields
+
+
+def _restore(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
+    options["data_dir"].mkdir(parents=True, exist_ok=True)
     files = DirectoryFiles(options["data_dir"])
     try:
+        restore_options, fields = _restore_options(context, options, earlier_attempt(files))
         restorer = Restorer(
             files,
             LmdbEngines(files.root),
@@ -137,15 +222,17 @@ def _restore(context: BackupContext, options: dict[str, Any]) -> RestoreResult:
             context.progress.stage(
                 "restore_exists", message="this restore has already completed in the data directory"
             )
-            return restored
+            return _restore_result(restored)
         manifest = _require_manifest(
             context.objects, restore_options.from_cluster_id, restore_options.backup_id
         )
-        plan = replay.make_plan(context.objects, manifest, options["target"])
+        target = replay.Target.parse(restore_options.target)
+        plan = replay.make_plan(context.objects, manifest, target)
         base = verify.base_pairs(context.objects, manifest, context.progress)
-        return restorer.run(
+        restored = restorer.run(
             manifest, base, lambda kv: replay.apply(plan, context.objects, kv, context.progress)
         )
+        return fields | _restore_result(restored)
     finally:
         files.close()
 
@@ -154,15 +241,17 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
     """Return the point that a restore would reach, ignoring the data directory. Raises
     `Corrupt`.
     """
-    manifest = _require_manifest(context.objects, options["from_cluster_id"], options["backup_id"])
+    selected = _select_point(context, options)
+    manifest = selected.manifest
     if part := verify.missing_part(context.objects, manifest):
         raise Corrupt(
             "backup", f"part {part.name} is missing or is not {part.stored_bytes} bytes long"
         )
-    plan = replay.make_plan(context.objects, manifest, options["target"])
+    plan = replay.make_plan(context.objects, manifest, selected.target)
     point = replay.predict_end(plan, context.objects, context.progress)
     return {
         "dry_run": True,
+        **_source_fields(selected),
         "cluster_id": options["cluster_id"],
         "incarnation": options["incarnation"],
         "member_id": options["member_id"],
@@ -179,6 +268,8 @@ def _dry_run(context: BackupContext, options: dict[str, Any]) -> dict[str, Any]:
 
 def _restore_result(restored: RestoreResult) -> dict[str, Any]:
     return {
+        "from_cluster_id": restored.options.from_cluster_id,
+        "backup_id": restored.options.backup_id,
         "cluster_id": restored.options.cluster_id.hex(),
         "incarnation": restored.options.incarnation,
         "member_id": restored.options.member_id,
@@ -205,7 +296,10 @@ def _require_manifest(objects: ObjectStore, cluster_id: str, backup_id: str) -> 
 
 
 def _run(
-    command: str, options: dict[str, Any], work: Callable[[BackupContext], dict[str, Any]]
+    command: str,
+    options: dict[str, Any],
+    work: Callable[[BackupContext], dict[str, Any]],
+    report: Callable[[dict[str, Any]], None] = finish,
 ) -> None:
     """Run `work` with progress logging, map its errors to exit codes, and exit."""
     signal.signal(signal.SIGTERM, _on_sigterm)  # PID 1 in a container has no default handler
@@ -234,7 +328,7 @@ def _run(
         failure = (IO_ERROR, "io", str(error))
     if failure is not None:
         fail(*failure)
-    finish(result)
+    report(result)
     sys.exit(0)
 
 
@@ -249,10 +343,11 @@ def _open_store(options: dict[str, Any]) -> ObjectStore:
     """Validate the IDs and open the object store. Exit if an option is invalid."""
     try:
         for name in ("cluster_id", "from_cluster_id"):
-            if name in options:
+            if name in options and (options[name] or name == "cluster_id"):
                 options[name] = manifest.check_cluster_id(options[name])
-        manifest.check_backup_id(options["backup_id"])
-        return open_store(options["store"], options["credentials_dir"])
+        if "backup_id" in options and (options["backup_id"] or "from_cluster" not in options):
+            manifest.check_backup_id(options["backup_id"])  # only a restore can omit it
+        return open_store(options["store"], options["credentials_dir"], options["ca_file"])
     except (InvalidStoreConfig, ValueError) as error:
         fail(USAGE, "usage", str(error))
     except OSError as error:

@@ -13,8 +13,14 @@ def _store_options(command: Any) -> Any:
     command = click.option(
         "--credentials-dir",
         type=_EXISTING_DIRECTORY,
-        help="Directory with the S3 credential files access-key-id and secret-access-key, and "
-        "optionally session-token and ca.crt.",
+        help="Directory with credential files. S3: access-key-id, secret-access-key and "
+        "optionally session-token. GCS: service-account.json. Azure: account-key or sas-token. "
+        "Without it, the credentials of the environment are used.",
+    )(command)
+    command = click.option(
+        "--ca-file",
+        type=click.Path(exists=True, dir_okay=False, path_type=Path),
+        help="PEM file with additional CA certificates for the object store's endpoint.",
     )(command)
     command = click.option(
         "--log-format",
@@ -28,8 +34,8 @@ def _store_options(command: Any) -> Any:
         "--store",
         required=True,
         metavar="URL",
-        help="Object store: s3://BUCKET/PREFIX?region=REGION&endpoint=URL&path_style=true or "
-        "file:///DIRECTORY.",
+        help="Object store: s3://BUCKET/PREFIX?region=REGION&endpoint=URL&path_style=true, "
+        "gs://BUCKET/PREFIX, az://CONTAINER/PREFIX?account=ACCOUNT or file:///DIRECTORY.",
     )(command)
 
 
@@ -69,6 +75,12 @@ def _scratch_dir_option(command: Any) -> Any:
     help="Directory with ca.crt, tls.crt and tls.key for connecting to the admin API.",
 )
 @_cluster_id_option
+@click.option(
+    "--cluster-name",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Name under which `list-backups` and `restore --from-cluster` find the backup.",
+)
 @_backup_id_option
 @_store_options
 @_scratch_dir_option
@@ -119,8 +131,31 @@ def verify(**options: Any) -> None:
 
 @click.command()
 @_store_options
-@click.option("--from-cluster-id", required=True, help="ID of the cluster that was backed up.")
-@_backup_id_option
+@click.option(
+    "--from-cluster",
+    default="",
+    metavar="[NAMESPACE/]NAME",
+    help="Name of the cluster that was backed up. Required if the store holds several.",
+)
+@click.option(
+    "--prefer-cluster",
+    default="",
+    metavar="NAMESPACE/NAME",
+    help="The cluster to restore if several match the other options.",
+)
+@click.option("--from-cluster-id", default="", help="ID of the cluster that was backed up.")
+@click.option(
+    "--from-incarnation",
+    type=click.IntRange(min=0),
+    default=0,
+    help="Use only this incarnation of the cluster that was backed up.",
+)
+@click.option(
+    "--backup-id",
+    default="",
+    help="The backup to start from. Default: the best one for the target, which then defaults "
+    "to latest.",
+)
 @click.option(
     "--data-dir",
     required=True,
@@ -130,8 +165,8 @@ def verify(**options: Any) -> None:
 @click.option(
     "--cluster-id",
     required=True,
-    help="ID of the restored cluster: the same as --from-cluster-id to restore in place, "
-    "or a new ID.",
+    help="ID of the restored cluster: that of the cluster that was backed up to restore in "
+    "place, or a new ID.",
 )
 @click.option(
     "--incarnation",
@@ -166,8 +201,9 @@ def verify(**options: Any) -> None:
 )
 @click.option(
     "--target-time",
-    metavar="RFC3339",
-    help="Replay the log archive up to the last transaction at or before this time.",
+    metavar="RFC3339|latest",
+    help="Replay the log archive up to the last transaction at or before this time, or as far "
+    "as possible.",
 )
 @click.option(
     "--dry-run",
@@ -178,11 +214,33 @@ def restore(**options: Any) -> None:
     """Restore a backup into a new data directory.
 
     The directory becomes the only voter of the restored cluster. Start it with `faunadb serve`, add
-    the other members, and then run `faunadb enable-writes`.
+    the other members, and then run `faunadb enable-writes`. If the command is repeated, it restores
+    the point that its first attempt selected.
     """
     from faunadb.cli.backup import run_restore  # noqa: PLC0415 - keeps --help fast
 
     run_restore(options)
+
+
+@click.command("list-backups")
+@click.argument("cluster", default="", metavar="[[NAMESPACE/]NAME]")
+@_store_options
+@click.option(
+    "-o",
+    "--output",
+    type=click.Choice(["table", "json"]),
+    default="table",
+    show_default=True,
+    help="Format of the listing.",
+)
+def list_backups(**options: Any) -> None:
+    """List the backups in an object store and the times that can be restored.
+
+    With a name, lists only that cluster. No cluster has to be running.
+    """
+    from faunadb.cli.backup import run_list_backups  # noqa: PLC0415 - keeps --help fast
+
+    run_list_backups(options)
 
 
 @click.command("delete-backup")
@@ -247,4 +305,4 @@ def archive(**options: Any) -> None:
     run_archive(options)
 
 
-BACKUP_COMMANDS = (backup, verify, restore, delete_backup, archive)
+BACKUP_COMMANDS = (backup, list_backups, verify, restore, delete_backup, archive)

@@ -15,8 +15,8 @@ DRIVER = Recipe("fauna-js", "2.5.0", INSTALL, needs=(NODE,), result="node_module
 INSTALL_S_MAX = 600.0
 
 
-def build_driver(recipe: Recipe, folder: Path) -> None:
-    """Install the driver into `folder`. npm uses the system's CA certificates."""
+def install_with_npm(recipe: Recipe, folder: Path) -> None:
+    """Install a recipe's npm package into `folder`. npm uses the system's CA certificates."""
     (folder / "package.json").write_text('{"private": true}\n')
     npm = NODE.folder / NPM
     run(
@@ -31,7 +31,7 @@ def build_driver(recipe: Recipe, folder: Path) -> None:
 
 def run_script(script: Path, *args: str, timeout_s: float) -> subprocess.CompletedProcess[str]:
     """Run a script that may `require("fauna")`."""
-    modules = ensure(DRIVER, {**BUILDERS, DRIVER: build_driver})
+    modules = ensure(DRIVER, {**BUILDERS, DRIVER: install_with_npm})
     return subprocess.run(
         [str(ensure(NODE)), str(script), *args],
         capture_output=True,

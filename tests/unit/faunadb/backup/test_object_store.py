@@ -23,6 +23,8 @@ from faunadb.backup.object_store import (
     [
         ("file:///var/backups", StoreUrl("file", "", "/var/backups")),
         ("file:///a%20b/c", StoreUrl("file", "", "/a b/c")),
+        ("gs://bucket/a", StoreUrl("gs", "bucket", "a")),
+        ("az://box/a?account=me", StoreUrl("az", "box", "a", {"account": "me"})),
         ("s3://bucket", StoreUrl("s3", "bucket", "")),
         ("s3://bucket/a/b/", StoreUrl("s3", "bucket", "a/b")),
         (
@@ -49,7 +51,8 @@ def test_store_url_is_parsed(text: str, expected: StoreUrl) -> None:
         "file://folder",
         "file:///",
         "file:///x?region=1",
-        "gs://bucket/x",
+        "ftp://bucket/x",
+        "gs://bucket/x?region=1",
         "az://bucket/x",
         "s3:///x",
         "s3://b?secret=x",

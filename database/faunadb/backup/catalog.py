@@ -1,0 +1,249 @@
+"""The catalog of an object store: its clusters, their backups and the times they can recover.
+
+A timeline is the history of one incarnation of one cluster ID. It consists of that incarnation's
+backups and its log archive. A restore or a quorum recovery abandons a timeline and starts the next.
+Several timelines, even of different cluster IDs, can have the same cluster name.
+
+Each usable backup can recover a window of time, from its last transaction to the last one that the
+archive holds without a gap. Every point in time belongs to the timeline that was current at that
+time, so the windows of one cluster ID never overlap.
+
+The catalog is computed from the objects themselves. There is no index that could be outdated.
+
+Note: the catalog reads all manifests and the last segment of each window. It compares only the
+sizes of other objects, so a restore can still find damage in them.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache, partial
+from typing import NamedTuple
+
+import msgspec
+
+from faunadb.backup.archive_format import (
+    ArchiveListing,
+    Incarnation,
+    Segment,
+    archive_folder,
+    gap_error_after,
+    parse_incarnation,
+    parse_listing,
+    segments_covering,
+)
+from faunadb.backup.manifest import LOG, MANIFEST, Manifest, backup_folder
+from faunadb.backup.object_store import ObjectMissing, ObjectStore
+from faunadb.backup.replay import parse_time, transaction_times
+from faunadb.backup.verify import find_manifest
+from faunadb.errors import Corrupt
+
+READERS = 8  # manifests that are read concurrently
+_BACKUP_OBJECT = re.compile(r"(?:(.+)/)?([0-9a-f]{32})/([^/]+)/([^/]+)")
+
+
+class Backup(msgspec.Struct, frozen=True):
+    """A usable backup and its window. Times are microseconds since the Unix epoch.
+
+    The window is empty (`from_us > to_us`) if an earlier timeline covers all its times.
+    """
+
+    manifest: Manifest
+    from_us: int
+    to_us: int
+    last_index: int  # the last entry that the backup and the archive can restore
+    last_ts: int  # the time of the last transaction up to that entry
+    limit: str  # why later archived entries are out of reach; "" if there are none
+
+    @property
+    def created_us(self) -> int:
+        return parse_time(self.manifest.created)
+
+
+class Timeline(msgspec.Struct, frozen=True):
+    """One incarnation of one cluster. `backups` are oldest first, and may be empty."""
+
+    cluster: str  # "namespace/name", "name", or "" if no backup records a name
+    cluster_id: str
+    incarnation: Incarnation
+    backups: tuple[Backup, ...]
+    archive_bytes: int
+    last_ts: int  # the last known transaction, whether or not it can be restored
+
+    def windows(self) -> list[tuple[int, int]]:
+        """Return the recoverable time ranges, merged and in ascending order."""
+        merged: list[tuple[int, int]] = []
+        for first, last in sorted((each.from_us, each.to_us) for each in self.backups):
+            if merged and first <= merged[-1][1]:
+                merged[-1] = merged[-1][0], max(last, merged[-1][1])
+            elif first <= last:
+                merged.append((first, last))
+        return merged
+
+
+class UnusableBackup(NamedTuple):
+    """A backup folder that cannot be restored, and the reason."""
+
+    cluster_id: str
+    backup_id: str
+    problem: str
+
+
+class Catalog(NamedTuple):
+    """The contents of a store. The timelines of each cluster name are ordered oldest first."""
+
+    timelines: tuple[Timeline, ...]
+    unusable: tuple[UnusableBackup, ...]
+    other_prefixes: tuple[str, ...]  # folders of the store that hold backups of their own
+
+
+def read_catalog(objects: ObjectStore, cluster_id: str = "") -> Catalog:
+    """List a store, or only one cluster ID in it. Raises `StoreFailed`."""
+    sizes = dict(objects.list(cluster_id))
+    folders: set[tuple[str, str]] = set()
+    other_prefixes: set[str] = set()
+    archives: dict[tuple[str, Incarnation], list[str]] = defaultdict(list)
+    for key in sizes:
+        owner = key.partition("/")[0]
+        found = _BACKUP_OBJECT.fullmatch(key)
+        if incarnation := parse_incarnation(key, owner):
+            archives[owner, incarnation].append(key)
+        elif found and found[1] and found[4] == MANIFEST:
+            other_prefixes.add(found[1])
+        elif found and not found[1] and found[3] != LOG:
+            folders.add((found[2], found[3]))
+    with ThreadPoolExecutor(READERS) as pool:
+        backups = list(pool.map(partial(_read_backup, objects, sizes), sorted(folders)))
+    manifests: dict[tuple[str, Incarnation], list[Manifest]] = {key: [] for key in archives}
+    for each in backups:
+        if isinstance(each, Manifest):
+            incarnation = Incarnation(each.incarnation, each.incarnation_salt)
+            manifests.setdefault((each.cluster_id, incarnation), []).append(each)
+    timelines = [
+        _read_timeline(objects, key, found, {name: sizes[name] for name in archives[key]})
+        for key, found in manifests.items()
+    ]
+    return Catalog(
+        tuple(_in_order(timelines)),
+        tuple(each for each in backups if isinstance(each, UnusableBackup)),
+        tuple(sorted(other_prefixes)),
+    )
+
+
+def _read_backup(
+    objects: ObjectStore, sizes: Mapping[str, int], ids: tuple[str, str]
+) -> Manifest | UnusableBackup:
+    folder = backup_folder(*ids)
+    try:
+        manifest = find_manifest(objects, *ids) if f"{folder}/{MANIFEST}" in sizes else None
+        if manifest is None:
+            return UnusableBackup(*ids, "incomplete: it is in progress or was interrupted")
+        parse_time(manifest.created)
+    except (Corrupt, ValueError) as error:
+        detail = error.detail if isinstance(error, Corrupt) else str(error)
+        return UnusableBackup(*ids, f"damaged: {detail}")
+    for part in manifest.parts:
+        if sizes.get(f"{folder}/{part.name}") != part.stored_bytes:
+            return UnusableBackup(*ids, f"damaged: {part.name} is missing or has the wrong size")
+    return manifest
+
+
+def _read_timeline(
+    objects: ObjectStore,
+    key: tuple[str, Incarnation],
+    manifests: list[Manifest],
+    archive: Mapping[str, int],
+) -> Timeline:
+    listing = parse_listing(name for name in archive if name.startswith(archive_folder(*key)))
+    reader = _SegmentTimes(objects)
+    backups = tuple(
+        _with_window(manifest, listing, reader)
+        for manifest in sorted(manifests, key=lambda each: (each.index, each.created))
+    )
+    _, archived_ts = reader.end_of(list(listing.segments))
+    return Timeline(
+        cluster=next(
+            (each.manifest.cluster for each in backups[::-1] if each.manifest.cluster), ""
+        ),
+        cluster_id=key[0],
+        incarnation=key[1],
+        backups=backups,
+        archive_bytes=sum(archive.values()),
+        last_ts=max([archived_ts, *(each.last_ts for each in backups)]),
+    )
+
+
+class _SegmentTimes:
+    """Finds the last transaction of a run of segments, reading each segment at most once."""
+
+    def __init__(self, objects: ObjectStore) -> None:
+        self._objects = objects
+        self._last_ts = cache(self._read_last_ts)
+
+    def end_of(self, path: list[Segment]) -> tuple[list[Segment], int]:
+        """Return `path` without a damaged end, and its last transaction time (0 if none)."""
+        length = len(path)
+        for at in reversed(range(length)):
+            last_ts = self._last_ts(path[at])
+            if last_ts is None:
+                length = at
+            elif last_ts:
+                return path[:length], last_ts
+        return path[:length], 0
+
+    def _read_last_ts(self, segment: Segment) -> int | None:
+        try:
+            return max(transaction_times(self._objects, segment), default=0)
+        except (Corrupt, ObjectMissing):
+            return None
+
+
+def _with_window(manifest: Manifest, listing: ArchiveListing, reader: _SegmentTimes) -> Backup:
+    covering = segments_covering(listing, manifest.index, None)
+    path, archived_ts = reader.end_of(covering)
+    last_index, last_ts = (
+        path[-1].last if path else manifest.index,
+        max(manifest.last_ts, archived_ts),
+    )
+    if len(path) < len(covering):
+        limit = f"the archive segment after entry {last_index} is damaged"
+    else:
+        gap = gap_error_after(listing, last_index)
+        limit = gap.detail if gap else ""
+    from_us = manifest.last_ts
+    if not manifest.open_for_clients:
+        # The backup was taken just after a restore. Its last transaction is the restore point,
+        # which belongs to an earlier timeline.
+        from_us = max(from_us, parse_time(manifest.created))
+    return Backup(manifest, from_us, max(from_us, last_ts), last_index, last_ts, limit)
+
+
+def _in_order(timelines: list[Timeline]) -> Iterator[Timeline]:
+    """Name all timelines, order those of each name, and remove the overlap of their windows."""
+    timelines = sorted(timelines, key=lambda each: (each.incarnation.number, began_us(each)))
+    names = {each.cluster_id: each.cluster for each in timelines if each.cluster}
+    timelines = [
+        msgspec.structs.replace(each, cluster=each.cluster or names.get(each.cluster_id, ""))
+        for each in timelines
+    ]
+    began: dict[str, int] = {}
+    for each in timelines:
+        if each.backups:
+            began.setdefault(each.cluster_id, began_us(each))
+    timelines.sort(key=lambda each: (each.cluster, began.get(each.cluster_id, 0), each.cluster_id))
+    # Clusters that only share a name may have run at the same time, so they are kept apart.
+    covered_us: dict[tuple[str, str], int] = {}
+    for each in timelines:
+        after_us = covered_us.get((each.cluster, each.cluster_id), -1)
+        backups = tuple(
+            msgspec.structs.replace(backup, from_us=max(backup.from_us, after_us + 1))
+            for backup in each.backups
+        )
+        covered_us[each.cluster, each.cluster_id] = max(after_us, each.last_ts)
+        yield msgspec.structs.replace(each, backups=backups)
+
+
+def began_us(timeline: Timeline) -> int:
+    """Return the time of a timeline's first backup or, without any, of its last transaction."""
+    return min((each.created_us for each in timeline.backups), default=timeline.last_ts)

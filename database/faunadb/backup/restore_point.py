@@ -1,0 +1,210 @@
+"""Selection of a backup and a replay target from a cluster name and "latest" or a time.
+
+`select` is a pure function of the catalog. It never substitutes another point for the one that was
+requested. If the request is ambiguous or out of reach, the error lists what the store does hold.
+
+- "latest" is the end of the newest timeline. An abandoned timeline is never used in its place.
+- A time selects the timeline that was current at that time, even if it was abandoned later.
+- Among backups that reach the same point, a verified one is preferred, and then the newest.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.catalog import Backup, Catalog, Timeline, began_us
+from faunadb.backup.manifest import Manifest
+from faunadb.backup.replay import Target, format_time
+
+# Transaction times run ahead of the clock for a while after a restore. A timeline counts as
+# concurrent with its successor only if its transactions continue for longer than this.
+OVERLAP_US_MAX = 600_000_000
+LISTED_MAX = 6  # items in one message, which must fit in a container's termination message
+
+
+class RestoreQuery(NamedTuple):
+    """What to restore. Empty fields match everything, and an empty target means the latest point.
+
+    `cluster` is "name" or "namespace/name". `preferred_cluster` decides if several names match.
+    """
+
+    cluster: str = ""
+    cluster_id: str = ""
+    incarnation: int = 0
+    backup_id: str = ""
+    target: Target = Target()
+    replays: bool = True  # if False, an empty target means the backup alone
+    preferred_cluster: str = ""
+
+
+class RestorePoint(NamedTuple):
+    """A backup, the target to replay to, and what the user should know about the choice."""
+
+    manifest: Manifest
+    target: Target
+    warnings: tuple[str, ...] = ()
+
+
+def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
+    """Return the point that `query` describes. Raises `TargetUnreachable`."""
+    timelines = _matching_timelines(catalog, query)
+    if query.target.ts_us is not None:
+        backup, target = _at_time(timelines, query, query.target.ts_us)
+        warnings = []
+    elif query.target.index is None and not query.replays:
+        backup, target, warnings = _in_newest(timelines, query)[0], Target(), []
+    else:
+        backup, target = _in_newest(timelines, query)
+        warnings = _latest_warnings(catalog, timelines, backup) if target != query.target else []
+    if backup.manifest.verified == "none":
+        warnings.append(f"backup {backup.manifest.backup_id} was not verified when it was taken")
+    return RestorePoint(backup.manifest, target, tuple(warnings))
+
+
+def has_name(timeline: Timeline, name: str) -> bool:
+    """Return whether `name`, with or without a namespace, refers to a timeline's cluster."""
+    return name in ("", timeline.cluster, timeline.cluster.rpartition("/")[2])
+
+
+def describe_window(window: tuple[int, int]) -> str:
+    """Format a recoverable time range, which may be a single point."""
+    return " to ".join(map(format_time, dict.fromkeys(window)))
+
+
+def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]:
+    """Return the timelines of the one cluster name that matches, oldest first."""
+    found = [
+        each
+        for each in catalog.timelines
+        if has_name(each, query.cluster)
+        and query.cluster_id in ("", each.cluster_id)
+        and query.incarnation in (0, each.incarnation.number)
+        and (not query.backup_id or _candidates(each, query))
+    ]
+    names = sorted({_label(each) for each in found if each.backups})
+    if not names:
+        raise TargetUnreachable("no_backup", _nothing_found(catalog, query))
+    if len(names) > 1 and query.preferred_cluster not in names:
+        raise TargetUnreachable(
+            "ambiguous_cluster",
+            f"the store has backups of several matching clusters: {_listed(names)};"
+            " name one of them",
+        )
+    name = names[0] if len(names) == 1 else query.preferred_cluster
+    return [each for each in found if _label(each) == name]
+
+
+def _nothing_found(catalog: Catalog, query: RestoreQuery) -> str:
+    wanted = f"the object store has no usable backup {query.backup_id}".rstrip()
+    if cluster := " with ID ".join(filter(None, (query.cluster, query.cluster_id))):
+        wanted += f" of cluster {cluster}"
+    if query.incarnation:
+        wanted += f" in incarnation {query.incarnation}"
+    names = sorted({_label(each) for each in catalog.timelines if each.backups})
+    unusable = [f"{each.backup_id} ({each.problem})" for each in catalog.unusable]
+    facts = (
+        ("it has backups of", names),
+        ("it has backups under the prefix", catalog.other_prefixes),
+        ("unusable backups:", unusable),
+    )
+    details = [f"{text} {_listed(items)}" for text, items in facts if items]
+    return "; ".join([wanted, *(details or ["check the bucket and the prefix"])])
+
+
+def _in_newest(timelines: Sequence[Timeline], query: RestoreQuery) -> tuple[Backup, Target]:
+    """Select the end of the newest timeline, or the requested log index in it."""
+    newest, index = timelines[-1], query.target.index
+    for earlier, later in pairwise(each for each in timelines if each.backups):
+        active_us = max(earlier.last_ts - OVERLAP_US_MAX, *(b.created_us for b in earlier.backups))
+        if later is newest and active_us > began_us(later):
+            raise _concurrent((earlier, later))
+    backups = _candidates(newest, query)
+    if not backups:
+        raise TargetUnreachable(
+            "no_backup",
+            f"{_describe(newest)} replaced the earlier ones but has no usable backup, so its"
+            f" latest state cannot be restored; {_recoverable(timelines)}",
+        )
+    if index is None:
+        best = max(backups, key=lambda each: (each.last_index, _preference(each)))
+        return best, Target(index=best.last_index)
+    reaching = [each for each in backups if each.manifest.index <= index <= each.last_index]
+    if not reaching:
+        ranges = [f"{each.manifest.index} to {each.last_index}" for each in backups]
+        raise TargetUnreachable(
+            "not_recoverable",
+            f"entry {index} of {_describe(newest)} cannot be restored;"
+            f" the recoverable entries are {_listed(ranges)}",
+        )
+    return max(reaching, key=_preference), query.target
+
+
+def _at_time(
+    timelines: Sequence[Timeline], query: RestoreQuery, ts_us: int
+) -> tuple[Backup, Target]:
+    reaching = [
+        (timeline, backup)
+        for timeline in timelines
+        for backup in _candidates(timeline, query)
+        if backup.from_us <= ts_us <= backup.to_us
+    ]
+    if not reaching:
+        raise TargetUnreachable(
+            "not_recoverable", f"{format_time(ts_us)} cannot be restored; {_recoverable(timelines)}"
+        )
+    # A cluster that was restored from another starts with that one's last transaction.
+    owners = [each for each in timelines if any(each is timeline for timeline, _ in reaching)]
+    concurrent = [each for each in owners[1:] if began_us(each) < ts_us - OVERLAP_US_MAX]
+    if concurrent:
+        raise _concurrent((owners[0], concurrent[0]))
+    best = max((each for owner, each in reaching if owner is owners[0]), key=_preference)
+    return best, Target(index=best.last_index) if ts_us > best.last_ts else query.target
+
+
+def _latest_warnings(catalog: Catalog, timelines: Sequence[Timeline], backup: Backup) -> list[str]:
+    """Return the reasons that the latest recoverable point may not be the data that is wanted."""
+    cluster_id = backup.manifest.cluster_id
+    warnings = [backup.limit] if backup.limit else []
+    earlier = {each.cluster_id: each.last_ts for each in timelines if each.cluster_id != cluster_id}
+    if earlier:
+        ends = [f"{key} until {format_time(last_ts)}" for key, last_ts in earlier.items()]
+        warnings.append(f"earlier clusters had the same name: {_listed(ends)}")
+    if skipped := [each.backup_id for each in catalog.unusable if each.cluster_id == cluster_id]:
+        warnings.append(f"incomplete or damaged backups were skipped: {_listed(skipped)}")
+    return warnings
+
+
+def _candidates(timeline: Timeline, query: RestoreQuery) -> list[Backup]:
+    return [each for each in timeline.backups if query.backup_id in ("", each.manifest.backup_id)]
+
+
+def _preference(backup: Backup) -> tuple[bool, int, int]:
+    return backup.manifest.verified != "none", backup.manifest.index, backup.created_us
+
+
+def _concurrent(timelines: Sequence[Timeline]) -> TargetUnreachable:
+    return TargetUnreachable(
+        "ambiguous_cluster",
+        f"two clusters named {_label(timelines[0])} were running at the same time:"
+        f" {' and '.join(map(_describe, timelines))}; specify the cluster ID and the incarnation",
+    )
+
+
+def _recoverable(timelines: Sequence[Timeline]) -> str:
+    windows = [describe_window(window) for each in timelines for window in each.windows()]
+    return f"the recoverable times of {_label(timelines[0])} are {_listed(windows) or 'none'}"
+
+
+def _label(timeline: Timeline) -> str:
+    return timeline.cluster or timeline.cluster_id
+
+
+def _describe(timeline: Timeline) -> str:
+    return f"incarnation {timeline.incarnation.number} of cluster {timeline.cluster_id}"
+
+
+def _listed(items: Sequence[str]) -> str:
+    """Join the last `LISTED_MAX` items."""
+    omitted = len(items) - LISTED_MAX
+    return ", ".join(items[-LISTED_MAX:]) + (f" and {omitted} more" if omitted > 0 else "")

@@ -1,0 +1,86 @@
+"""One-line summaries of object store errors, for logs and Kubernetes conditions.
+
+The client library reports a failure as text that contains the request URL, the whole response body
+(XML, JSON or a proxy's HTML) and a debug dump. A summary keeps the HTTP status, the service's error
+code and the first sentence of its message, and adds what to check.
+
+Invariant: a summary never contains a URL's query string, which may hold a shared access signature.
+"""
+
+import html
+import re
+from urllib.parse import urlsplit
+
+MESSAGE_CHARS_MAX = 160
+
+_STATUS = re.compile(r"status code: ([0-9]{3})( [A-Za-z ]+)?")
+_CODE = re.compile(r'<Code>([\w.]+)</Code>|"error": *"(\w+)"')
+_MESSAGE = re.compile(r'<Message>([^<]*)|"(?:message|error_description)": *"([^"]*)')
+_REQUEST = re.compile(r"Error performing [A-Z]+ (\S+)")  # a signed URL appears as REDACTED
+_CAUSE = re.compile(r'InvalidCertificate\(\s*\w+|dns error|(?<=message: ")[^"]+|TimedOut')
+# Requests for a workload identity token go to these paths, instead of to the store.
+_TOKEN_REQUEST = re.compile(
+    r"/latest/(api/token|meta-data)|/computeMetadata/|/oauth2/|AssumeRole|/v1/credentials"
+)
+
+_CHECK_CREDENTIALS = "check the credentials"
+_CHECK_BUCKET = "check the name of the bucket or container, which must already exist"
+_HINTS_BY_CODE = {
+    "InvalidAccessKeyId": _CHECK_CREDENTIALS,
+    "SignatureDoesNotMatch": _CHECK_CREDENTIALS,
+    "AuthenticationFailed": _CHECK_CREDENTIALS,
+    "ExpiredToken": "renew the credentials",
+    "RequestTimeTooSkewed": "check the clock of this machine",
+    "AuthorizationHeaderMalformed": "check the region",
+    "PermanentRedirect": "check the region",
+    "NoSuchBucket": _CHECK_BUCKET,
+    "ContainerNotFound": _CHECK_BUCKET,
+}
+_HINTS_BY_STATUS = {
+    "401": _CHECK_CREDENTIALS,
+    "403": "check the credentials and their permissions on the bucket",
+    "404": "check the endpoint and the name of the bucket or container",
+}
+
+
+def error_code(text: str) -> str:
+    """Return the service's error code in the text of an error, or "" if there is none.
+
+    >>> error_code("404 Not Found: <Error><Code>NoSuchBucket</Code></Error>")
+    'NoSuchBucket'
+    """
+    return _first_group(_CODE, text)
+
+
+def summarize(text: str) -> str:
+    """Return one line that states the cause of a client library error and what to check."""
+    message, _, debug = text.partition("\n\nDebug source:")
+    request, status = _REQUEST.search(message), _STATUS.search(message)
+    if status is not None:
+        code, sentence = error_code(message), _sentence(_first_group(_MESSAGE, message))
+        what = f"HTTP {status[1]} {code or (status[2] or '').strip()}".rstrip()
+        what += f" ({sentence})" if sentence else ""
+        hint = _HINTS_BY_CODE.get(code) or _HINTS_BY_STATUS.get(status[1], "")
+    elif request is not None:
+        cause = re.sub(r"\(\s*", ": ", _first_group(_CAUSE, debug)) or "the request failed"
+        what = f"cannot connect to {urlsplit(request[1]).netloc or 'the endpoint'} ({cause})"
+        hint = "check the endpoint and the network"
+        if "Certificate" in cause:
+            hint = "check the endpoint's certificate, and configure its CA if that is private"
+    else:
+        what, hint = _sentence(re.sub(r"\?\S+|<.*", "", message, flags=re.DOTALL)), ""
+    if request is not None and _TOKEN_REQUEST.search(request[1]):
+        what = f"cannot obtain credentials from the environment: {what}"
+        hint = "configure credentials, or check the workload identity"
+    return f"{what}; {hint}" if hint else what
+
+
+def _first_group(pattern: re.Pattern[str], text: str) -> str:
+    found = pattern.search(text)
+    return (found[found.lastindex or 0]) if found else ""
+
+
+def _sentence(text: str) -> str:
+    """Return the first sentence of a message, which omits request IDs and stack traces."""
+    first = re.split(r"\.\s|\n|\\[rn]", html.unescape(text).strip(), maxsplit=1)[0]
+    return first.rstrip(".")[:MESSAGE_CHARS_MAX]

@@ -1,0 +1,93 @@
+"""The output of `faunadb list-backups`, as JSON and as tables."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from faunadb.backup.catalog import Backup, Catalog, Timeline
+from faunadb.backup.replay import format_time
+from faunadb.backup.restore_point import has_name
+
+Row = Sequence[str]
+
+
+def catalog_json(catalog: Catalog, cluster: str) -> dict[str, Any]:
+    """Return the entries of the cluster named `cluster`, or of all clusters if it is ""."""
+    timelines = [each for each in catalog.timelines if has_name(each, cluster)]
+    newest = {each.cluster or each.cluster_id: each for each in timelines}
+    cluster_ids = {each.cluster_id for each in timelines}
+    return {
+        "timelines": [
+            _timeline_json(each, is_latest=newest[each.cluster or each.cluster_id] is each)
+            for each in timelines
+        ],
+        "unusable": [
+            each._asdict()
+            for each in catalog.unusable
+            if not cluster or each.cluster_id in cluster_ids
+        ],
+        "other_prefixes": list(catalog.other_prefixes),
+    }
+
+
+def catalog_lines(listing: dict[str, Any]) -> Iterator[str]:
+    """Yield the result of `catalog_json` as a table of backups and one of recoverable times."""
+    backups: list[Row] = [("CLUSTER", "BACKUP", "CREATED", "SIZE", "DOCUMENTS", "VERIFIED")]
+    windows: list[Row] = [
+        ("CLUSTER", "RECOVERABLE FROM", "TO", "TIMELINE", "CLUSTER ID/INCARNATION")
+    ]
+    for timeline in listing["timelines"]:
+        cluster = timeline["cluster"] or "<unnamed>"
+        for each in timeline["backups"]:
+            facts = (_size(each["stored_bytes"]), str(each["documents"]), each["verified"] or "-")
+            backups.append((cluster, each["backup_id"], each["created"], *facts))
+        state = "latest" if timeline["latest"] else "earlier"
+        ids = f"{timeline['cluster_id']}/{timeline['incarnation']}"
+        ranges = timeline["recoverable"] or [{"from": "<none>", "to": "<none>"}]
+        windows += [(cluster, each["from"], each["to"], state, ids) for each in ranges]
+    yield from _table(backups) if len(backups) > 1 else ["No usable backups found."]
+    if len(windows) > 1:
+        yield ""
+        yield from _table(windows)
+    for each in listing["unusable"]:
+        yield f"Unusable: {each['cluster_id']}/{each['backup_id']} is {each['problem']}"
+    for prefix in listing["other_prefixes"]:
+        yield f"There are more backups under the prefix {prefix}. Add it to the store's URL."
+
+
+def _timeline_json(timeline: Timeline, *, is_latest: bool) -> dict[str, Any]:
+    return {
+        "cluster": timeline.cluster,
+        "cluster_id": timeline.cluster_id,
+        "incarnation": timeline.incarnation.number,
+        "latest": is_latest,
+        "archive_bytes": timeline.archive_bytes,
+        "recoverable": [
+            {"from": format_time(first), "to": format_time(last)}
+            for first, last in timeline.windows()
+        ],
+        "backups": [_backup_json(each) for each in timeline.backups],
+    }
+
+
+def _backup_json(backup: Backup) -> dict[str, Any]:
+    manifest = backup.manifest
+    return {
+        "backup_id": manifest.backup_id,
+        "created": format_time(backup.created_us),
+        "index": manifest.index,
+        "last_transaction": format_time(manifest.last_ts),
+        "size_bytes": manifest.size_bytes(),
+        "stored_bytes": manifest.stored_bytes(),
+        "documents": sum(manifest.documents.values()),
+        "verified": manifest.verified,
+    }
+
+
+def _size(size_bytes: int) -> str:
+    power = min(max(size_bytes.bit_length() - 1, 0) // 10, 4)
+    return f"{size_bytes / 1024**power:.1f}{'KMGT'[power - 1]}i" if power else f"{size_bytes}B"
+
+
+def _table(rows: Sequence[Row]) -> list[str]:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]

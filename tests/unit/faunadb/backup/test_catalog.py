@@ -1,0 +1,195 @@
+"""Tests of the catalog of a store, and of the selection of a restore point from it."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from faunadb.backup.archive_format import TargetUnreachable
+from faunadb.backup.catalog import read_catalog
+from faunadb.backup.object_store import FolderObjectStore, ObjectStore
+from faunadb.backup.progress import Progress
+from faunadb.backup.replay import Target, format_time, make_plan, predict_end
+from faunadb.backup.restore_point import RestoreQuery, select
+from support.backup import CLUSTER_ID
+from support.backup.history import History, minute
+
+OTHER_ID = "0a" * 16  # sorts before CLUSTER_ID, so that the order of IDs cannot decide
+
+
+@pytest.fixture
+def objects(tmp_path: Path) -> ObjectStore:
+    return FolderObjectStore(tmp_path)
+
+
+@pytest.fixture
+def orders(objects: ObjectStore) -> History:
+    """Writes at minutes 1 to 6, backups after 2 and 4, and an archive of everything."""
+    history = History(objects)
+    history.write(1, 2).backup("b2", 2.5)
+    history.write(3, 4).backup("b4", 4.5)
+    history.write(5, 6).archive(1, 4)
+    history.archive(5, 7)
+    return history
+
+
+def restore(objects: ObjectStore, at: float | None = None, **query: Any) -> tuple[str, float]:
+    """Return the selected backup, and the minute of the last transaction that a replay reaches."""
+    target = query.pop("target", Target(ts_us=None if at is None else minute(at)))
+    point = select(read_catalog(objects), RestoreQuery(target=target, **query))
+    plan = make_plan(objects, point.manifest, point.target)
+    end = predict_end(plan, objects, Progress(lambda _event, **_fields: None))
+    return point.manifest.backup_id, (end.last_ts - minute(0)) / 60e6
+
+
+def refusal(objects: ObjectStore, at: float | None = None, **query: Any) -> str:
+    with pytest.raises(TargetUnreachable) as caught:
+        restore(objects, at, **query)
+    return f"{caught.value.reason}: {caught.value.detail}"
+
+
+def warnings(objects: ObjectStore) -> str:
+    return "; ".join(select(read_catalog(objects), RestoreQuery()).warnings)
+
+
+def windows(objects: ObjectStore) -> list[list[tuple[int, int]]]:
+    return [timeline.windows() for timeline in read_catalog(objects).timelines]
+
+
+@pytest.mark.usefixtures("orders")
+def test_latest_and_times_use_the_nearest_earlier_backup(objects: ObjectStore) -> None:
+    assert [[(minute(2), minute(6))]] == windows(objects)
+    assert ("b4", 6) == restore(objects) == restore(objects, cluster="orders")
+    assert ("b2", 3) == restore(objects, 3.5, cluster="shop/orders")
+    assert ("b4", 4) == restore(objects, 4)
+    assert ("b2", 3) == restore(objects, target=Target(index=4))
+    assert "" == warnings(objects)
+
+
+@pytest.mark.usefixtures("orders")
+def test_named_backup_is_replayed_only_on_request(objects: ObjectStore) -> None:
+    assert ("b2", 2) == restore(objects, backup_id="b2", replays=False)
+    assert ("b2", 6) == restore(objects, backup_id="b2")
+
+
+@pytest.mark.usefixtures("orders")
+@pytest.mark.parametrize("at", [1.5, 6.5])
+def test_time_outside_every_window_is_refused_with_the_windows(
+    objects: ObjectStore, at: float
+) -> None:
+    assert f"{format_time(minute(2))} to {format_time(minute(6))}" in refusal(objects, at)
+
+
+def test_gap_ends_a_window_until_the_next_backup(objects: ObjectStore, orders: History) -> None:
+    orders.write(7, 8, 9).archive(9, 10)
+
+    assert ("b4", 6) == restore(objects)
+    assert "entries 8 to 8 are missing" in warnings(objects)
+    assert refusal(objects, 8).startswith("not_recoverable")
+    orders.backup("b9", 9.5)
+    orders.write(10).archive(11, 11)
+    assert [[(minute(2), minute(6)), (minute(9), minute(10))]] == windows(objects)
+    assert ("b9", 10) == restore(objects)
+
+
+def test_damaged_last_segment_ends_the_window(objects: ObjectStore, orders: History) -> None:
+    objects.put(orders.write(7).archive(8, 8), b"rotten")
+
+    assert ("b4", 6) == restore(objects)
+    assert "after entry 7 is damaged" in warnings(objects)
+
+
+def test_partial_and_damaged_backups_are_listed_but_never_selected(
+    objects: ObjectStore, orders: History
+) -> None:
+    orders.write(7).backup("partial", 7)
+    objects.delete(f"{CLUSTER_ID}/partial/manifest.json")
+    objects.put(orders.backup("short", 7), b"x")
+    orders.backup("garbled", 7)
+    objects.put(f"{CLUSTER_ID}/garbled/manifest.json", b"{")
+
+    assert ("b4", 6) == restore(objects)
+    assert "skipped: garbled, partial, short" in warnings(objects)
+
+
+def test_unverified_backup_is_used_only_if_it_reaches_further(
+    objects: ObjectStore, orders: History
+) -> None:
+    orders.backup("b6", 6.5, verified="none")
+    assert ("b4", 6) == restore(objects)
+    orders.write(7).backup("b7", 7.5, verified="none")
+    assert ("b7", 7) == restore(objects)
+    assert "b7 was not verified" in warnings(objects)
+
+
+def test_latest_never_returns_to_an_abandoned_timeline(
+    objects: ObjectStore, orders: History
+) -> None:
+    """The abandoned timeline has the higher log index and the later transactions."""
+    restored = orders.restored_to(3)
+    restored.backup("base", 10, is_open=False)
+
+    assert ("base", 2) == restore(objects)
+    assert ("b4", 6) == restore(objects, incarnation=1)
+    objects.delete(f"{CLUSTER_ID}/base/manifest.json")
+    restored.write(11).archive(4, 4)
+    assert "incarnation 2 of cluster" in refusal(objects)
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_time_selects_the_timeline_that_was_current(
+    objects: ObjectStore, orders: History, is_open: bool
+) -> None:
+    restored = orders.restored_to(3)
+    restored.backup("base", 10, is_open=is_open)
+    restored.write(11, 12).archive(4, 5)
+
+    assert ("b4", 5) == restore(objects, 5.5)
+    assert ("base", 2) == restore(objects, 10.5)
+    assert ("base", 11) == restore(objects, 11.5)
+    assert [(minute(6) + 1 if is_open else minute(10), minute(12))] == windows(objects)[1]
+
+
+@pytest.mark.usefixtures("orders")
+def test_reused_name_selects_the_newest_cluster_and_mentions_the_others(
+    objects: ObjectStore,
+) -> None:
+    History(objects, cluster_id=OTHER_ID).write(30).backup("again", 31)
+
+    assert ("again", 30) == restore(objects, cluster="orders")
+    assert f"{CLUSTER_ID} until {format_time(minute(6))}" in warnings(objects)
+    assert ("b4", 6) == restore(objects, 6) == restore(objects, cluster_id=CLUSTER_ID)
+
+
+def test_clusters_that_ran_concurrently_under_one_name_are_ambiguous(
+    objects: ObjectStore, orders: History
+) -> None:
+    twin = History(objects, cluster_id=OTHER_ID)
+    twin.write(3).backup("twin", 3)
+    twin.write(40).archive(3, 3)
+    orders.write(41).archive(8, 8)
+
+    assert "at the same time" in refusal(objects)
+    assert "at the same time" in refusal(objects, 30)
+    assert ("twin", 40) == restore(objects, cluster_id=OTHER_ID)
+
+
+@pytest.mark.usefixtures("orders")
+def test_name_in_several_namespaces_must_be_qualified(objects: ObjectStore) -> None:
+    History(objects, "staging/orders", OTHER_ID).write(30).backup("staged", 31)
+
+    assert "shop/orders, staging/orders" in refusal(objects, cluster="orders")
+    assert ("staged", 30) == restore(objects, cluster="staging/orders")
+    assert ("b4", 6) == restore(objects, cluster="orders", preferred_cluster="shop/orders")
+
+
+def test_unknown_name_is_refused_with_what_the_store_holds(tmp_path: Path) -> None:
+    objects = FolderObjectStore(tmp_path)
+    assert refusal(objects).endswith("check the bucket and the prefix")
+    History(objects).write(1).backup("b1", 1)
+    History(FolderObjectStore(tmp_path / "a/b"), "shop/users").write(1).backup("b1", 1)
+
+    assert (
+        "no_backup: the object store has no usable backup of cluster users;"
+        " it has backups of shop/orders; it has backups under the prefix a/b"
+    ) == refusal(objects, cluster="users")

@@ -1,0 +1,221 @@
+"""Tests of private CAs, workload identity and error summaries, against one fake HTTPS service.
+
+The service plays both the object store and the cloud's token endpoint. It shows which credentials
+the client presents, but it does not check them as a real cloud does.
+"""
+
+import json
+import ssl
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from threading import Thread
+
+import pytest
+
+from fauna_operator import pki
+from faunadb.backup import object_store
+from faunadb.backup.object_store import InvalidStoreConfig, ObjectMissing, StoreFailed, open_store
+
+STS = """<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
+<AccessKeyId>issued</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>
+<Expiration>2100-01-01T00:00:00Z</Expiration>
+</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"""
+POD_IDENTITY = {"AccessKeyId": "issued", "SecretAccessKey": "s", "Token": "t"}
+TOKENS = {
+    "AssumeRoleWithWebIdentity": STS,
+    "/v1/credentials": json.dumps({**POD_IDENTITY, "Expiration": "2100-01-01T00:00:00Z"}),
+    "/token": json.dumps({"access_token": "issued", "expires_in": 3600}),
+}
+
+
+@dataclass
+class Service:
+    """The addresses of the fake service, its next response, and the requests that it received."""
+
+    https: str = ""
+    http: str = ""
+    ca_file: Path = Path()
+    response: tuple[int, str] = (200, "")
+    requests: list[str] = field(default_factory=list)  # the path, authorization header and body
+
+
+def handler(service: Service) -> type[BaseHTTPRequestHandler]:
+    class Handler(BaseHTTPRequestHandler):
+        def respond(self) -> None:
+            body = self.rfile.read(int(self.headers.get("content-length", 0))).decode()
+            service.requests.append(f"{self.path} {self.headers.get('authorization')} {body}")
+            token = next((text for key, text in TOKENS.items() if key in self.path), None)
+            status, text = service.response if token is None else (200, token)
+            self.send_response(status)
+            self.send_header("etag", '"1"')
+            self.send_header("content-length", str(len(text)))
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+        do_GET = do_PUT = do_POST = respond  # noqa: N815
+
+        def log_message(self, *_: object) -> None:
+            """Suppress the request log."""
+
+    return Handler
+
+
+@pytest.fixture
+def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Service]:
+    monkeypatch.setattr(object_store, "RETRIES_MAX", 0)
+    now = time.time()
+    ca = pki.create_ca("test", now)
+    issued = pki.issue(ca, cluster_id="ab" * 16, names=("localhost",), now=now)
+    (tmp_path / "ca.pem").write_bytes(ca.certificate)
+    (tmp_path / "server.pem").write_bytes(issued.certificate + issued.key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
+    found = Service(ca_file=tmp_path / "ca.pem")
+    with (
+        ThreadingHTTPServer(("127.0.0.1", 0), handler(found)) as secure,
+        ThreadingHTTPServer(("127.0.0.1", 0), handler(found)) as plain,
+    ):
+        secure.socket = context.wrap_socket(secure.socket, server_side=True)
+        found.https = f"https://localhost:{secure.server_port}"
+        found.http = f"http://127.0.0.1:{plain.server_port}"
+        for server in (secure, plain):
+            Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield found
+        secure.shutdown()
+        plain.shutdown()
+
+
+def credentials(folder: Path, **files: str) -> Path:
+    for name, text in files.items():
+        (folder / name.replace("_", "-")).write_text(text)
+    return folder
+
+
+@pytest.mark.parametrize("url", ["s3://b?", "gs://b?", "az://b?account=a&"])
+def test_private_ca_is_trusted_only_if_configured(
+    service: Service, tmp_path: Path, url: str
+) -> None:
+    credentials(tmp_path, access_key_id="a", secret_access_key="s", account_key="a2V5")
+    anonymous = dict.fromkeys(("client_email", "private_key", "private_key_id"), "")
+    (tmp_path / "service-account.json").write_text(json.dumps({**anonymous, "disable_oauth": True}))
+    url += f"endpoint={service.https}"
+
+    with pytest.raises(StoreFailed, match=r"UnknownIssuer\); check the endpoint's certificate"):
+        open_store(url, tmp_path).put("x", b"1")
+    open_store(url, tmp_path, service.ca_file).put("x", b"1")
+    assert 1 == len(service.requests)
+
+
+def test_ca_file_without_a_certificate_is_rejected(tmp_path: Path) -> None:
+    (tmp_path / "ca").write_text("not PEM")
+    with pytest.raises(InvalidStoreConfig, match="contains no certificate"):
+        open_store("s3://b", None, tmp_path / "ca")
+
+
+@pytest.mark.parametrize(
+    ("url", "environment"),
+    [
+        (
+            "s3://b?",
+            "AWS_ROLE_ARN=r AWS_WEB_IDENTITY_TOKEN_FILE={token} AWS_ENDPOINT_URL_STS={https}",
+        ),
+        (
+            "s3://b?",
+            (
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI={http}/v1/credentials"
+                " AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE={token}"
+            ),
+        ),
+        ("gs://b?", "GCE_METADATA_HOST={host}"),
+        (
+            "az://b?account=a&",
+            (
+                "AZURE_CLIENT_ID=c AZURE_TENANT_ID=t AZURE_FEDERATED_TOKEN_FILE={token}"
+                " AZURE_AUTHORITY_HOST={https}"
+            ),
+        ),
+    ],
+    ids=["eks-irsa", "eks-pod-identity", "gke", "aks"],
+)
+def test_workload_identity_is_used_without_credentials(
+    service: Service, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, url: str, environment: str
+) -> None:
+    """The variables are those that each cloud injects, except for the address of its service."""
+    (tmp_path / "token").write_text("projected")
+    values = {"https": service.https, "http": service.http, "token": tmp_path / "token"}
+    for pair in environment.format(host=service.http.removeprefix("http://"), **values).split():
+        monkeypatch.setenv(*pair.split("="))
+
+    open_store(f"{url}endpoint={service.https}", None, service.ca_file).put("x", b"1")
+
+    exchange, upload = service.requests
+    assert "projected" in exchange or "{token}" not in environment
+    assert "issued" in upload
+
+
+def test_missing_workload_identity_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(object_store, "RETRIES_MAX", 0)
+    monkeypatch.setenv("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1")
+    with pytest.raises(StoreFailed, match="cannot obtain credentials from the environment"):
+        open_store("s3://b?endpoint=http://127.0.0.1:2").put("x", b"1")
+
+
+def xml(code: str, message: str) -> str:
+    return (
+        f'<?xml version="1.0"?>\n<Error><Code>{code}</Code><Message>{message}</Message>'
+        "<RequestId>42</RequestId></Error>"
+    )
+
+
+@pytest.mark.parametrize(
+    ("response", "expected"),
+    [
+        (
+            (403, xml("AuthenticationFailed", "The key isn&apos;t valid.\nRequestId:42")),
+            "HTTP 403 AuthenticationFailed (The key isn't valid); check the credentials",
+        ),
+        (
+            (404, xml("ContainerNotFound", "No such container.")),
+            (
+                "HTTP 404 ContainerNotFound (No such container); check the name of the bucket or"
+                " container, which must already exist"
+            ),
+        ),
+        ((502, "<html><body><h1>Oops</h1></body></html>"), "HTTP 502 Bad Gateway"),
+        ((400, '{"error": {"message": "Bad name. See more."}}'), "HTTP 400 Bad Request (Bad name)"),
+    ],
+)
+def test_error_response_is_summarized_without_markup_or_signature(
+    service: Service, tmp_path: Path, response: tuple[int, str], expected: str
+) -> None:
+    folder = credentials(tmp_path, sas_token="sv=1&sig=secret")
+    store = open_store(f"az://b/p?account=a&endpoint={service.http}", folder)
+    service.response = response
+
+    for operation in (
+        lambda: store.put("x", b"1"),
+        lambda: store.get("x", 1),
+        lambda: [*store.list("x")],
+    ):
+        with pytest.raises(StoreFailed) as caught:
+            operation()
+        assert not isinstance(caught.value, ObjectMissing)
+        assert f"az://b/p/x: {expected}" == str(caught.value)
+    assert "sig=secret" in service.requests[0]
+
+
+def test_unreachable_endpoint_is_summarized(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(object_store, "RETRIES_MAX", 0)
+    folder = credentials(tmp_path, sas_token="sig=secret")
+    with pytest.raises(StoreFailed) as caught:
+        open_store("az://b?account=a&endpoint=http://127.0.0.1:1", folder).put("x", b"1")
+
+    assert (
+        "az://b/x: cannot connect to the endpoint (Connection refused);"
+        " check the endpoint and the network"
+    ) == str(caught.value)

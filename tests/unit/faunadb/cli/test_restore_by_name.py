@@ -1,0 +1,74 @@
+"""Tests of `faunadb list-backups`, and of `faunadb restore` without IDs."""
+
+import json
+import signal
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner, Result
+
+from faunadb.backup.object_store import FolderObjectStore
+from faunadb.cli.main import commands
+from support.backup import CLUSTER_ID
+from support.backup.history import History, minute
+
+
+@pytest.fixture
+def orders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> History:
+    monkeypatch.setattr(signal, "signal", lambda *_: None)  # keep the test runner's handlers
+    history = History(FolderObjectStore(tmp_path / "store"))
+    history.write(1, 2).backup("b2", 2.5)
+    history.write(3).archive(1, 4)
+    return history
+
+
+def run(tmp_path: Path, *arguments: str) -> Result:
+    store = f"--store=file://{tmp_path}/store"
+    return CliRunner().invoke(commands, [*arguments, store], catch_exceptions=False)
+
+
+def restore(tmp_path: Path, *arguments: str) -> Result:
+    identity = (f"--cluster-id={'ab' * 16}", "--incarnation=1", "--member-id=1", "--name=m1")
+    return run(tmp_path, "restore", f"--data-dir={tmp_path}/data", *identity, *arguments)
+
+
+def result(outcome: Result) -> Any:
+    assert 0 == outcome.exit_code, outcome.output
+    return json.loads(outcome.stdout)
+
+
+@pytest.mark.usefixtures("orders")
+def test_listing_shows_name_time_size_and_recoverable_range(tmp_path: Path) -> None:
+    lines = [line.split() for line in run(tmp_path, "list-backups").stdout.splitlines()]
+
+    assert ["shop/orders", "b2", "2027-01-15T08:02:30Z"] == lines[1][:3]
+    assert lines[1][3].endswith("B")
+    times = ["2027-01-15T08:02:00Z", "2027-01-15T08:03:00Z"]
+    assert ["shop/orders", *times, "latest", f"{CLUSTER_ID}/1"] == lines[4]
+    assert [] == result(run(tmp_path, "list-backups", "users", "-o", "json"))["timelines"]
+
+
+def test_retry_restores_the_point_that_the_first_attempt_selected(
+    tmp_path: Path, orders: History
+) -> None:
+    """The first attempt fails on a damaged part. The store then gains later data."""
+    key = orders.backup("b3", 3.5)
+    orders.objects.put(key, bytes(len(orders.objects.get(key, 10**6))))
+    assert 78 == restore(tmp_path, "--from-cluster=orders").exit_code
+    orders.backup("b3", 3.5)
+    orders.write(4).backup("b4", 4.5)
+
+    for _ in range(2):  # the second run finds the completed restore
+        restored = result(restore(tmp_path, "--from-cluster=orders"))
+        assert ("b3", minute(3)) == (restored["backup_id"], restored["txn_ts"])
+    latest = result(restore(tmp_path, "--target-time=latest", "--dry-run"))
+    assert ("b4", CLUSTER_ID) == (latest["backup_id"], latest["from_cluster_id"])
+
+
+@pytest.mark.usefixtures("orders")
+def test_backup_id_alone_replays_nothing_unless_latest_is_requested(tmp_path: Path) -> None:
+    alone = restore(tmp_path, "--backup-id=b2", "--dry-run")
+    latest = restore(tmp_path, "--backup-id=b2", "--target-time=latest")
+
+    assert [minute(2), minute(3)] == [result(each)["txn_ts"] for each in (alone, latest)]
