@@ -504,18 +504,19 @@ spec:
                         Initialize the cluster from a backup. The new cluster gets its own cluster
                         ID.
                       type: object
-                      required: [storage, clusterID, backupID]
+                      required: [storage]
                       x-kubernetes-validations:
                         - rule: '!has(self.targetTime) || !has(self.targetIndex)'
                           message: set at most one of targetTime and targetIndex
                       properties:
                         storage:
                           description: >-
-                            The location of the backup. Set exactly one of `s3` and `pvc`.
+                            The location of the backup. Set exactly one of `s3`, `gcs`, `azure` and
+                            `pvc`.
                           type: object
                           x-kubernetes-validations:
-                            - rule: has(self.s3) != has(self.pvc)
-                              message: storage must set exactly one of s3 and pvc
+                            - rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x, x)'
+                              message: storage must set exactly one of s3, gcs, azure and pvc
                           properties:
                             s3:
                               description: A bucket in Amazon S3 or in an S3-compatible object
@@ -573,6 +574,146 @@ spec:
                                       type: string
                                       default: ''
                                       maxLength: 253
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                            gcs:
+                              description: A bucket in Google Cloud Storage.
+                              type: object
+                              required: [bucket]
+                              properties:
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 222
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                endpoint:
+                                  description: >-
+                                    The URL of a private endpoint or an emulator. Leave it empty for
+                                    the public endpoint.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  pattern: ^(https?://.+)?$
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with a service account key under
+                                        `service-account.json`. If empty, the pod uses its workload
+                                        identity.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                            azure:
+                              description: A container in Azure Blob Storage.
+                              type: object
+                              required: [account, container]
+                              properties:
+                                account:
+                                  description: The name of the storage account.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 24
+                                container:
+                                  description: The name of the container, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 63
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                endpoint:
+                                  description: >-
+                                    The URL of the account's blob service. If empty, it is
+                                    `https://<account>.blob.core.windows.net`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  pattern: ^(https?://.+)?$
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with the key `account-key` or
+                                        `sas-token`. If empty, the pod uses its workload identity.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
                             pvc:
                               description: >-
                                 An existing PersistentVolumeClaim (PVC) that the backup and restore
@@ -596,26 +737,44 @@ spec:
                                     - rule: '!self.matches(''(^|/)[.][.]?(/|$)'') && !self.startsWith(''/'')'
                                       message: subPath must be a relative path without . or ..
                                         components
+                        clusterName:
+                          description: >-
+                            The name of the cluster that was backed up, as `NAME` or
+                            `NAMESPACE/NAME`. `kubectl fauna backups` lists the names. It can be
+                            omitted if the storage holds only one cluster, or one with the name and
+                            namespace of the target.
+                          type: string
+                          minLength: 1
+                          maxLength: 128
+                        incarnation:
+                          description: >-
+                            Restore only from this incarnation. By default, the target time selects
+                            the incarnation, and `latest` selects the newest one.
+                          type: integer
+                          minimum: 1
                         clusterID:
                           description: >-
-                            The ID of the cluster that was backed up. It is the directory below
-                            the storage prefix, and `status.clusterID` of the FaunaBackup.
+                            The ID of the cluster that was backed up. It is the directory below the
+                            storage prefix, and `status.clusterID` of the FaunaBackup. It is needed
+                            only if the name is ambiguous.
                           type: string
                           pattern: ^[0-9a-f]{32}$
                         backupID:
                           description: >-
                             The ID of the backup. It is the directory below the cluster ID, and
-                            `status.backupID` of the FaunaBackup.
+                            `status.backupID` of the FaunaBackup. If omitted, the best backup for
+                            the target is selected, and the target defaults to `latest`.
                           type: string
                           minLength: 1
                           maxLength: 100
                         targetTime:
                           description: >-
-                            Restore to this point in time (RFC 3339) by replaying the log archive
-                            on top of the backup. Log archiving must have been enabled. Cannot
-                            be combined with `targetIndex`.
+                            Restore to this point in time (RFC 3339), or to the `latest` recoverable
+                            point, by replaying the log archive on top of the backup. Cannot be
+                            combined with `targetIndex`.
                           type: string
-                          format: date-time
+                          maxLength: 40
+                          pattern: ^(latest|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d))$
                         targetIndex:
                           description: >-
                             Restore up to and including this Raft log index by replaying the log
@@ -637,7 +796,23 @@ spec:
                   x-kubernetes-validations:
                     - rule: '!has(self.archive) || !self.archive.enabled || has(self.storage)'
                       message: backup.archive requires backup.storage
+                    - rule: '!has(self.autoRestore) || !self.autoRestore.enabled || has(self.storage)'
+                      message: backup.autoRestore requires backup.storage
                   properties:
+                    autoRestore:
+                      description: >-
+                        Automatic recovery from `spec.backup.storage` after the loss of every
+                        member's volume.
+                      type: object
+                      default: {}
+                      properties:
+                        enabled:
+                          description: >-
+                            Restore the latest recoverable point when every volume is provably gone.
+                            Writes after that point are lost. Members that are merely unreachable
+                            never cause a restore.
+                          type: boolean
+                          default: false
                     archive:
                       description: >-
                         Continuous archiving of the Raft log to `spec.backup.storage`. Point-in-time
@@ -652,11 +827,11 @@ spec:
                     storage:
                       description: >-
                         The storage for the log archive, and for FaunaBackups that do not specify
-                        their own. Set exactly one of `s3` and `pvc`.
+                        their own. Set exactly one of `s3`, `gcs`, `azure` and `pvc`.
                       type: object
                       x-kubernetes-validations:
-                        - rule: has(self.s3) != has(self.pvc)
-                          message: storage must set exactly one of s3 and pvc
+                        - rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x, x)'
+                          message: storage must set exactly one of s3, gcs, azure and pvc
                       properties:
                         s3:
                           description: A bucket in Amazon S3 or in an S3-compatible object store.
@@ -711,6 +886,143 @@ spec:
                                     pod uses the credentials that its environment provides.
                                   type: string
                                   default: ''
+                                  maxLength: 253
+                            endpointCA:
+                              description: >-
+                                CA certificates to trust for the endpoint, in addition to the
+                                system's.
+                              type: object
+                              required: [name]
+                              properties:
+                                name:
+                                  description: The name of a Secret in the same namespace.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                key:
+                                  description: >-
+                                    The key in the Secret that holds the certificates in PEM format.
+                                  type: string
+                                  default: ca.crt
+                                  minLength: 1
+                                  maxLength: 253
+                        gcs:
+                          description: A bucket in Google Cloud Storage.
+                          type: object
+                          required: [bucket]
+                          properties:
+                            bucket:
+                              description: The name of the bucket, which must already exist.
+                              type: string
+                              minLength: 3
+                              maxLength: 222
+                            prefix:
+                              description: >-
+                                The key prefix. A backup is stored under `<prefix>/<cluster
+                                ID>/<backup ID>/`.
+                              type: string
+                              default: ''
+                              maxLength: 256
+                            endpoint:
+                              description: >-
+                                The URL of a private endpoint or an emulator. Leave it empty for the
+                                public endpoint.
+                              type: string
+                              default: ''
+                              maxLength: 256
+                              pattern: ^(https?://.+)?$
+                            credentials:
+                              description: The credentials for the object store.
+                              type: object
+                              default: {}
+                              properties:
+                                secretName:
+                                  description: >-
+                                    The name of a Secret with a service account key under
+                                    `service-account.json`. If empty, the pod uses its workload
+                                    identity.
+                                  type: string
+                                  default: ''
+                                  maxLength: 253
+                            endpointCA:
+                              description: >-
+                                CA certificates to trust for the endpoint, in addition to the
+                                system's.
+                              type: object
+                              required: [name]
+                              properties:
+                                name:
+                                  description: The name of a Secret in the same namespace.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                key:
+                                  description: >-
+                                    The key in the Secret that holds the certificates in PEM format.
+                                  type: string
+                                  default: ca.crt
+                                  minLength: 1
+                                  maxLength: 253
+                        azure:
+                          description: A container in Azure Blob Storage.
+                          type: object
+                          required: [account, container]
+                          properties:
+                            account:
+                              description: The name of the storage account.
+                              type: string
+                              minLength: 3
+                              maxLength: 24
+                            container:
+                              description: The name of the container, which must already exist.
+                              type: string
+                              minLength: 3
+                              maxLength: 63
+                            prefix:
+                              description: >-
+                                The key prefix. A backup is stored under `<prefix>/<cluster
+                                ID>/<backup ID>/`.
+                              type: string
+                              default: ''
+                              maxLength: 256
+                            endpoint:
+                              description: >-
+                                The URL of the account's blob service. If empty, it is
+                                `https://<account>.blob.core.windows.net`.
+                              type: string
+                              default: ''
+                              maxLength: 256
+                              pattern: ^(https?://.+)?$
+                            credentials:
+                              description: The credentials for the object store.
+                              type: object
+                              default: {}
+                              properties:
+                                secretName:
+                                  description: >-
+                                    The name of a Secret with the key `account-key` or `sas-token`.
+                                    If empty, the pod uses its workload identity.
+                                  type: string
+                                  default: ''
+                                  maxLength: 253
+                            endpointCA:
+                              description: >-
+                                CA certificates to trust for the endpoint, in addition to the
+                                system's.
+                              type: object
+                              required: [name]
+                              properties:
+                                name:
+                                  description: The name of a Secret in the same namespace.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                key:
+                                  description: >-
+                                    The key in the Secret that holds the certificates in PEM format.
+                                  type: string
+                                  default: ca.crt
+                                  minLength: 1
                                   maxLength: 253
                         pvc:
                           description: >-
@@ -853,6 +1165,12 @@ spec:
                       format: int64
                     stateHash:
                       description: The hash of the restored database state.
+                      type: string
+                    clusterID:
+                      description: The ID of the cluster that was backed up.
+                      type: string
+                    backupID:
+                      description: The ID of the backup that was restored.
                       type: string
                 memberWatermarks:
                   description: >-

@@ -190,12 +190,12 @@ spec:
                               maxLength: 40
                         storage:
                           description: >-
-                            Where to store the backup. Set exactly one of `s3` and `pvc`. If omitted,
-                            the cluster's `spec.backup.storage` is used.
+                            Where to store the backup. Set exactly one of `s3`, `gcs`, `azure` and
+                            `pvc`. If omitted, the cluster's `spec.backup.storage` is used.
                           type: object
                           x-kubernetes-validations:
-                            - rule: has(self.s3) != has(self.pvc)
-                              message: storage must set exactly one of s3 and pvc
+                            - rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.pvc)].exists_one(x, x)'
+                              message: storage must set exactly one of s3, gcs, azure and pvc
                           properties:
                             s3:
                               description: A bucket in Amazon S3 or in an S3-compatible object
@@ -252,6 +252,146 @@ spec:
                                         its environment provides.
                                       type: string
                                       default: ''
+                                      maxLength: 253
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                            gcs:
+                              description: A bucket in Google Cloud Storage.
+                              type: object
+                              required: [bucket]
+                              properties:
+                                bucket:
+                                  description: The name of the bucket, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 222
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                endpoint:
+                                  description: >-
+                                    The URL of a private endpoint or an emulator. Leave it empty for
+                                    the public endpoint.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  pattern: ^(https?://.+)?$
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with a service account key under
+                                        `service-account.json`. If empty, the pod uses its workload
+                                        identity.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
+                                      maxLength: 253
+                            azure:
+                              description: A container in Azure Blob Storage.
+                              type: object
+                              required: [account, container]
+                              properties:
+                                account:
+                                  description: The name of the storage account.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 24
+                                container:
+                                  description: The name of the container, which must already exist.
+                                  type: string
+                                  minLength: 3
+                                  maxLength: 63
+                                prefix:
+                                  description: >-
+                                    The key prefix. A backup is stored under `<prefix>/<cluster
+                                    ID>/<backup ID>/`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                endpoint:
+                                  description: >-
+                                    The URL of the account's blob service. If empty, it is
+                                    `https://<account>.blob.core.windows.net`.
+                                  type: string
+                                  default: ''
+                                  maxLength: 256
+                                  pattern: ^(https?://.+)?$
+                                credentials:
+                                  description: The credentials for the object store.
+                                  type: object
+                                  default: {}
+                                  properties:
+                                    secretName:
+                                      description: >-
+                                        The name of a Secret with the key `account-key` or
+                                        `sas-token`. If empty, the pod uses its workload identity.
+                                      type: string
+                                      default: ''
+                                      maxLength: 253
+                                endpointCA:
+                                  description: >-
+                                    CA certificates to trust for the endpoint, in addition to the
+                                    system's.
+                                  type: object
+                                  required: [name]
+                                  properties:
+                                    name:
+                                      description: The name of a Secret in the same namespace.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    key:
+                                      description: >-
+                                        The key in the Secret that holds the certificates in PEM
+                                        format.
+                                      type: string
+                                      default: ca.crt
+                                      minLength: 1
                                       maxLength: 253
                             pvc:
                               description: >-

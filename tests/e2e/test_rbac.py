@@ -15,7 +15,7 @@ from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
-from support.e2e.backups import BackupEnv, backup_env
+from support.e2e.backups import BackupEnv, backup_env, storage_spec
 from support.e2e.documents import fill
 from support.e2e.releases import NAME, TIMEOUT_S, Release
 from support.e2e.restores import Restores
@@ -39,6 +39,7 @@ def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Pa
     env.archive(enabled=False)
     exercise_backups(env)
     restore_to_new_cluster(env)
+    retry_an_automatic_restore(env)
     release = Release(env.cluster, env.namespace, tmp_path)
 
     assert [] == [describe_call(each) for each in release.audit_events() if is_forbidden(each)]
@@ -115,6 +116,22 @@ def restore_to_new_cluster(env: BackupEnv) -> None:
     restores, spec = Restores(env.database), deploy.manifest(env.cluster, replicas=1)["spec"]
     restores.create("copy", {"backupName": "kept"}, {"newCluster": {"name": "copy", "spec": spec}})
     restores.await_phase("copy", "Completed")
+
+
+def retry_an_automatic_restore(env: BackupEnv) -> None:
+    """Lose the volume of the cluster `copy`, which has no backup, and skip the retry delay."""
+    api, where = env.cluster.api, ("-n", env.namespace)
+    backup = {"storage": storage_spec(env.server), "autoRestore": {"enabled": True}}
+    api.merge(env.path("faunaclusters", "copy"), {"spec": {"backup": backup}})
+    env.cluster.kubectl("delete", "pvc,pod", "-l", "fauna.dev/cluster=copy", *where, "--wait=false")
+    automatic = f"{env.path('faunarestores')}?labelSelector=fauna.dev/component=auto-restore"
+    [first] = wait_for("a restore", lambda: api.items(automatic), seconds_max=TIMEOUT_S)
+    name, uid = first["metadata"]["name"], first["metadata"]["uid"]
+    Restores(env.database).await_phase(name, "Failed")
+    long_ago = {"status": {"completedAt": "2020-01-01T00:00:00Z"}}
+    api.merge(f"{env.path('faunarestores', name)}/status", long_ago)
+    retried = lambda: any(each["metadata"]["uid"] != uid for each in api.items(automatic))  # noqa: E731
+    wait_for("the restore to be retried", retried, seconds_max=TIMEOUT_S)
 
 
 Permission = tuple[str, str, str]  # group, resource or resource/subresource, verb

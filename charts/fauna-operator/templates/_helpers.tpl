@@ -53,6 +53,9 @@ true
 - apiGroups: [fauna.dev]
   resources: [faunarestores, faunascheduledbackups]
   verbs: [get, list, watch]
+- apiGroups: [fauna.dev]   # spec.backup.autoRestore creates a restore, and deletes it to retry
+  resources: [faunarestores]
+  verbs: [create, delete]
 - apiGroups: [fauna.dev]   # schedules create and delete backups; patch manages the finalizer
   resources: [faunabackups]
   verbs: [get, list, watch, create, patch, delete]

@@ -279,6 +279,11 @@ class CloudObjectStore:
                 )
             return memoryview(found.bytes())
         except (BaseError, OSError) as error:
+            if (
+                isinstance(error, FileNotFoundError)
+                and error_code(str(error)) in _MISSING_OBJECT_CODES
+            ):
+                raise ObjectMissing(f"{self._name}/{key} does not exist") from error
             self._fail(key, error)
 
     def list(self, prefix: str) -> Iterator[StoredObject]:
@@ -355,10 +360,8 @@ class CloudObjectStore:
     def _fail(self, key: str, error: Exception) -> NoReturn:
         if isinstance(error, StoreFailed):
             raise error
-        location, text = f"{self._name}/{key}".rstrip("/"), str(error)
-        if isinstance(error, FileNotFoundError) and error_code(text) in _MISSING_OBJECT_CODES:
-            raise ObjectMissing(f"{location} does not exist") from error
-        raise StoreFailed(f"{location}: {summarize(text)}") from error
+        location = f"{self._name}/{key}".rstrip("/")
+        raise StoreFailed(f"{location}: {summarize(str(error))}") from error
 
 
 class FolderObjectStore:

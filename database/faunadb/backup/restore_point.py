@@ -51,7 +51,7 @@ def select(catalog: Catalog, query: RestoreQuery) -> RestorePoint:
     timelines = _matching_timelines(catalog, query)
     if query.target.ts_us is not None:
         backup, target = _at_time(timelines, query, query.target.ts_us)
-        warnings = []
+        warnings: list[str] = []
     elif query.target.index is None and not query.replays:
         backup, target, warnings = _in_newest(timelines, query)[0], Target(), []
     else:
@@ -84,7 +84,7 @@ def _matching_timelines(catalog: Catalog, query: RestoreQuery) -> list[Timeline]
     ]
     names = sorted({_label(each) for each in found if each.backups})
     if not names:
-        raise TargetUnreachable("no_backup", _nothing_found(catalog, query))
+        raise TargetUnreachable("no_match", _nothing_found(catalog, query))
     if len(names) > 1 and query.preferred_cluster not in names:
         raise TargetUnreachable(
             "ambiguous_cluster",

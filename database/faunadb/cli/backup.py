@@ -4,7 +4,7 @@ Each command logs its progress to standard error and exits with one of these cod
 
     0    success; the last line of standard output is the result as JSON, except for a table
     1    the request was rejected; the reason code identifies the cause
-    64   invalid command line
+    64   invalid command line, or a cluster name that matches no cluster or several
     74   a member, the object store or the disk failed; a retry may succeed
     78   corrupt data; an administrator must investigate
 
@@ -51,6 +51,7 @@ from faunadb.server.log import Logger
 from faunadb.server.system import SystemRandom
 
 LATEST = "latest"
+NAME_ERRORS = ("no_match", "ambiguous_cluster")
 SYNC_PAUSE_S = 0.001
 CLEANUP_TIMEOUT_S = 5  # shorter than the pod's termination grace period
 
@@ -313,7 +314,8 @@ def _run(
     except Corrupt as error:
         failure = (IDENTITY_OR_CORRUPTION, error.reason, error.detail)
     except TargetUnreachable as error:
-        failure = (1, error.reason, error.detail)
+        # Kubernetes does not retry a usage error, and a retry cannot correct a wrong name.
+        failure = (USAGE if error.reason in NAME_ERRORS else 1, error.reason, error.detail)
     except DirectoryTaken as error:
         failure = (1, "directory_taken", str(error))
     except MemberRefused as error:

@@ -157,15 +157,22 @@ class UpdateStrategy(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
-    """The backup from which to create the cluster. An empty `backup_id` means none."""
+    """The backup from which to create the cluster. See `ExternalBackup` for the defaults."""
 
     storage: BackupStore = BackupStore()
     # ID of the cluster that was backed up.
     cluster_id: str = msgspec.field(name="clusterID", default="")
     backup_id: str = msgspec.field(name="backupID", default="")
+    cluster_name: str = ""
+    incarnation: int = 0
     target_time: str = ""
     target_index: int | None = None
     timeout: str = "12h"
+
+    @property
+    def requested(self) -> bool:
+        """Return whether the spec asks for a restore."""
+        return self.storage != BackupStore()
 
 
 class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):

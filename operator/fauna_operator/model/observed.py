@@ -200,6 +200,13 @@ class TemplateHistory(msgspec.Struct, frozen=True):
     feature_level: int = 1
 
 
+class BaseBackup(msgspec.Struct, frozen=True):
+    """The FaunaBackup that the operator takes after a restore."""
+
+    created: float
+    finished: bool  # completed or failed
+
+
 class Inventory(msgspec.Struct, frozen=True):
     """The Kubernetes objects that are relevant to one cluster."""
 
@@ -241,6 +248,11 @@ class Observed(msgspec.Struct, frozen=True):
     watermarks: Mapping[int, Watermark] = {}  # by member ID, including unreachable members
     restore_requests: tuple[RestoreRequest, ...] = ()  # the accepted FaunaRestores of this cluster
     jobs: tuple[Job, ...] = ()  # the restore Jobs that write to volumes of this cluster
+    base_backup: BaseBackup | None = None  # read only until the cluster accepts writes
+    # The next two are read only if automatic restores are enabled and no member reports data.
+    auto_restore: RestoreRequest | None = None
+    # The member ID of each PersistentVolume that has outlived its PVC; None if unknown.
+    unclaimed_volumes: Mapping[str, int] | None = None
     # Recent errors from the API server, by the name or template hash of the rejected object.
     rejections: Mapping[str, str] = {}
     template_rejections: Mapping[str, str] = {}  # errors of dry runs, by kind of pod

@@ -24,12 +24,20 @@ TERMINAL_PHASES = frozenset({COMPLETED, FAILED})
 CLUSTER_OWNED_PHASES = frozenset({ACCEPTED, FENCING, RESTORING, STARTING, SCALING_UP})
 
 
-class ExternalBackup(msgspec.Struct, frozen=True, rename="camel"):
-    """The location and ID of a backup, independent of any FaunaBackup object."""
+LATEST = "latest"  # as a target time: the latest recoverable point
+
+
+class ExternalBackup(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """A backup in a store, independent of any FaunaBackup object.
+
+    Unless both IDs are set, `faunadb restore` selects a backup that matches the other fields.
+    """
 
     storage: BackupStore = BackupStore()
     cluster_id: str = msgspec.field(name="clusterID", default="")
     backup_id: str = msgspec.field(name="backupID", default="")
+    cluster_name: str = ""  # "name" or "namespace/name"
+    incarnation: int = 0
 
 
 class SurvivingMember(msgspec.Struct, frozen=True, rename="camel"):
@@ -102,6 +110,8 @@ class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     started_at: str = ""
     completed_at: str = ""
     source: ExternalBackup | None = None  # copied here because the FaunaBackup may be deleted
+    target_index: int = 0  # the entry that the validation Job selected; 0 if the spec is exact
+    warnings: tuple[str, ...] = ()
     survivor: str = ""  # name of the member that starts the new incarnation alone
     member: int = 0  # ID of that member
     old_cluster_id: str = msgspec.field(name="oldClusterID", default="")
@@ -152,6 +162,16 @@ class RestoreRequest(msgspec.Struct, frozen=True):
     def from_survivor(self) -> bool:
         """Return whether the source is a surviving member rather than a backup."""
         return self.spec.source.surviving_member is not None
+
+    @property
+    def target_index(self) -> int | None:
+        """Return the index to restore to, which is the selected one after the validation."""
+        return self.status.target_index or self.spec.source.target_index
+
+    @property
+    def target_time(self) -> str:
+        """Return the time to restore to, or "" once an index has been selected for it."""
+        return "" if self.status.target_index else self.spec.source.target_time
 
     @property
     def cluster(self) -> str:

@@ -1,6 +1,6 @@
 """The backup storage location, which is the `storage` block shared by several CRDs.
 
-CRD validation guarantees that a block specifies exactly one of S3 and a PVC.
+CRD validation guarantees that a block specifies exactly one kind of store.
 """
 
 from typing import Any
@@ -9,9 +9,16 @@ import msgspec
 
 
 class StoreCredentials(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A Secret with `access-key-id`, `secret-access-key` and optional `session-token`, `ca.crt`."""
+    """A Secret with the credential files that `faunadb --credentials-dir` reads."""
 
     secret_name: str = ""  # "" uses the credentials of the pod's environment
+
+
+class EndpointCa(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A key of a Secret with the CA certificates of a store's endpoint."""
+
+    name: str
+    key: str = "ca.crt"
 
 
 class S3Store(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -23,6 +30,28 @@ class S3Store(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     endpoint: str = ""
     force_path_style: bool = False
     credentials: StoreCredentials = StoreCredentials()
+    endpoint_ca: EndpointCa | None = msgspec.field(name="endpointCA", default=None)
+
+
+class GcsStore(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A bucket in Google Cloud Storage."""
+
+    bucket: str
+    prefix: str = ""
+    endpoint: str = ""
+    credentials: StoreCredentials = StoreCredentials()
+    endpoint_ca: EndpointCa | None = msgspec.field(name="endpointCA", default=None)
+
+
+class AzureStore(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A container in Azure Blob Storage."""
+
+    account: str
+    container: str
+    prefix: str = ""
+    endpoint: str = ""
+    credentials: StoreCredentials = StoreCredentials()
+    endpoint_ca: EndpointCa | None = msgspec.field(name="endpointCA", default=None)
 
 
 class VolumeStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -37,6 +66,8 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
 
     s3: S3Store | None = None
     pvc: VolumeStore | None = None
+    gcs: GcsStore | None = None
+    azure: AzureStore | None = None
 
     @property
     def as_dict(self) -> dict[str, Any]:
@@ -55,13 +86,21 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         """
         if self.pvc is not None:
             return _joined(f"pvc://{self.pvc.claim_name}", self.pvc.sub_path)
+        if self.gcs is not None:
+            return _joined(f"gs://{self.gcs.bucket}", self.gcs.prefix)
+        if self.azure is not None:
+            return _joined(f"az://{self.azure.container}", self.azure.prefix)
         assert self.s3 is not None, "the CRD requires exactly one"
         return _joined(f"s3://{self.s3.bucket}", self.s3.prefix)
 
     @property
-    def secret_name(self) -> str:
-        """Return the name of the credentials Secret that a Job must mount, or "" if none."""
-        return self.s3.credentials.secret_name if self.s3 is not None else ""
+    def secret_names(self) -> tuple[str, ...]:
+        """Return the names of the Secrets that a Job must mount."""
+        cloud = self.s3 or self.gcs or self.azure
+        if cloud is None:
+            return ()
+        ca_name = cloud.endpoint_ca.name if cloud.endpoint_ca is not None else ""
+        return tuple(name for name in (cloud.credentials.secret_name, ca_name) if name)
 
     @property
     def pvc_name(self) -> str:
@@ -75,11 +114,18 @@ class Archive(msgspec.Struct, frozen=True, rename="camel"):
     enabled: bool = False
 
 
+class AutoRestore(msgspec.Struct, frozen=True):
+    """The policy of restoring the latest recoverable point when every volume is gone."""
+
+    enabled: bool = False
+
+
 class Backups(msgspec.Struct, frozen=True, rename="camel"):
     """The `spec.backup` block of a FaunaCluster."""
 
     storage: BackupStore | None = None  # the default for backups that specify no storage
     archive: Archive = Archive()
+    auto_restore: AutoRestore = AutoRestore()
 
 
 def _joined(root: str, path: str) -> str:

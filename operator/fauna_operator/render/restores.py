@@ -14,7 +14,7 @@ import msgspec
 from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.model.containers import CONTAINER
 from fauna_operator.model.desired import seconds
-from fauna_operator.model.restores import ExternalBackup, RestoreRequest
+from fauna_operator.model.restores import LATEST, ExternalBackup, RestoreRequest
 from fauna_operator.render import names
 from fauna_operator.render.customize import customize_workload, pod_template
 from fauna_operator.render.identity import member_pvc
@@ -52,6 +52,80 @@ def restore_pvc(
     manifest = member_pvc(desired, identity, member_id, size)
     manifest["metadata"]["annotations"][names.RESTORE] = restore
     return manifest
+
+
+def base_backup_name(desired: Desired, identity: ClusterIdentity) -> str:
+    """Return the name of the FaunaBackup that follows the restore of the current incarnation."""
+    return f"{_incarnation_name(desired, identity)}-base"
+
+
+def base_backup(desired: Desired, identity: ClusterIdentity) -> Manifest:
+    """Return the FaunaBackup of a restored cluster that does not accept writes yet."""
+    return {
+        "apiVersion": names.API_VERSION,
+        "kind": "FaunaBackup",
+        "metadata": {
+            "name": base_backup_name(desired, identity),
+            "namespace": desired.namespace,
+            "labels": names.labels(desired, component=names.BASE_BACKUP),
+        },
+        "spec": {
+            "clusterRef": {"name": desired.name},
+            "target": "Leader",  # the other members may still be joining
+            "allowUnhealthyCluster": True,
+        },
+    }
+
+
+def auto_restore_name(desired: Desired, identity: ClusterIdentity) -> str:
+    """Return the name of the FaunaRestore that follows the loss of the current incarnation."""
+    return f"{_incarnation_name(desired, identity)}-auto"
+
+
+def auto_restore(desired: Desired, identity: ClusterIdentity) -> Manifest:
+    """Return the in-place FaunaRestore of the current incarnation's latest recoverable point."""
+    storage = desired.spec.backup.storage
+    assert storage is not None, "the CRD requires storage if automatic restores are enabled"
+    source = ExternalBackup(storage, identity.cluster_id, incarnation=identity.incarnation)
+    return {
+        "apiVersion": names.API_VERSION,
+        "kind": "FaunaRestore",
+        "metadata": {
+            "name": auto_restore_name(desired, identity),
+            "namespace": desired.namespace,
+            "labels": names.labels(desired, component=names.AUTO_RESTORE),
+            "ownerReferences": [names.owner(desired)],
+        },
+        "spec": {
+            "source": {"external": msgspec.to_builtins(source), "targetTime": LATEST},
+            "target": {"inPlace": {"clusterName": desired.name, "safetyBackup": False}},
+            "confirm": {"clusterUID": desired.uid, "acceptDataLoss": True},
+        },
+    }
+
+
+def is_automatic(resource: Manifest) -> bool:
+    """Return whether a FaunaRestore was created by the operator after a total loss."""
+    labels = resource["metadata"].get("labels") or {}
+    return bool(labels.get(names.COMPONENT) == names.AUTO_RESTORE)
+
+
+def _incarnation_name(desired: Desired, identity: ClusterIdentity) -> str:
+    """Return a unique name that leaves room for a suffix in a FaunaRestore's 40 characters."""
+    return f"{desired.name[:20].rstrip('-')}-{identity.cluster_id[:8]}-{identity.incarnation}"
+
+
+def _source_flags(desired: Desired, source: ExternalBackup) -> list[str]:
+    flags = {
+        "--from-cluster": source.cluster_name,
+        "--from-cluster-id": source.cluster_id,
+        "--from-incarnation": source.incarnation,
+        "--backup-id": source.backup_id,
+    }
+    if not source.cluster_id:
+        name = source.cluster_name.rpartition("/")[2] or desired.name
+        flags["--prefer-cluster"] = f"{desired.namespace}/{name}"
+    return [f"{flag}={value}" for flag, value in flags.items() if value]
 
 
 def restore_job(desired: Desired, job_spec: RestoreJobSpec) -> Manifest:
@@ -156,8 +230,7 @@ def _pod(
                 "args": [
                     "restore",
                     *access.arguments,
-                    f"--from-cluster-id={source.cluster_id}",
-                    f"--backup-id={source.backup_id}",
+                    *_source_flags(desired, source),
                     *flags,
                 ],
                 "resources": {

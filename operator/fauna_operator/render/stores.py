@@ -12,7 +12,9 @@ from urllib.parse import urlencode
 Manifest = dict[str, Any]
 
 CREDENTIALS_DIR = "/etc/faunadb/store"
+CA_DIR = "/etc/faunadb/store-ca"
 BACKUPS_DIR = "/backups"
+SCHEMES = {"s3": "s3", "gcs": "gs", "azure": "az"}
 
 
 class StoreAccess(NamedTuple):
@@ -33,7 +35,8 @@ def store_access(storage: Mapping[str, Any], *, writes: bool) -> StoreAccess:
     """
     if "pvc" in storage:
         return _volume(storage["pvc"], writes=writes)
-    return _s3(storage["s3"])
+    ((kind, store),) = storage.items()
+    return _cloud(SCHEMES[kind], store)
 
 
 def _volume(pvc: Mapping[str, Any], *, writes: bool) -> StoreAccess:
@@ -46,18 +49,27 @@ def _volume(pvc: Mapping[str, Any], *, writes: bool) -> StoreAccess:
     return StoreAccess((f"--store={url}",), (volume,), (mount,))
 
 
-def _s3(s3: Mapping[str, Any]) -> StoreAccess:
-    options = {key: s3[key] for key in ("region", "endpoint") if s3.get(key)}
-    if s3.get("forcePathStyle"):
+def _cloud(scheme: str, store: Mapping[str, Any]) -> StoreAccess:
+    options = {key: store[key] for key in ("account", "region", "endpoint") if store.get(key)}
+    if store.get("forcePathStyle"):
         options["path_style"] = "true"
-    prefix = s3.get("prefix", "").strip("/")
-    url = f"s3://{s3['bucket']}" + (f"/{prefix}" if prefix else "")
-    url += f"?{urlencode(options)}" if options else ""
-    name = s3.get("credentials", {}).get("secretName", "")
-    if not name:
-        return StoreAccess((f"--store={url}",), (), ())
-    secret = {"name": "store", "secret": {"secretName": name, "defaultMode": 0o440}}
-    mount = {"name": "store", "mountPath": CREDENTIALS_DIR, "readOnly": True}
+    prefix = store.get("prefix", "").strip("/")
+    url = f"{scheme}://{store.get('bucket') or store['container']}"
+    url += (f"/{prefix}" if prefix else "") + (f"?{urlencode(options)}" if options else "")
+    arguments, secrets = [f"--store={url}"], []
+    if name := store.get("credentials", {}).get("secretName", ""):
+        arguments.append(f"--credentials-dir={CREDENTIALS_DIR}")
+        secrets.append(("store", CREDENTIALS_DIR, {"secretName": name}))
+    if ca := store.get("endpointCA"):
+        arguments.append(f"--ca-file={CA_DIR}/ca.crt")
+        # Only this key is mounted, because the Secret may also hold the CA's private key.
+        items = [{"key": ca.get("key", "ca.crt"), "path": "ca.crt"}]
+        secrets.append(("store-ca", CA_DIR, {"secretName": ca["name"], "items": items}))
     return StoreAccess(
-        (f"--store={url}", f"--credentials-dir={CREDENTIALS_DIR}"), (secret,), (mount,)
+        tuple(arguments),
+        tuple(
+            {"name": name, "secret": {**secret, "defaultMode": 0o440}}
+            for name, _, secret in secrets
+        ),
+        tuple({"name": name, "mountPath": path, "readOnly": True} for name, path, _ in secrets),
     )

@@ -31,6 +31,7 @@ from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
 from fauna_operator.render import names
+from fauna_operator.render.restores import is_automatic
 
 CONTROLLER = "fauna.dev/fauna-operator"
 EVENTS_PER_REASON_MAX = 10
@@ -79,6 +80,7 @@ def event_for_action(desired: Desired, action: Action) -> Event | None:
             )
         case Delete(kind="PersistentVolumeClaim"):
             return Event("VolumeDeleted", f"{action.name}: {action.why}")
+
         case RecordTemplate(failed=True):
             return Event("RolloutPaused", action.why, warning=True)
     return None
@@ -91,6 +93,8 @@ def event_for_restore(action: UpdateRestoreStatus) -> Event | None:
     if reason is None or status.phase == action.request.status.phase:
         return None
     message = f"{action.request.name}: {status.message}"
+    if is_automatic(action.request.resource):  # even its success means that data may be lost
+        return Event(f"Auto{reason}", f"every volume was gone; {message}", warning=True)
     return Event(reason, message, warning=reason != "RestoreFinished")
 
 

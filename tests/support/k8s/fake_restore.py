@@ -67,6 +67,7 @@ class RestoreEnvironment(ClusterEnvironment):
     kubelet_down: set[int] = field(default_factory=set)  # members whose pods cannot terminate
     latest_writer: int = 0  # the latest incarnation that acknowledged a write
     seconds: float = 0.0
+    newest_backup: str = "b1"  # the backup that a Job selects
     job_fails: bool = False
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
@@ -78,7 +79,15 @@ class RestoreEnvironment(ClusterEnvironment):
             job = self._visible_objects().get(("Job", selector.partition("=")[2]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):
                 return []
-            text = msgspec.json.encode({"index": RESTORED_LAST, "txn_ts": 1, "state_hash": "ab"})
+            text = msgspec.json.encode(
+                {
+                    "index": RESTORED_LAST,
+                    "txn_ts": 1,
+                    "state_hash": "ab",
+                    "from_cluster_id": "ab" * 16,
+                    "backup_id": self.newest_backup,
+                }
+            )
             state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
             status = {"containerStatuses": [{"name": "faunadb", "state": state}]}
             return [{"metadata": {"ownerReferences": [job["metadata"]]}, "status": status}]

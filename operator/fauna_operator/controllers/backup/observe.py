@@ -113,8 +113,8 @@ async def _missing_dependency(
     namespace, recorded = backup.namespace, backup.record.storage
     storage = recorded or backup.spec.storage or (source.storage if source is not None else None)
     required = []
-    if storage is not None and storage.secret_name:
-        required.append(("Secret", storage.secret_name))
+    if storage is not None:
+        required += [("Secret", name) for name in storage.secret_names]
     if storage is not None and storage.pvc_name:
         required.append(("PersistentVolumeClaim", storage.pvc_name))
     if backup.deleted is None:

@@ -56,6 +56,7 @@ def backup_job(backup: Backup, cluster: SourceCluster, remaining_s: float) -> Ma
         f"--members={members}",
         f"--tls-dir={TLS_DIR}",
         *_backup_id_args(backup),
+        f"--cluster-name={backup.namespace}/{spec.cluster_ref.name}",
         f"--verify={spec.verify.lower()}",
         f"--prefer={PREFER[spec.target]}",
         f"--scratch-dir={SCRATCH}",

@@ -30,6 +30,7 @@ PROGRESS_REASONS = {
     "Recovering": "Restoring",
     "Restoring": "Restoring",
     "RestoreFailed": "Stalled",
+    "AutoRestoreBlocked": "Stalled",
 }
 STALLED_REASONS = ("Stalled", "Unschedulable")  # these do not resolve without intervention
 DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutStuck")

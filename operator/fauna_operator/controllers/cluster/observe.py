@@ -17,6 +17,7 @@ from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster import parse
+from fauna_operator.controllers.cluster.observe_recovery import with_recovery_objects
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
     Desired,
@@ -73,7 +74,7 @@ async def observe(
         jobs=jobs,
         new_cluster_id=secrets.token_hex(16),
     )
-    return observed.without_stale_incarnations()
+    return await with_recovery_objects(kube, desired, observed.without_stale_incarnations())
 
 
 async def requery_members(
@@ -131,7 +132,7 @@ async def _read_restore_jobs(
     job_names = [f"{request.name}-restore" for request in requests if not request.from_survivor]
     # `restored` is written before `bootstrapped`, and the Job is needed until both are set.
     finished = status.get("restored") and status.get("bootstrapped")
-    if desired.spec.bootstrap.restore.backup_id and not finished:
+    if desired.spec.bootstrap.restore.requested and not finished:
         job_names.append(f"{desired.name}-init-restore")
     jobs = [await read_job(kube, desired.namespace, name) for name in job_names]
     return tuple(job for job in jobs if job is not None)

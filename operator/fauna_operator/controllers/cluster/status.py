@@ -75,7 +75,13 @@ def _restore_fields(desired: Desired, observed: Observed) -> Status:
     pvc_uids = {pvc.uid for pvc in observed.inventory.pvcs if pvc.cluster_uid == desired.uid}
     results = [job.result for job in observed.jobs if job.pvc_uid in pvc_uids and job.result]
     if results:
-        keys = (("index", "index"), ("term", "term"), ("state_hash", "stateHash"))
+        keys = (
+            ("index", "index"),
+            ("term", "term"),
+            ("state_hash", "stateHash"),
+            ("from_cluster_id", "clusterID"),
+            ("backup_id", "backupID"),
+        )
         fields["restored"] = {name: results[0][key] for key, name in keys if key in results[0]}
     elif "restored" in observed.status:
         fields["restored"] = observed.status["restored"]

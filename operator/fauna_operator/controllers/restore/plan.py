@@ -3,13 +3,15 @@
     Pending → Validating → Completed                        dry run
     Pending → Validating → [SafetyBackup] → Accepted → …    in place, from a backup
     Pending → Accepted → …                                  in place, from a surviving member
-    Pending → Creating → Completed                          into a new cluster
+    Pending → [Validating] → Creating → Completed           into a new cluster
 
 `plan` is pure. Each step either writes a new status or creates one object, and the inputs of a step
 are stored in the status before it runs.
 
 No member is stopped until a Job has read the backup. Otherwise a wrong Secret or bucket name would
-keep the cluster down until the restore timed out.
+keep the cluster down until the restore timed out. That Job also selects the backup and the log
+index for a source such as "latest". They are stored in the status, so every later Job restores the
+same point even if the store changes.
 """
 
 import msgspec
@@ -28,6 +30,7 @@ from fauna_operator.model.restores import (
     COMPLETED,
     CREATING,
     FAILED,
+    LATEST,
     PENDING,
     SAFETY_BACKUP,
     TERMINAL_PHASES,
@@ -41,6 +44,8 @@ from fauna_operator.model.restores import (
 from fauna_operator.render import names
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.restores import RestoreJobSpec, trial_job
+
+UNUSED_CLUSTER_ID = "0" * 32  # for a validation Job, which creates no member
 
 
 class TargetCluster(msgspec.Struct, frozen=True):
@@ -139,20 +144,45 @@ def _start(request: RestoreRequest, observed: Observation, now: float) -> Step:
 def _first_phase(request: RestoreRequest, source: ExternalBackup | None) -> dict[str, str]:
     """Return the status fields for the phase that follows Pending."""
     spec = request.spec
-    if source is not None and (spec.dry_run or spec.target.in_place is not None):
+    if source is not None and (
+        spec.dry_run or spec.target.in_place is not None or _needs_selection(request, source)
+    ):
         return {
             "phase": VALIDATING,
             "message": f"Job {validation_job_name(request)} is validating the backup",
         }
-    if spec.target.in_place is None:
-        return {"phase": CREATING, "message": "creating the cluster"}
     return _phase_after_validation(request)
 
 
+def _needs_selection(request: RestoreRequest, source: ExternalBackup) -> bool:
+    """Return whether the point to restore depends on what the store holds."""
+    return not (source.cluster_id and source.backup_id) or request.target_time == LATEST
+
+
+def _store_selection(request: RestoreRequest, source: ExternalBackup, job: Job, now: float) -> Step:
+    """Record the backup and the index that the validation Job selected."""
+    result = job.result
+    if not result.get("backup_id"):
+        why = f"the result of Job {job.name} is no longer available; create another FaunaRestore"
+        return _update_status(request, now, phase=FAILED, message=why)
+    selected = ExternalBackup(source.storage, result["from_cluster_id"], result["backup_id"])
+    return _update_status(
+        request,
+        now,
+        message=f"selected backup {selected.backup_id} and entry {result['index']}",
+        source=selected,
+        target_index=int(result["index"]),
+        restored_time=iso(result["txn_ts"] / 1e6) if result.get("txn_ts") else "",
+        warnings=tuple(result.get("warnings", ())),
+    )
+
+
 def _phase_after_validation(request: RestoreRequest) -> dict[str, str]:
-    """Return the status fields for the next phase of an in-place restore that may proceed."""
+    """Return the status fields for the next phase of a restore that may proceed."""
     in_place = request.spec.target.in_place
-    if request.from_survivor or in_place is None or not in_place.safety_backup:
+    if in_place is None:
+        return {"phase": CREATING, "message": "creating the cluster"}
+    if request.from_survivor or not in_place.safety_backup:
         return {
             "phase": ACCEPTED,
             "message": "waiting for the cluster controller to start the restore",
@@ -175,7 +205,7 @@ def _resolve_source(
     """
     requested = request.spec.source
     if requested.external is not None or request.from_survivor:
-        return requested.external
+        return _with_default_name(request, requested.external)
     if observed.backup is None:
         return f"FaunaBackup {requested.backup_name} not found"
     record, deleted = observed.backup.record, observed.backup.deleted is not None
@@ -188,6 +218,17 @@ def _resolve_source(
     return ExternalBackup(record.storage, record.cluster_id, record.backup_id)
 
 
+def _with_default_name(
+    request: RestoreRequest, source: ExternalBackup | None
+) -> ExternalBackup | None:
+    """Never let an in-place restore that names no source cluster pick another cluster's data."""
+    if source is None or request.spec.target.in_place is None:
+        return source
+    if source.cluster_name or source.cluster_id or source.backup_id:
+        return source
+    return msgspec.structs.replace(source, cluster_name=f"{request.namespace}/{request.cluster}")
+
+
 def _validate(request: RestoreRequest, observed: Observation, now: float) -> Step:
     """Run a Job that reads the backup. A dry run then reports the restore point and data loss."""
     job, source = observed.validation_job, request.status.source
@@ -197,7 +238,7 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
             name=validation_job_name(request),
             pvc_uid=request.uid,
             member_id=1,
-            cluster_id=source.cluster_id,
+            cluster_id=source.cluster_id or UNUSED_CLUSTER_ID,
             incarnation=1,
             source=source,
             target_index=request.spec.source.target_index,
@@ -216,8 +257,15 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
         return _update_status(
             request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
         )
-    if job.state != "Complete":
-        return Step()
+    return _after_validation(request, observed, job, now) if job.state == "Complete" else Step()
+
+
+def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:
+    """Store the selected point, then move on or, in a dry run, report the result."""
+    source = request.status.source
+    assert source is not None, "the source is stored when the restore leaves Pending"
+    if _needs_selection(request, source):
+        return _store_selection(request, source, job, now)
     if not request.spec.dry_run:
         return _update_status(request, now, **_phase_after_validation(request))
     index, micros = int(job.result.get("index", 0)), int(job.result.get("txn_ts", 0))
@@ -347,17 +395,16 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
 
 
 def _bootstrap(request: RestoreRequest, source: ExternalBackup) -> Manifest:
-    requested = request.spec.source
     restore: Manifest = {
         "storage": source.storage.as_dict,
         "clusterID": source.cluster_id,
         "backupID": source.backup_id,
         "timeout": request.spec.timeout,
     }
-    if requested.target_time:
-        restore["targetTime"] = requested.target_time
-    if requested.target_index is not None:
-        restore["targetIndex"] = requested.target_index
+    if request.target_time:
+        restore["targetTime"] = request.target_time
+    if request.target_index is not None:
+        restore["targetIndex"] = request.target_index
     return {"restore": restore}
 
 

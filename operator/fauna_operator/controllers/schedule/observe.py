@@ -16,9 +16,21 @@ async def observe(kube: Kubernetes, schedule: Schedule) -> Observation:
     """Read the backups that carry the schedule's label. Raises `OperatorError` if a read fails."""
     items = await kube.find(KIND, schedule.namespace, f"{names.SCHEDULE}={schedule.name}")
     backups = tuple(_parse_backup(item) for item in items)
-    inactive = {backup.name for backup in backups if not backup.active}
+    base_backups = await _read_base_backups(kube, schedule)
+    inactive = {backup.name for backup in (*backups, *base_backups) if not backup.active}
     restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
-    return Observation(backups, frozenset(restores.values()))
+    return Observation(backups, frozenset(restores.values()), base_backups)
+
+
+async def _read_base_backups(kube: Kubernetes, schedule: Schedule) -> tuple[ScheduledBackup, ...]:
+    """Return the backups that followed restores of the cluster, if they share our storage."""
+    spec = schedule.spec.template.spec
+    if spec.storage is not None:
+        return ()
+    selector = f"{names.CLUSTER}={spec.cluster_ref.name},{names.COMPONENT}={names.BASE_BACKUP}"
+    return tuple(
+        _parse_backup(item) for item in await kube.find(KIND, schedule.namespace, selector)
+    )
 
 
 def _parse_backup(item: Object) -> ScheduledBackup:

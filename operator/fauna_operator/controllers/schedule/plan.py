@@ -93,6 +93,7 @@ class Observation(msgspec.Struct, frozen=True):
 
     backups: tuple[ScheduledBackup, ...] = ()
     in_use: frozenset[str] = frozenset()  # names of the backups that a FaunaRestore is reading
+    base_backups: tuple[ScheduledBackup, ...] = ()  # taken by the operator after restores
 
 
 class SkipRuns(msgspec.Struct, frozen=True, tag=True):
@@ -119,6 +120,10 @@ def plan(schedule: Schedule, observed: Observation, now: float) -> PlanResult:
     except InvalidSchedule as error:
         return Blocked("InvalidSchedule", str(error))
     expired = backups_to_delete(observed.backups, schedule.spec.retention, observed.in_use, now)
+    if observed.base_backups:  # they expire by the same policy, but displace no scheduled backup
+        everything = (*observed.backups, *observed.base_backups)
+        candidates = backups_to_delete(everything, schedule.spec.retention, observed.in_use, now)
+        expired += tuple(each for each in candidates if each[0] in observed.base_backups)
     if expired:
         return tuple(
             Delete(KIND, backup.name, backup.uid, backup.resource_version, why)

@@ -190,6 +190,6 @@ def test_unknown_name_is_refused_with_what_the_store_holds(tmp_path: Path) -> No
     History(FolderObjectStore(tmp_path / "a/b"), "shop/users").write(1).backup("b1", 1)
 
     assert (
-        "no_backup: the object store has no usable backup of cluster users;"
+        "no_match: the object store has no usable backup of cluster users;"
         " it has backups of shop/orders; it has backups under the prefix a/b"
     ) == refusal(objects, cluster="users")

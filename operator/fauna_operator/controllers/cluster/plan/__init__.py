@@ -17,11 +17,13 @@ from collections.abc import Callable
 import msgspec
 
 from fauna_operator.controllers.cluster.plan import (
+    base_backup,
     identity,
     membership,
     recovery,
     resources,
     rollout,
+    total_loss,
 )
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Blocked, Desired, Observed, Plan
@@ -82,11 +84,15 @@ RULES = (
     # Runs without a leader, because a full disk may be the reason that there is none.
     Rule("resize_pvcs", resources.resize_pvcs),
     Rule("bootstrap", membership.bootstrap, "Bootstrap"),
+    Rule(
+        "restore_after_total_loss", total_loss.restore_after_total_loss, progress_reason="Restoring"
+    ),
     Rule("require_leader", membership.require_leader),
     Rule("complete_restore", recovery.complete_restore, progress_reason="Restoring"),
     Rule("ensure_labels", resources.ensure_labels),
     Rule("retire_members", resources.retire_members, "RemoveMember"),
     Rule("await_pending_change", membership.await_pending_change),
+    Rule("take_base_backup", base_backup.take_base_backup, progress_reason="Restoring"),
     Rule("enable_writes", membership.enable_writes, "Bootstrap"),
     Rule("remove_lost_learner", membership.remove_lost_learner, "ReplaceMember", "Replacing"),
     Rule("replace_lost_voter", membership.replace_lost_voter, "ReplaceMember", "Replacing"),

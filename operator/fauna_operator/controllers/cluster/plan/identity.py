@@ -34,14 +34,14 @@ def ensure_identity(view: View) -> Outcome:
     ]
     member_ids = {pvc.member_id for pvc in orphaned}
     alive = [pod.name for pod in view.observed.inventory.pods if pod.member_id in member_ids]
-    if alive and view.desired.spec.bootstrap.restore.backup_id:
+    if alive and view.desired.spec.bootstrap.restore.requested:
         return Outcome.stop(
             "OrphanedVolumes",
             f"pods {', '.join(alive)} of a deleted FaunaCluster {view.desired.name} are "
             "still running and may hold writes made after the backup; delete these pods "
             "(their volumes will be quarantined) or choose another cluster name",
         )
-    if orphaned and view.desired.spec.bootstrap.restore.backup_id:
+    if orphaned and view.desired.spec.bootstrap.restore.requested:
         return Outcome(tuple(quarantine(pvc, "left by a deleted FaunaCluster") for pvc in orphaned))
     if orphaned:
         return Outcome.stop(

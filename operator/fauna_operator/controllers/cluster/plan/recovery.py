@@ -27,6 +27,7 @@ from fauna_operator.controllers.cluster.plan.fencing import (
     wait_for,
 )
 from fauna_operator.controllers.cluster.plan.survivors import select_and_fence
+from fauna_operator.controllers.cluster.plan.total_loss import is_total_loss
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import new_volume_size
 from fauna_operator.model import Action, Annotate, Create, Delete, Job, PersistIdentity
@@ -45,7 +46,7 @@ from fauna_operator.model.restores import (
     RestoreRequest,
 )
 from fauna_operator.render.names import RESTORE
-from fauna_operator.render.restores import RestoreJobSpec, restore_job, restore_pvc
+from fauna_operator.render.restores import RestoreJobSpec, is_automatic, restore_job, restore_pvc
 
 
 def recover(view: View) -> Outcome:
@@ -121,6 +122,9 @@ def _precondition_error(view: View, request: RestoreRequest) -> str:
 def _restore_in_place(view: View, request: RestoreRequest) -> Outcome:
     """Fence all members, restore the backup to a new volume, then commit the new incarnation."""
     status, identity = request.status, view.identity
+    if status.phase == ACCEPTED and is_automatic(request.resource) and not is_total_loss(view):
+        why = "cancelled: a volume may still hold data, or spec.backup.autoRestore was disabled"
+        return fail_restore(view, request, why)
     if status.phase == ACCEPTED:
         return report(
             view,
@@ -169,8 +173,8 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
         cluster_id=view.identity.cluster_id,
         incarnation=status.new_incarnation,
         source=source,
-        target_index=request.spec.source.target_index,
-        target_time=request.spec.source.target_time,
+        target_index=request.target_index,
+        target_time=request.target_time,
         min_timestamp_micros=status.min_timestamp_micros,
         timeout=request.spec.timeout,
         owner=request,
@@ -325,7 +329,8 @@ def _report_scale_up(
     leader, desired_voters = view.observed.leader, view.desired.spec.voters
     voters = len(leader.configuration.voters) if leader and leader.configuration else 0
     if leader is not None and leader.open and voters == desired_voters:
-        return report(view, request, phase=COMPLETED, message=f"all {voters} voters have joined")
+        message = f"all {voters} voters have joined{_loss_report(request)}"
+        return report(view, request, phase=COMPLETED, message=message)
     message = f"{voters} of {desired_voters} voters have joined"
     if next_request is not None and leader is None and request.status.phase == SCALING_UP:
         message = (
@@ -333,6 +338,18 @@ def _report_scale_up(
         )
         return report(view, request, phase=FAILED, message=message)
     return report(view, request, phase=SCALING_UP, message=message)
+
+
+def _loss_report(request: RestoreRequest) -> str:
+    """Return the end of the final message of a restore whose point the user did not specify."""
+    status, loss = request.status, request.status.minimum_data_loss
+    if not status.target_index:
+        return ""
+    point = f"{status.restored_time or 'the beginning'} (entry {status.restored_index})"
+    text = f"; restored to {point}, and any later writes are lost"
+    if loss is not None:
+        text += f" (at least {loss.entries} log entries, as observed at {loss.observed_at})"
+    return "; ".join((text, *status.warnings))
 
 
 def _quarantine_abandoned_pvcs(view: View, request: RestoreRequest | None) -> tuple[Action, ...]:
@@ -354,7 +371,7 @@ def restore_bootstrap_volume(view: View) -> Outcome:
     """
     restore, identity = view.desired.spec.bootstrap.restore, view.identity
     pvc = view.observed.pvc(identity.bootstrap_member_id)
-    if not restore.backup_id or identity.bootstrapped or pvc is None:
+    if not restore.requested or identity.bootstrapped or pvc is None:
         return NOTHING
     if view.observed.inventory.pods:
         deletions = (
@@ -368,7 +385,13 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         member_id=identity.bootstrap_member_id,
         cluster_id=identity.cluster_id,
         incarnation=identity.incarnation,
-        source=ExternalBackup(restore.storage, restore.cluster_id, restore.backup_id),
+        source=ExternalBackup(
+            restore.storage,
+            restore.cluster_id,
+            restore.backup_id,
+            restore.cluster_name,
+            restore.incarnation,
+        ),
         target_index=restore.target_index,
         target_time=restore.target_time,
         min_timestamp_micros=0,

@@ -57,6 +57,7 @@ def test_backup_job_arguments() -> None:
         "--tls-dir=/etc/faunadb/tls",
         f"--cluster-id={CLUSTER_ID}",
         "--backup-id=one-12345678",
+        "--cluster-name=default/orders",
         "--verify=checksum",
         "--prefer=follower",
         "--scratch-dir=/scratch",

@@ -34,7 +34,12 @@ CRD = yaml.safe_load((ROOT / "crds/faunaclusters.yaml").read_text())
 SPEC = CRD["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 IMMUTABLE_RULE = "self == oldSelf"
 CREATION_ONLY = ("bootstrap",)
-STORAGE: Json = {"s3": {"bucket": "backups"}}
+STORES: Json = {
+    "s3": {"bucket": "backups", "endpointCA": {"name": "ca"}},
+    "gcs": {"bucket": "backups", "endpointCA": {"name": "ca"}},
+    "azure": {"account": "shop", "container": "backups", "endpointCA": {"name": "ca"}},
+    "pvc": {"claimName": "claim"},
+}
 # For fields that a pattern or a CEL rule restricts beyond their type.
 TEST_VALUES: dict[Field, Any] = {
     ("replicas",): 5,
@@ -88,8 +93,8 @@ def edited(spec: Json, path: Field, value: Any) -> Json:
     """Return a valid copy of `spec` with one field changed."""
     new = copy.deepcopy(spec)
     if path[0] == "backup":
-        store = {"pvc": {"claimName": "claim"}} if "pvc" in path else copy.deepcopy(STORAGE)
-        new["backup"] = {"storage": store}
+        kind = path[2] if path[1] == "storage" else "s3"
+        new["backup"] = {"storage": {kind: copy.deepcopy(STORES[kind])}}
     inner = new
     for key in path[:-1]:
         inner = inner.setdefault(key, {})

@@ -1,0 +1,59 @@
+"""API reads for the base backup and the automatic restore. A serving cluster needs none of them."""
+
+import re
+
+import msgspec
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.errors import Refused
+from fauna_operator.model import Desired, Observed, RestoreRequest
+from fauna_operator.model.dates import epoch
+from fauna_operator.model.observed import BaseBackup
+from fauna_operator.render.restores import auto_restore_name, base_backup_name
+
+
+async def with_recovery_objects(kube: Kubernetes, desired: Desired, observed: Observed) -> Observed:
+    """Return `observed` with the objects that `plan.base_backup` and `plan.total_loss` need."""
+    identity, leader, settings = observed.status_identity, observed.leader, desired.spec.backup
+    if identity is None or settings.storage is None:
+        return observed
+    if leader is not None and not leader.open:
+        item = await kube.get("FaunaBackup", desired.namespace, base_backup_name(desired, identity))
+        if item is None:
+            return observed
+        backup = BaseBackup(
+            created=epoch(item["metadata"]["creationTimestamp"]),
+            finished=bool((item.get("status") or {}).get("completedAt")),
+        )
+        return msgspec.structs.replace(observed, base_backup=backup)
+    has_data = any(response.state != "waiting" for response in observed.responses.values())
+    if has_data or not settings.auto_restore.enabled or not identity.bootstrapped:
+        return observed
+    item = await kube.get("FaunaRestore", desired.namespace, auto_restore_name(desired, identity))
+    return msgspec.structs.replace(
+        observed,
+        auto_restore=RestoreRequest.from_resource(item) if item is not None else None,
+        unclaimed_volumes=await _read_unclaimed_volumes(kube, desired, observed),
+    )
+
+
+async def _read_unclaimed_volumes(
+    kube: Kubernetes, desired: Desired, observed: Observed
+) -> dict[str, int] | None:
+    """Return the members' PersistentVolumes that outlived their PVCs, or None without access."""
+    try:
+        items = await kube.find("PersistentVolume", "")
+    except Refused:
+        return None
+    known_uids = {pvc.uid for pvc in observed.inventory.pvcs}
+    volumes = {}
+    for item in items:
+        spec, phase = item["spec"], (item.get("status") or {}).get("phase")
+        claim = spec.get("claimRef") or {}
+        member = re.fullmatch(rf"data-{desired.name}-([0-9]+)", claim.get("name", ""))
+        if not member or claim.get("namespace") != desired.namespace:
+            continue
+        discarded = phase == "Released" and spec.get("persistentVolumeReclaimPolicy") == "Delete"
+        if claim.get("uid") not in known_uids and not discarded:
+            volumes[item["metadata"]["name"]] = int(member[1])
+    return volumes

@@ -1,0 +1,112 @@
+"""The opt-in rule that restores a cluster from its backups when every volume is gone.
+
+The rule only creates a FaunaRestore for the latest recoverable point of the current incarnation.
+That restore then runs like any other, and reports what was lost.
+
+Invariants:
+- A restore starts only on positive evidence for every volume that this incarnation has used,
+  including quarantined PVCs and retained PersistentVolumes. A member that is unreachable, stopped
+  or corrupt is no evidence, because its data may be newer than any backup.
+- The evidence is checked again when the restore is about to stop the members.
+"""
+
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.model import Create, Delete, Pvc, RestoreRequest
+from fauna_operator.model.dates import epoch
+from fauna_operator.model.restores import TERMINAL_PHASES
+from fauna_operator.render.restores import auto_restore
+
+LEADERLESS_S_MIN = 15.0  # lets the archiver upload the last entries that it has read
+NODE_GONE_S_MIN = 300.0  # longer than for one member, because no other copy of the data is left
+RETRY_S = 300.0  # a failed restore is repeated after this long
+
+
+def restore_after_total_loss(view: View) -> Outcome:
+    """Create the automatic FaunaRestore, or report why it has to wait."""
+    if not _members_are_gone(view):
+        return NOTHING
+    if why := _remaining_copy(view):
+        return Outcome.stop("AutoRestoreBlocked", f"every member's volume is gone, but {why}")
+    request = view.observed.auto_restore
+    if request is not None:
+        return _follow(view, request)
+    if view.observed.leaderless_s < LEADERLESS_S_MIN:
+        return Outcome.stop("Recovering", "every member's volume is gone; a restore will start")
+    return Outcome((Create(auto_restore(view.desired, view.identity)),))
+
+
+def _follow(view: View, request: RestoreRequest) -> Outcome:
+    """Report on the restore until the cluster controller takes it over, and retry a failure."""
+    status = request.status
+    if status.phase not in TERMINAL_PHASES:
+        return Outcome.stop("Recovering", f"FaunaRestore {request.name}: {status.message}")
+    if view.now - epoch(status.completed_at) < RETRY_S:
+        return Outcome.stop(
+            "AutoRestoreBlocked",
+            f"every member's volume is gone, and FaunaRestore {request.name} will be retried after"
+            f" {RETRY_S:.0f} s because it failed: {status.message}",
+        )
+    version = request.resource["metadata"]["resourceVersion"]
+    return Outcome((Delete("FaunaRestore", request.name, request.uid, version, "retrying"),))
+
+
+def is_total_loss(view: View) -> bool:
+    """Return whether the automatic restore is enabled and no copy of the data remains."""
+    return _members_are_gone(view) and not _remaining_copy(view)
+
+
+def _members_are_gone(view: View) -> bool:
+    observed, identity = view.observed, view.identity
+    if not view.desired.spec.backup.auto_restore.enabled or not identity.bootstrapped:
+        return False
+    if identity.pending_restore is not None:
+        return False
+    if any(response.state != "waiting" for response in observed.responses.values()):
+        return False
+    # A running pod can keep a volume mounted after its PVC or PersistentVolume has been deleted.
+    may_be_serving = any(
+        pod.member_id not in observed.responses and pod.phase in ("Running", "Unknown")
+        for pod in observed.inventory.pods
+        if not view.node_is_gone(pod)
+    )
+    in_use = (pvc for pvc in observed.inventory.pvcs if not pvc.quarantined)
+    return not may_be_serving and all(_has_no_data(view, pvc) for pvc in in_use)
+
+
+def _has_no_data(view: View, pvc: Pvc) -> bool:
+    observed = view.observed
+    return (
+        pvc.member_id in observed.responses  # every member that responds reports an empty volume
+        or pvc.phase == "Lost"
+        or (pvc.phase == "Pending" and not pvc.nonce)
+        or observed.node_gone_s.get(pvc.member_id, 0.0) > NODE_GONE_S_MIN
+    )
+
+
+def _remaining_copy(view: View) -> str:
+    """Return why a volume without a member may still hold this incarnation's data, or ""."""
+    identity, observed = view.identity, view.observed
+    quarantined = [
+        pvc.name
+        for pvc in observed.inventory.pvcs
+        if pvc.quarantined and not pvc.restore and not _has_no_data(view, pvc)
+        if pvc.identity is None
+        or (pvc.identity.cluster_id, pvc.identity.incarnation)
+        == (identity.cluster_id, identity.incarnation)
+    ]
+    advice = "may hold writes that no backup has; recover or delete that data, or restore manually"
+    if quarantined:
+        return f"the quarantined PVC {', '.join(quarantined)} {advice}"
+    if observed.unclaimed_volumes is None:
+        return (
+            "the operator cannot list PersistentVolumes to rule out a retained one; enable the"
+            " chart value rbac.nodes, or restore manually"
+        )
+    origin = identity.restore_origin
+    first_member_id = origin.member if origin is not None else identity.bootstrap_member_id
+    retained = [
+        name
+        for name, member_id in observed.unclaimed_volumes.items()
+        if member_id >= first_member_id
+    ]
+    return f"the retained PersistentVolume {', '.join(retained)} {advice}" if retained else ""

@@ -1,0 +1,300 @@
+"""Scenario tests of restores without IDs, the base backup, and the restore after a total loss."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from fauna_operator.clients.kube import Object
+from fauna_operator.controllers.schedule.plan import Observation, Schedule, plan
+from fauna_operator.controllers.schedule.retention import ScheduledBackup
+from fauna_operator.errors import Refused
+from fauna_operator.render import names
+from fauna_operator.render.stores import store_access
+from support.k8s.fake_cluster import NAME, NAMESPACE, conditions
+from support.k8s.fake_restore import (
+    AUTO,
+    EXTERNAL,
+    PVC,
+    RESTORED_LAST,
+    Operator,
+    RestoreEnvironment,
+    converge,
+    new_environment,
+    restore_status,
+)
+
+STORAGE = {"pvc": {"claimName": "nas"}}
+AUTOMATIC = {"storage": STORAGE, "autoRestore": {"enabled": True}}
+LONG_AGO = "2020-01-01T00:00:00Z"
+
+
+def run(env: RestoreEnvironment) -> None:
+    asyncio.run(converge(env, Operator(env)))
+
+
+def tick_until(env: RestoreEnvironment, reached: Callable[[], object], ticks: int = 200) -> bool:
+    async def main() -> bool:
+        operator = Operator(env)
+        for _ in range(ticks):
+            await operator.tick()
+            if reached():
+                return True
+        return False
+
+    return asyncio.run(main())
+
+
+def ready_cluster(**spec: Any) -> RestoreEnvironment:
+    env = new_environment(**{"replicas": 1, **spec})
+    run(env)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    return env
+
+
+def job_flags(env: RestoreEnvironment, name: str) -> dict[str, str]:
+    arguments = env.objects["Job", name]["spec"]["template"]["spec"]["containers"][0]["args"]
+    return dict(each.split("=", 1) for each in arguments if "=" in each)
+
+
+def of_kind(env: RestoreEnvironment, kind: str) -> list[Object]:
+    return [item for (each, _), item in env.objects.items() if each == kind]
+
+
+def ready_message(env: RestoreEnvironment) -> str:
+    found = env.objects[names.KIND, NAME]["status"]["conditions"]
+    return str(next(each["message"] for each in found if each["type"] == "Ready"))
+
+
+def test_latest_is_selected_once_and_every_job_restores_that_point() -> None:
+    env = ready_cluster()
+    env.request_restore({"external": {"storage": STORAGE}}, "back", safetyBackup=False)
+    assert tick_until(env, lambda: restore_status(env, "back").get("targetIndex"))
+    env.newest_backup = "b2"
+    run(env)
+
+    assert {"back": "Completed"} == env.restores()
+    assert f"{NAMESPACE}/{NAME}" == job_flags(env, "back-validate")["--from-cluster"]
+    flags = job_flags(env, "back-restore")
+    assert ("b1", str(RESTORED_LAST)) == (flags["--backup-id"], flags["--target-index"])
+
+
+def test_new_cluster_is_created_with_the_selected_point() -> None:
+    env = RestoreEnvironment()
+    source = {"external": {"storage": STORAGE, "clusterName": "old"}, "targetTime": "latest"}
+    target = {"newCluster": {"name": NAME, "spec": {"replicas": 1, "storage": {"size": "1Gi"}}}}
+    metadata = {"name": "back", "namespace": NAMESPACE}
+    env.put(
+        {"kind": "FaunaRestore", "metadata": metadata, "spec": {"source": source, "target": target}}
+    )
+    assert tick_until(env, lambda: (names.KIND, NAME) in env.objects)
+    run(env)
+
+    assert {"back": "Completed"} == env.restores()
+    assert {**EXTERNAL["external"], "targetIndex": RESTORED_LAST, "timeout": "12h"} == env.objects[
+        names.KIND, NAME
+    ]["spec"]["bootstrap"]["restore"]
+
+
+def test_cluster_bootstraps_from_a_name_and_records_the_backup() -> None:
+    env = ready_cluster(bootstrap={"restore": {"storage": STORAGE, "clusterName": "old"}})
+
+    flags = job_flags(env, f"{NAME}-init-restore")
+    assert ("old", f"{NAMESPACE}/old") == (flags["--from-cluster"], flags["--prefer-cluster"])
+    assert "b1" == env.objects[names.KIND, NAME]["status"]["restored"]["backupID"]
+
+
+@pytest.mark.parametrize("source", [EXTERNAL, AUTO], ids=["backup", "survivor"])
+def test_writes_wait_for_the_base_backup_but_not_forever(
+    source: Object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    env = ready_cluster(replicas=3, backup={"storage": STORAGE, "archive": {"enabled": True}})
+    assert [] == of_kind(env, "FaunaBackup")
+    monkeypatch.setattr("support.k8s.fake_restore.COMPLETED_BACKUP", {})
+    if source is AUTO:
+        env.destroy_volume(1)
+        env.destroy_volume(3)
+    env.request_restore(source, "back", safetyBackup=False)
+    assert tick_until(env, lambda: "before enabling writes" in ready_message(env))
+    run(env)
+
+    [backup] = of_kind(env, "FaunaBackup")
+    assert ({"back": "ScalingUp"}, False) == (env.restores(), env.groups[2].open)
+    backup["metadata"]["creationTimestamp"] = LONG_AGO
+    run(env)
+    assert ({"back": "Completed"}, True) == (env.restores(), env.groups[2].open)
+
+
+def test_base_backup_expires_with_the_schedule_and_displaces_nothing() -> None:
+    metadata = {"name": "s", "namespace": NAMESPACE, "creationTimestamp": LONG_AGO}
+    template = {"spec": {"clusterRef": {"name": NAME}}}
+    spec = {"schedule": "@daily", "template": template, "retention": {"keepLast": 2}}
+    schedule = Schedule.from_resource({"metadata": metadata, "spec": spec})
+    old, first, new, second = (
+        ScheduledBackup(name, name, "1", at, "Completed", LONG_AGO)
+        for at, name in enumerate(("old-base", "s-1", "new-base", "s-2"))
+    )
+
+    actions = plan(schedule, Observation((first, second), base_backups=(old, new)), 0.0)
+
+    assert ["old-base"] == [action.name for action in actions]
+
+
+def delete_volumes(env: RestoreEnvironment) -> None:
+    for member_id in (1, 2, 3):
+        env.destroy_volume(member_id)
+
+
+def empty_volumes(env: RestoreEnvironment) -> None:
+    for disk in env.disks.values():
+        disk.incarnation, disk.last, disk.nonce = 0, 0, "f" * 32
+    env.groups[1].voters.clear()
+
+
+@pytest.mark.parametrize("lose", [delete_volumes, empty_volumes])
+def test_total_loss_restores_the_current_incarnation_and_reports_the_loss(
+    lose: Callable[[RestoreEnvironment], None],
+) -> None:
+    env = ready_cluster(replicas=3, backup=AUTOMATIC)
+    lose(env)
+    assert tick_until(env, lambda: "Completed" in env.restores().values())
+    run(env)
+
+    [(name, phase)] = env.restores().items()
+    assert ("Completed", "True") == (phase, conditions(env)["Ready"][0])
+    flags, status = job_flags(env, f"{name}-validate"), env.objects[names.KIND, NAME]["status"]
+    assert (status["clusterID"], "1") == (flags["--from-cluster-id"], flags["--from-incarnation"])
+    message = restore_status(env, name)["message"]
+    assert f"(entry {RESTORED_LAST}), and any later writes are lost (at least" in message
+
+
+def volume(env: RestoreEnvironment, member_id: int, policy: str) -> None:
+    claim = {"namespace": NAMESPACE, "name": f"data-{NAME}-{member_id}", "uid": "gone"}
+    spec = {"claimRef": claim, "persistentVolumeReclaimPolicy": policy}
+    metadata = {"name": "pv-7"}
+    env.put(
+        {
+            "kind": "PersistentVolume",
+            "metadata": metadata,
+            "spec": spec,
+            "status": {"phase": "Released"},
+        }
+    )
+
+
+def all_unreachable(env: RestoreEnvironment) -> None:
+    env.unreachable = {1, 2, 3}
+
+
+def one_unreachable(env: RestoreEnvironment) -> None:
+    env.destroy_volume(1)
+    env.destroy_volume(2)
+    env.unreachable = {3}
+
+
+def one_unschedulable(env: RestoreEnvironment) -> None:
+    env.destroy_volume(1)
+    env.destroy_volume(2)
+    env.unschedulable = {3}
+
+
+def one_running_without_pvc(env: RestoreEnvironment) -> None:
+    env.kubelet_down = env.unreachable = {3}
+    delete_volumes(env)
+
+
+def one_retained(env: RestoreEnvironment) -> None:
+    delete_volumes(env)
+    volume(env, 2, "Retain")
+
+
+def one_quarantined(env: RestoreEnvironment) -> None:
+    kept = env.objects[PVC, f"data-{NAME}-2"]
+    delete_volumes(env)
+    kept["metadata"]["labels"][names.QUARANTINED] = "true"
+    env.objects[PVC, f"data-{NAME}-2"] = kept
+
+
+def not_enabled(env: RestoreEnvironment) -> None:
+    del env.objects[names.KIND, NAME]["spec"]["backup"]["autoRestore"]
+    delete_volumes(env)
+
+
+def volumes_not_listable(env: RestoreEnvironment) -> None:
+    async def find(kind: str, namespace: str, selector: str = "") -> list[Object]:
+        if kind == "PersistentVolume":
+            raise Refused("forbidden")
+        return await RestoreEnvironment.find(env, kind, namespace, selector)
+
+    delete_volumes(env)
+    env.find = find
+
+
+@pytest.fixture(scope="module")
+def automatic() -> RestoreEnvironment:
+    """A converged cluster with automatic restores. Tests must copy it."""
+    return ready_cluster(replicas=3, backup=AUTOMATIC)
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [
+        (all_unreachable, "unreachable members"),
+        (one_unreachable, "unreachable members"),
+        (one_unschedulable, ""),
+        (one_running_without_pvc, "unreachable members"),
+        (one_retained, "the retained PersistentVolume pv-7"),
+        (one_quarantined, f"the quarantined PVC data-{NAME}-2"),
+        (not_enabled, ""),
+        (volumes_not_listable, "cannot list PersistentVolumes"),
+    ],
+)
+def test_nothing_is_restored_while_data_may_remain(
+    automatic: RestoreEnvironment, fault: Callable[[RestoreEnvironment], None], message: str
+) -> None:
+    env = automatic.copy()
+    fault(env)
+
+    assert not tick_until(env, env.restores, ticks=110)  # longer than every timer
+    assert message in ready_message(env)
+
+
+def test_volume_that_reappears_cancels_the_restore_until_it_is_gone(
+    automatic: RestoreEnvironment,
+) -> None:
+    env = automatic.copy()
+    delete_volumes(env)
+    assert tick_until(env, env.restores)
+    volume(env, 1, "Retain")
+    run(env)
+
+    [(name, phase)] = env.restores().items()
+    assert ("Failed", 1) == (phase, env.current_incarnation())
+    volume(env, 1, "Delete")
+    assert tick_until(env, lambda: "will be retried" in ready_message(env))
+    restore_status(env, name)["completedAt"] = LONG_AGO
+    del env.objects["Job", f"{name}-validate"]  # as the garbage collector does
+    assert tick_until(env, lambda: "Completed" in env.restores().values())
+
+
+@pytest.mark.parametrize(
+    ("storage", "url"),
+    [
+        ({"gcs": {"bucket": "b", "prefix": "/p/"}}, "gs://b/p"),
+        ({"azure": {"account": "a", "container": "c"}}, "az://c?account=a"),
+    ],
+)
+def test_job_mounts_only_the_ca_key_and_no_credentials(storage: Object, url: str) -> None:
+    [store] = storage.values()
+    store["endpointCA"] = {"name": "private", "key": "root.pem"}
+
+    access = store_access(storage, writes=False)
+
+    assert (
+        f"--store={url}",
+        f"--ca-file={access.mounts[0]['mountPath']}/ca.crt",
+    ) == access.arguments
+    assert [[{"key": "root.pem", "path": "ca.crt"}]] == [
+        v["secret"]["items"] for v in access.volumes
+    ]
