@@ -78,6 +78,7 @@ nav:
       - runbooks/FaunaClusterAtRisk.md
       - runbooks/FaunaClusterBlocked.md
       - runbooks/FaunaClusterDegraded.md
+      - runbooks/FaunaClusterTimeOffset.md
       - runbooks/FaunaClusterUnavailable.md
       - runbooks/FaunaMemberBehind.md
       - runbooks/FaunaMemberClockSkew.md
@@ -104,6 +105,7 @@ nav:
   - Explanation:
       - explanation/architecture.md
       - explanation/consistency.md
+      - explanation/time.md
       - explanation/failure-handling.md
       - explanation/performance.md
   - Internals:

@@ -159,6 +159,10 @@ class Clock(Protocol):
 
     def monotonic_s(self) -> float: ...
 
+    def uptime_us(self) -> int:
+        """Return microseconds since the machine booted, including any time it was suspended."""
+        ...
+
     def wall_us(self) -> int:
         """Return microseconds since the Unix epoch. The value can jump in either direction."""
         ...

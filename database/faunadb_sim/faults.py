@@ -32,6 +32,9 @@ SCHEMA_CHANGES = (
     'Collection.byName("Other")?.delete()',
 )
 SHORT_RESTART_US = 20 * US_PER_MS
+# Far beyond the step that cluster time takes at once. If all machines reboot meanwhile, the cluster
+# follows the leap, so it must stay within the window of the clients' request IDs.
+LEAP_US = 50 * US_PER_S
 
 
 class FaultInjector:
@@ -76,6 +79,7 @@ class FaultInjector:
             (options.bit_rot, self._corrupt_file),
             (options.lost_volumes, self._lose_volume),
             (options.schema_changes, self._change_schema),
+            (options.clock_leaps, self._leap_clocks),
         ):
             if rate:
                 self._repeat(rate, fault)
@@ -92,12 +96,30 @@ class FaultInjector:
         state = f"skew {self._options.skew_s:+.0f} s" if clock.skew_us else "corrected"
         self._scheduler.record_fault(f"clock {state}", f"m{self._skewed_host.id}")
 
+    def _leap_clocks(self) -> None:
+        """Temporarily move a majority of the wall clocks, or all of them, forward or back."""
+        rng, hosts = self._scheduler.rng, list(self._hosts.values())
+        hosts = rng.sample(hosts, rng.randint(len(hosts) // 2 + 1, len(hosts)))
+        leap_us = rng.choice([LEAP_US, LEAP_US, -LEAP_US])
+        self._scheduler.record_fault(
+            f"clocks leap {leap_us // US_PER_S:+} s", f"{sorted(host.id for host in hosts)}"
+        )
+
+        def set_clocks(to_us: int) -> None:
+            for host in hosts:
+                host.clock.leap_us = to_us
+
+        set_clocks(leap_us)
+        for_us = self._scheduler.uniform_us(500 * US_PER_MS, 4 * US_PER_S)
+        self._scheduler.after(for_us, "clocks corrected", lambda: set_clocks(0))
+
     def stop(self) -> None:
         """Stop injecting faults and repair all links, disks and processes. Clock skew remains."""
         self._is_stopped = True
         self._network.is_reliable = True
         self._network.partitioned.clear()
         for host in self._hosts.values():
+            host.clock.leap_us = 0
             host.disk.plan = None
             host.disk.capacity_bytes = DISK_BYTES
             host.stalled_until_us = host.slow_until_us = 0

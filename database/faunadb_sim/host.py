@@ -29,6 +29,7 @@ from faunadb.disk.wal.writer import WalLimits, segment_path
 from faunadb.errors import Corrupt
 from faunadb.model.codec import DisableWrites, RaiseCeiling, encode_payload
 from faunadb.node.applied_state import AppliedState
+from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import QueryEngine
 from faunadb.ports import Identity
@@ -56,6 +57,7 @@ from faunadb_sim.log import SimLog, SimStoredLog
 from faunadb_sim.network import Network, SimPeers
 from faunadb_sim.options import Options
 from faunadb_sim.scheduler import (
+    EPOCH_US,
     US_PER_MS,
     US_PER_S,
     Gate,
@@ -128,6 +130,7 @@ class Process:
         scheduler, member_id = host.scheduler, host.id
         self.directory = directory
         self._host = host
+        self.knows_time = host.saved_time() is not None
         process = scheduler.rng.randbytes(16)
         self.state = self._open_state(process)
         self.log = SimLog(
@@ -176,6 +179,7 @@ class Process:
             clock=host.clock,
             random=SimRandom(scheduler),
             process=process,
+            saved_time=host.saved_time(),
         )
 
     def _open_state(self, process: bytes) -> ObservedState:
@@ -215,6 +219,14 @@ class Process:
                 f"m{core.member} appends {_format_configuration(update.configuration[1])}"
             )
             scheduler.coverage["configuration appended"] += 1
+
+    def check_first_time(self) -> None:
+        """Tell the checker if the first time of a rebooted member came from the wall clocks."""
+        time = self.member.cluster_time()
+        self.knows_time = time is not None
+        if time is not None and time.is_provisional:
+            self._host.checker.time_was_lost()
+            self._host.scheduler.coverage["provisional time after a reboot"] += 1
 
     def _swapped(self, kv: KeyValue) -> None:
         self._host.scheduler.coverage["snapshot installed"] += 1
@@ -271,6 +283,7 @@ class Host:
         self.is_lost = False  # the member must be replaced
         self.is_destroyed = False
         self._floor_us = 0
+        self._saved_time: tuple[SteadyTime, int] | None = None  # the CLOCK file, with its uptime
         self._version: int | None = None  # feature level of the most recent process
         self.is_corrupted = False  # a bit was flipped, so `Corrupt` is expected now or later
         self._is_batch_open = False
@@ -294,6 +307,7 @@ class Host:
     def attach_disk(self, disk: SimDisk) -> None:
         """Replace the host's disk and start a new durability model for it."""
         self.disk = disk
+        self._saved_time = None
         self.durability = DurabilityModel(
             self.id, self.checker.truncating, self.checker.appending, self._is_log_on_disk
         )
@@ -443,6 +457,14 @@ class Host:
         """Cut the power. Unsynced data may be lost."""
         self.disk.lose_power()
         self._end()
+        self._saved_time = None
+
+    def saved_time(self) -> SteadyTime | None:
+        """Return the present cluster time according to an earlier process of this boot."""
+        if self._saved_time is None:
+            return None
+        time, uptime_us = self._saved_time
+        return time.after(self.clock.uptime_us() - uptime_us)
 
     def stop_cleanly(self) -> None:
         """Sync everything, write the clean shutdown marker and end the process."""
@@ -460,6 +482,8 @@ class Host:
     def _end(self) -> None:
         if self.process is None:
             return
+        if (time := self.member.cluster_time()) is not None:
+            self._saved_time = time, self.clock.uptime_us()
         self.process = None
         self._next_generation()
         for other in self.network.members.values():
@@ -540,8 +564,16 @@ class Host:
     def _tick(self) -> None:
         assert self.process is not None
         self.scheduler.after(TICK_US, self._tick_label, self._tick, self._gate)
+        self._check_time()
         self.process.member.tick()
         self._open_batch()
+
+    def _check_time(self) -> None:
+        """Check cluster time against the true time, if this member leads."""
+        leadership = self.member.leadership
+        if leadership is not None:
+            lead_us = leadership.time_us - EPOCH_US - self.scheduler.now_us
+            self.checker.check_time(self.id, lead_us)
 
     def _guarded(self, event: Callable[[], None]) -> None:
         """Run `event`, end the process on an injected disk fault, and check the invariants."""
@@ -564,6 +596,8 @@ class Host:
             self.is_lost = True
         else:
             process = self.process
+            if process is not None and not process.knows_time:
+                process.check_first_time()
             if process is not None and process.core.has_changed:
                 process.core.has_changed = False
                 self.checker.check_member(

@@ -9,6 +9,7 @@
 - No member acknowledges more than its disk holds, and none truncates a committed entry.
 - An acknowledged write is durable on a quorum.
 - Transaction timestamps follow real time.
+- Cluster time does not follow a short jump of the wall clocks.
 
 Note: these invariants are about the whole cluster, not about one member's view. A member that was
 paused may have a stale view, provided that it has no effect on the others or on clients.
@@ -28,6 +29,7 @@ from faunadb.raft.state import CoreConfig
 from faunadb_sim.durability_model import DurabilityModel, Terms
 from faunadb_sim.scheduler import Violation
 
+TIME_LEAD_MAX_US = 25_000_000  # the allowance for small steps, plus one second per rapid election
 _CONFIG = CoreConfig()
 _BATCH_PROPOSAL_BYTES_MAX = 8 * 1024 * 1024
 
@@ -46,6 +48,7 @@ class InvariantChecker:
         self._index_of_ts: dict[int, int] = {}
         self._commit_seen: dict[MemberId, int] = {}
         self.newest_ts = 0  # the highest timestamp returned to a client
+        self._time_may_be_wrong = False
         self._acknowledged_ts: list[int] = []  # writes acknowledged in the current event
         self._configuration: Configuration | None = None  # at the last checked commit
 
@@ -218,6 +221,17 @@ class InvariantChecker:
                     self._index_of_ts[payload.ts] = entry.index
         elif known != (entry.term, entry.raw):
             raise Violation(f"two entries {known[0]}/{entry.index} and {entry.id} are committed")
+
+    # ------------------------------------------------------------ time
+
+    def time_was_lost(self) -> None:
+        """Record that a rebooted leader had to take the time from wall clocks that were wrong."""
+        self._time_may_be_wrong = True
+
+    def check_time(self, member: MemberId, lead_us: int) -> None:
+        """Check how far a leader's time is ahead of the true time (safety rule 11)."""
+        if lead_us > TIME_LEAD_MAX_US and not self._time_may_be_wrong:
+            raise Violation(f"the time of leader {member} is {lead_us} us ahead of the true time")
 
     # ------------------------------------------------------------ answers
 

@@ -49,6 +49,7 @@ class Options(msgspec.Struct, frozen=True):
 
     skew_s: float  # offset of one member's wall clock
     clock_jumps: float  # that clock jumps between the skewed and the true time
+    clock_leaps: float  # a majority of the wall clocks, or all, jump together for a while
     schema_changes: float
     changes: float  # membership changes
     transfers: float  # leadership transfers
@@ -117,4 +118,5 @@ def generate_options(seed: int) -> Options:
         clogs=maybe(0.4, 0.3, 2.0),
         link_messages_max=rng.choice([4, 16, LINK_MESSAGES_MAX, LINK_MESSAGES_MAX]),
         quorum_first=rng.random() < 0.5,
+        clock_leaps=maybe(0.5, 0.3, 1.0),
     )

@@ -26,6 +26,7 @@ from pathlib import Path
 import msgspec
 
 from faunadb.model.codec import QueryResponse
+from faunadb.node.cluster.steady_time import STEP_MAX_US
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.request import Outcome
 from faunadb.raft.entries import NO_ENTRY, Configuration, Index, MemberId
@@ -373,6 +374,9 @@ class Simulation:
         leader = self._leader()
         if leader is None:
             return False
+        time = leader.member.cluster_time()
+        if time is not None and abs(time.offset_us) > STEP_MAX_US:
+            return True  # the median is in doubt, so the leader does not act on it
         voters = leader.member.core.configuration[1].voters
         skewed = [peer for peer in voters if self.hosts[peer.id].clock.skew_us]
         return 2 * len(skewed) >= len(voters) or not leader.clock.skew_us

@@ -121,16 +121,20 @@ class Scheduler:
 
 
 class SimClock:
-    """The `Clock` of one member. Its wall clock is offset by `skew_us`."""
+    """The `Clock` of one member. Its wall clock is offset by `skew_us` and `leap_us`."""
 
     def __init__(self, scheduler: Scheduler, skew_us: int = 0) -> None:
         self._scheduler, self.skew_us = scheduler, skew_us
+        self.leap_us = 0  # a jump that it shares with a majority of the clocks
 
     def monotonic_s(self) -> float:
         return self._scheduler.now_us / US_PER_S
 
+    def uptime_us(self) -> int:
+        return self._scheduler.now_us
+
     def wall_us(self) -> int:
-        return EPOCH_US + self._scheduler.now_us + self.skew_us
+        return EPOCH_US + self._scheduler.now_us + self.skew_us + self.leap_us
 
 
 class SimRandom:

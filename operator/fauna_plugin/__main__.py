@@ -16,6 +16,7 @@ from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
 from fauna_plugin.member_client import (
     CLIENT_PORT,
     QueryClient,
+    confirm_clocks,
     root_secret,
     server_certificate,
     transfer_leadership,
@@ -234,6 +235,27 @@ def transfer_leader(kubectl: Kubectl, name: str, member: str) -> None:
         _exit(f"cannot transfer leadership: {name} has no leader; see kubectl fauna status {name}")
     new_leader = transfer_leadership(kubectl, cluster, leader, int(member.rpartition("-")[2]))
     click.echo(f"{new_leader} is the leader now (previously {leader})")
+
+
+@commands.command("confirm-clock")
+@click.argument("name")
+@_kubectl_options
+@click.pass_obj
+def confirm_clock(kubectl: Kubectl, name: str) -> None:
+    """Confirm that the wall clocks of cluster NAME are right.
+
+    Cluster time follows a forward jump of the clocks only after ten minutes. This command makes it
+    follow at once. That cannot be undone: documents expire and history is removed by the new time.
+    """
+    cluster = kubectl.get(CLUSTER, name)
+    leader = (cluster.get("status") or {}).get("leader", "")
+    if not leader:
+        _exit(f"cannot confirm the clocks: {name} has no leader; see kubectl fauna status {name}")
+    clock = confirm_clocks(kubectl, cluster, leader)
+    now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(clock["time_us"] // 1_000_000))
+    lead_s = clock["offset_us"] // 1_000_000
+    note = f", {lead_s} s ahead of the clocks; it runs 5% slower until they agree" if lead_s else ""
+    click.echo(f"cluster time of {name} is {now}{note}")
 
 
 @commands.command()

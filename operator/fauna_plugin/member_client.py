@@ -1,4 +1,4 @@
-"""Requests to members through `kubectl port-forward`: queries and leadership transfer.
+"""Requests to members through `kubectl port-forward`: queries and admin requests.
 
 All credentials come from Secrets, so the user's RBAC permissions decide what the plugin can do. A
 private key is written to a temporary file only for as long as it takes to load it.
@@ -77,8 +77,23 @@ class QueryClient:
 
 def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int) -> str:
     """Transfer leadership from the pod `leader` to member ID `to`. Return the new leader's name."""
+    body = _post_admin(kubectl, cluster, leader, "/cluster/transfer", {"to": to}, member_id=to)
+    return str(body["leader"]["name"]).partition(".")[0]
+
+
+def confirm_clocks(kubectl: Kubectl, cluster: Object, leader: str) -> dict[str, Any]:
+    """Make cluster time follow the wall clocks. Return the clock report of the pod `leader`."""
+    member_id = int(leader.rpartition("-")[2])
+    body = _post_admin(kubectl, cluster, leader, "/cluster/confirm-clock", {}, member_id=member_id)
+    return dict(body["clock"])
+
+
+def _post_admin(
+    kubectl: Kubectl, cluster: Object, leader: str, path: str, request: Object, *, member_id: int
+) -> Any:
+    """Send a request to the admin API of the pod `leader`, with the certificate of `member_id`."""
     context = _admin_context(
-        kubectl.get("secret", f"{cluster['metadata']['name']}-member-tls-{to}")
+        kubectl.get("secret", f"{cluster['metadata']['name']}-member-tls-{member_id}")
     )
     with (
         kubectl.forward(f"pod/{leader}", ADMIN_PORT) as port,
@@ -86,8 +101,8 @@ def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int)
     ):
         try:
             response = http.post(
-                f"https://127.0.0.1:{port}/cluster/transfer",
-                json={"to": to},
+                f"https://127.0.0.1:{port}{path}",
+                json=request,
                 extensions={"sni_hostname": leader},
             )
             body: Any = response.json()
@@ -95,7 +110,7 @@ def transfer_leadership(kubectl: Kubectl, cluster: Object, leader: str, to: int)
             raise Refused(f"no valid response from {leader}: {error}") from error
     if response.status_code != httpx.codes.OK:
         raise Refused(_format_error(body["error"]))
-    return str(body["leader"]["name"]).partition(".")[0]
+    return body
 
 
 def _pinned_context(certificate: str) -> ssl.SSLContext:

@@ -3,6 +3,8 @@
 from mutation.model import Mutation
 
 TESTS = "tests/unit/faunadb/node"
+JUMPS = f"{TESTS}/cluster/test_clock_jumps.py"
+TIME_KEEPER = "tests/unit/faunadb/server/test_time_keeper.py"
 
 MUTATIONS = (
     Mutation(
@@ -51,10 +53,61 @@ MUTATIONS = (
         test=f"{TESTS}/cluster/test_clock.py::test_median_requires_reports_from_majority_of_voters",
     ),
     Mutation(
+        name="jump of the wall clocks is followed at once",
+        file="node/cluster/steady_time.py",
+        old="if 0 <= jump_us <= self.allowance_us:",
+        new="if 0 <= jump_us:",
+        test=f"{JUMPS}::test_short_jump_does_not_move_cluster_time",
+        violations=("ahead of the true time",),
+    ),
+    Mutation(
+        name="small jumps add up without limit",
+        file="node/cluster/steady_time.py",
+        old="allowance_us = self.allowance_us - jump_us",
+        new="allowance_us = self.allowance_us",
+        test=f"{JUMPS}::test_repeated_small_jumps_do_not_add_up",
+    ),
+    Mutation(
+        name="new leader takes the time from the wall clocks",
+        file="node/cluster/clock.py",
+        old="        if estimates:\n",
+        new="        if False:\n",
+        test=f"{JUMPS}::test_jump_is_followed_after_ten_minutes_despite_an_election",
+        violations=("ahead of the true time",),
+    ),
+    Mutation(
+        name="restarted member forgets the cluster time",
+        file="server/time_keeper.py",
+        old="return saved.time.after(elapsed_us)",
+        new="return None",
+        test=f"{TIME_KEEPER}::test_time_continues_within_the_same_boot",
+    ),
+    Mutation(
+        name="cluster time from another boot is trusted",
+        file="server/time_keeper.py",
+        old="saved.boot_id != self._boot_id or ",
+        new="",
+        test=f"{TIME_KEEPER}::test_time_from_another_boot_is_ignored",
+    ),
+    Mutation(
+        name="data is removed by a provisional time",
+        file="node/cluster/clock.py",
+        old=" and not time.is_provisional",
+        new="",
+        test=f"{JUMPS}::test_long_stop_is_followed_at_once_but_nothing_is_removed_for_ten_minutes",
+    ),
+    Mutation(
+        name="clock of a failed member keeps counting",
+        file="node/cluster/clock.py",
+        old="        self._forget_silent_members()\n",
+        new="",
+        test=f"{JUMPS}::test_clock_of_failed_member_stops_counting",
+    ),
+    Mutation(
         name="two transactions can get the same timestamp",
         file="node/cluster/clock.py",
-        old="first = max(self.last_us + 1, now_us or 0)",
-        new="first = max(self.last_us, now_us or 0)",
+        old="return max(self.last_us + 1, now_us or 0)",
+        new="return max(self.last_us, now_us or 0)",
         test=f"{TESTS}/cluster/test_clock.py::test_timestamps_increase_strictly_whatever_the_clock",
     ),
     Mutation(
@@ -104,7 +157,7 @@ MUTATIONS = (
     Mutation(
         name="leader with a skewed clock keeps its leadership",
         file="node/member.py",
-        old="if self.own_id not in excluded:",
+        old="if not self._cluster_clock.is_own_clock_wrong():",
         new="if True:",
         test=f"{TESTS}/cluster/test_clock.py::test_one_skewed_clock_does_not_affect_timestamps",
         violations=("skewed clock was not replaced",),

@@ -101,6 +101,13 @@ groups:
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} had an internal error while running a query'
           runbook_url: RUNBOOKS/FaunaMemberInternalErrors.md
+      - alert: FaunaClusterTimeOffset
+        expr: 'abs(faunadb_cluster_time_offset_seconds) > 10 and faunadb_is_leader == 1'
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: 'Cluster time on {{ $labels.namespace }}/{{ $labels.pod }} differs from the wall clocks by {{ $value | humanizeDuration }}'
+          runbook_url: RUNBOOKS/FaunaClusterTimeOffset.md
       - alert: FaunaMemberClockSkew
         expr: 'faunadb_clock_skewed_members > 0'
         for: 5m

@@ -20,6 +20,7 @@ from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
 from faunadb.node.admin.models import (
     AdminError,
+    ConfirmClockRequest,
     InitRequest,
     MembershipRequest,
     OpenRequest,
@@ -74,6 +75,7 @@ class AdminServer:
         app.router.add_post("/cluster/open", self._open)
         app.router.add_post("/cluster/membership", self._membership)
         app.router.add_post("/cluster/transfer", self._transfer)
+        app.router.add_post("/cluster/confirm-clock", self._confirm_clock)
         app.router.add_get("/snapshot", self._snapshot, allow_head=False)
         app.router.add_get("/log", self._log, allow_head=False)
         app.router.add_get("/metrics", self._metrics, allow_head=False)
@@ -147,6 +149,10 @@ class AdminServer:
     async def _transfer(self, request: web.Request) -> web.Response:
         body = await _read_body(request, TransferLeaderRequest)
         return _json_response({"leader": await self._administration.transfer(body)})
+
+    async def _confirm_clock(self, request: web.Request) -> web.Response:
+        await _read_body(request, ConfirmClockRequest)
+        return _json_response({"clock": await self._administration.confirm_clock()})
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
         offset, digest = _parse_range(request)

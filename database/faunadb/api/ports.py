@@ -17,6 +17,7 @@ import msgspec
 
 from faunadb.node.admin.models import (
     ClientCluster,
+    ClockReport,
     ClusterReport,
     ConfigurationReport,
     InitReport,
@@ -108,6 +109,8 @@ class Administration(Protocol):
     async def membership(self, request: MembershipRequest) -> ConfigurationReport: ...
 
     async def transfer(self, request: TransferLeaderRequest) -> MemberName: ...
+
+    async def confirm_clock(self) -> ClockReport: ...
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         """Open the newest verified snapshot, or the one with `digest`, at byte `offset`.

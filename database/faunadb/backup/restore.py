@@ -68,6 +68,7 @@ _RESTORE_PREFIXES = (
     "IDENTITY.tmp",
     "RESTORED.tmp",
 )
+_CEILING_LEAD_MAX_US = 1_000_000  # the ceiling of a healthy cluster is this far ahead
 _DATA_PREFIXES = ("state-", "snap-", DIRECTORY, "FOUNDING")
 
 Replay = Callable[[KeyValue], None]
@@ -248,13 +249,23 @@ class Restorer:
             metadata,
             configuration=encode_configuration(single_voter),
             configuration_id=metadata.applied,
-            ceiling=max(metadata.ceiling, metadata.last_ts, self._options.min_timestamp_us),
+            ceiling=max(self._ceiling(metadata), metadata.last_ts, self._options.min_timestamp_us),
             open_for_clients=False,
             leases=(),
         )
         with engine.write() as writer:
             writer.put_many([metadata_pair(metadata)])
         return metadata
+
+    def _ceiling(self, metadata: StateMetadata) -> int:
+        """Return the backup's timestamp ceiling, unless a new cluster can start at the right time.
+
+        If every transaction is in the past, a ceiling in the future is left from a wrong clock.
+        """
+        is_new_cluster = self._options.cluster_id.hex() != self._options.from_cluster_id
+        if is_new_cluster and metadata.last_ts <= self._created_us:
+            return min(metadata.ceiling, self._created_us + _CEILING_LEAD_MAX_US)
+        return metadata.ceiling
 
     def _compute_state_hash(self, snapshot: Snapshot) -> bytes:
         state_hash = StateHash()

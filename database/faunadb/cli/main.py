@@ -264,6 +264,17 @@ def transfer_leader(to: int | None, **connection: Any) -> None:
     print_json(call(**connection, path="/cluster/transfer", body={"to": to}))
 
 
+@commands.command()
+@endpoint_options
+def confirm_clock(**connection: Any) -> None:
+    """Confirm that the members' wall clocks are right.
+
+    Cluster time follows a forward jump of the clocks only after ten minutes. This command makes it
+    follow at once. That cannot be undone: documents expire and history is removed by the new time.
+    """
+    print_json(call(**connection, path="/cluster/confirm-clock", body={}))
+
+
 @commands.group()
 def member() -> None:
     """Add, promote, remove and replace members."""

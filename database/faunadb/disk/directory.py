@@ -3,6 +3,7 @@
     IDENTITY              cluster, member and incarnation           identity.py
     LOCK                  excludes other processes                  files.py
     CRASHED               records a fatal signal                    crash_marker.py
+    CLOCK                 cluster time during this boot             server/time_keeper.py
     wal/                  write-ahead log                           wal/
     state-{n}/            LMDB state and its marker files           state_dirs.py
     snap-{index}-{term}/  snapshots                                 snapshots.py

@@ -87,6 +87,10 @@ _RETRY_TOO_OLD = (
     f"{REQUEST_HORIZON_US // 1_000_000} s deduplication window. "
     "Check whether the write was applied before you send it again."
 )
+_TIME_STEPPED = (
+    "Cluster time was corrected after this request was created. Nothing was applied. "
+    "Retry, with a new request ID if you sent one."
+)
 _RESPONSE_NOT_STORED = (
     "This request was already applied, but its response was not stored. "
     "Do not send it again; read the data to see the result."
@@ -155,10 +159,13 @@ class Tip(Protocol):
         """Discard everything derived from uncommitted entries, after leadership is lost."""
         ...
 
-    def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+    def background_step(
+        self, ts: int, *, may_grow: bool, may_remove: bool
+    ) -> Evaluated | RemoveVersions | None:
         """Return the next step of an index build or of history removal, or None if none is due.
 
-        Index builds need disk space and are skipped unless `may_grow` is set.
+        Index builds need disk space and are skipped unless `may_grow` is set. History removal
+        depends on the time and is skipped unless `may_remove` is set.
         """
         ...
 
@@ -275,17 +282,28 @@ class Leader:
         """Propose one step of an index build or of history removal, if one is due."""
         if not self._has_lease:
             return
-        ts = self._counter.issue(self._cluster_clock.now_us())
-        step = self._tip.background_step(ts, may_grow=self._admission.may_write(only_deletes=False))
+        # A step that writes nothing uses no timestamp, so a provisional time can still be revoked.
+        ts = self._counter.peek(self._cluster_clock.now_us())
+        step = self._tip.background_step(
+            ts,
+            may_grow=self._admission.may_write(only_deletes=False),
+            may_remove=self._cluster_clock.may_remove_data(),
+        )
         if isinstance(step, RemoveVersions):
             self.propose(step)
         elif step is not None:
+            self._counter.issue(ts)
             self._ceiling_us = max(self._ceiling_us, ts + CEILING_AHEAD_US)
             self.propose(Transaction(ts, self._ceiling_us, self._tip.seal(step, ts)))
 
     @property
     def has_lease(self) -> bool:
         return self._has_lease
+
+    @property
+    def issued_us(self) -> int:
+        """An upper bound on the timestamps that this leader and all earlier ones have issued."""
+        return self._counter.last_us
 
     @property
     def time_us(self) -> int:
@@ -374,6 +392,8 @@ class Leader:
                 return True
             if query.attempt > 1 and query.request.created_us < time_us:
                 done(OutcomeUnknown(_RETRY_TOO_OLD))
+            elif self._cluster_clock.has_just_stepped():
+                done(TooManyPending(_TIME_STEPPED, retry_after_s=1))
             else:
                 done(_request_id_out_of_range(query.request, time_us))
             return True

@@ -25,6 +25,7 @@ from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.cluster.peer_health import choose_successor
 from faunadb.node.cluster.pending_reads import PendingReads
 from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, SnapshotStage
+from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader import Leader, Tip
 from faunadb.node.query.request import NotReadOnly, Outcome, Query, Reply
@@ -171,7 +172,8 @@ class Member:
     """A cluster member, driven by events.
 
     `process` is 16 random bytes that identify this run of the program. `leadership` is None unless
-    the member is the leader and is ready to evaluate writes.
+    the member is the leader and is ready to evaluate writes. `saved_time` is the present cluster
+    time according to the member's previous process, if that ran since the machine booted.
     """
 
     def __init__(
@@ -187,6 +189,7 @@ class Member:
         clock: Clock,
         random: Random,
         process: bytes,
+        saved_time: SteadyTime | None = None,
     ) -> None:
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
@@ -196,7 +199,7 @@ class Member:
         self._stored_log = stored_log
         self._clock, self._random, self._process = clock, random, process
         self._effects = EffectRunner(core, log, peers, self)
-        self._cluster_clock = ClusterClock(core, clock)
+        self._cluster_clock = ClusterClock(core, clock, saved_time)
         self.admission = DiskAdmission(self.own_id, core, snapshots)
         self._feature_levels = FeatureLevels()
         self._snapshot_scheduler = SnapshotScheduler(self.own_id)
@@ -235,6 +238,7 @@ class Member:
             self.router.tick()
             self._pending_reads.drop_expired(self._clock.monotonic_s())
             if self.leadership is not None:
+                self._steer_clock()
                 self.leadership.tick()
                 self.leadership.run_background_step()
         if self._ticks % HASH_EVERY_TICKS == 0 and self.leadership is not None:
@@ -305,12 +309,23 @@ class Member:
         """Transfer leadership to `to`, or by default to the most up-to-date voter."""
         self._effects.step(TransferRequested(to))
 
+    def cluster_time(self) -> SteadyTime | None:
+        """Return the present cluster time, or None if this member has never known it."""
+        return self._cluster_clock.estimate()
+
     @property
     def clock_skewed_voters(self) -> frozenset[int]:
         """The voters whose clock is over one second from the median. Empty except on the leader."""
         if self.leadership is None:
             return frozenset()
         return self._cluster_clock.skewed_voters()
+
+    def confirm_clock(self) -> None:
+        """Make cluster time follow the wall clocks at once. Does nothing except on the leader."""
+        if self.leadership is not None:
+            self._steer_clock()
+            self._cluster_clock.confirm()
+            self._broadcast_time()
 
     def campaign_now(self) -> None:
         """Start an election without waiting for the election timeout. Requires a sole voter."""
@@ -374,11 +389,11 @@ class Member:
     def now_us(self) -> int:
         """Return the cluster time for new request IDs, or 0 while it is unknown.
 
-        A follower does not use its own wall clock, because the leader would reject the IDs if that
+        A member does not use its own wall clock, because the leader would reject the IDs if that
         clock were wrong.
         """
-        if self.leadership is not None:
-            return self.leadership.time_us or self._clock.wall_us()
+        if self.leadership is not None and self._cluster_clock.now_us() is not None:
+            return self.leadership.time_us
         return self._cluster_clock.follower_now_us()
 
     def send(self, to: MemberId, message: NodeMessage) -> bool:
@@ -461,12 +476,16 @@ class Member:
         The leader records its own status directly.
         """
         wall_us, level = self._clock.wall_us(), self.state.supported_feature_level
+        time = self._cluster_clock.estimate()
         if self.leadership is not None:
             self.admission.refresh()
-            self._cluster_clock.record(self.own_id, wall_us)
+            self._cluster_clock.record(self.own_id, wall_us, time)
             self._feature_levels.record(self.own_id, level)
+            self._steer_clock()
         elif self.core.leader:
-            status = MemberStatus(self.core.term, wall_us, level, self.admission.local_level())
+            status = MemberStatus(
+                self.core.term, wall_us, level, self.admission.local_level(), time
+            )
             self.send(self.core.leader, status)
 
     def maybe_transfer_leadership(self) -> None:
@@ -477,7 +496,7 @@ class Member:
         if self.leadership is None:
             return
         excluded = self._cluster_clock.skewed_voters()
-        if self.own_id not in excluded:
+        if not self._cluster_clock.is_own_clock_wrong():
             short_of_space = self.admission.voters_short_of_space()
             if short_of_space is None:
                 return
@@ -516,7 +535,6 @@ class Member:
 
     def _become_leader(self) -> None:
         tail = self.core.entries_after(self.state.applied)
-        self._cluster_clock.reset()
         self._feature_levels.reset()
         self.leadership = Leader(
             term=self.core.term,
@@ -544,25 +562,33 @@ class Member:
         self._resume_pending_reads()
 
     def _on_member_status(self, sender: MemberId, status: MemberStatus) -> None:
-        """Record a member's status on the leader, and reply with the cluster time once it is known.
-
-        The report that first completes a majority of clocks triggers a reply to every member.
-        """
+        """Record a member's status on the leader, and reply with the cluster time."""
         if self.leadership is None or status.term != self.core.term:
             return
         self._feature_levels.record(sender, status.feature_level)
         self.admission.record(sender, status.admission)
-        was_known = self._cluster_clock.now_us() is not None
-        self._cluster_clock.record(sender, status.wall_us)
-        if self._cluster_clock.now_us() is None:
-            return
-        all_peers = [peer.id for peer in self.core.configuration[1].all_peers()]
-        for peer in [sender] if was_known else all_peers:
-            if peer != self.own_id:
-                self.send(peer, ClusterTime(self.core.term, self.leadership.time_us))
+        self._cluster_clock.record(sender, status.wall_us, status.time)
+        self._steer_clock()
+        self._send_time(sender)
 
-    def _on_cluster_time(self, time: ClusterTime) -> None:
-        if self._cluster_clock.sync_with_leader(time.now_us):
+    def _steer_clock(self) -> None:
+        """Adjust cluster time, and announce it if it has become known or taken a large step."""
+        if self.leadership is not None and self._cluster_clock.steer(self.leadership.issued_us):
+            self._broadcast_time()
+            self.router.leader_changed()  # resend the queries that waited for the time
+
+    def _broadcast_time(self) -> None:
+        for peer in self.core.configuration[1].all_peers():
+            if peer.id != self.own_id:
+                self._send_time(peer.id)
+
+    def _send_time(self, to: MemberId) -> None:
+        time = self._cluster_clock.estimate()
+        if time is not None and self._cluster_clock.now_us() is not None:
+            self.send(to, ClusterTime(self.core.term, time))
+
+    def _on_cluster_time(self, message: ClusterTime) -> None:
+        if message.term >= self.core.term and self._cluster_clock.sync_with_leader(message.time):
             self.router.leader_changed()  # resend the writes that needed a time for their ID
 
     def _on_forward(self, sender: MemberId, forward: Forward) -> None:
@@ -579,7 +605,8 @@ class Member:
     def _issue_read_point(
         self, request: ReadPointRequest, done: Callable[[ReadPoint], object]
     ) -> None:
-        if self.leadership is None:
+        # Until this process has known the time, a read would run at the time of the last shutdown.
+        if self.leadership is None or not self.now_us():
             done(ReadPoint(request.call, 0, 0))
             return
         try:

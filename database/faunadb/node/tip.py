@@ -98,7 +98,9 @@ class LeaderTip:
         base = self._overlay.last
         return Evaluated(*self._engine.execute_with_effects(query, root, budget, base, self._term))
 
-    def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+    def background_step(
+        self, ts: int, *, may_grow: bool, may_remove: bool
+    ) -> Evaluated | RemoveVersions | None:
         try:
             view = self._root(ts).catalog.advance_index_build() if may_grow else None
             if view is not None:
@@ -106,6 +108,8 @@ class LeaderTip:
         except INTERNAL_ERRORS as error:
             # Index builds evaluate computed fields. A bug there must not crash every new leader.
             self._engine.on_internal_error(error)
+        if not may_remove:
+            return None
         now_s = self._clock.monotonic_s
         until_s = now_s() + SWEEP_S_MAX
         return self._removals.next(self._view().tip, ts, lambda: now_s() >= until_s)

@@ -101,6 +101,12 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
         "Voters whose clock is more than 1 s off. Reported by the leader.",
         len(member.clock_skewed_voters),
     )
+    time = member.cluster_time()
+    yield _gauge(
+        "cluster_time_offset_seconds",
+        "Cluster time minus the median of the voters' wall clocks. Negative if it is behind them.",
+        time.offset_us / 1e6 if time is not None else 0,
+    )
     yield _gauge("accepting_writes", "1 if client writes are enabled.", member.state.is_open)
     yield _gauge(
         "snapshot_in_progress",

@@ -19,6 +19,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
 from faunadb.disk.wal.writer_thread import WalThread
@@ -46,6 +47,7 @@ from faunadb.server.memory import worker_limits
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.system import SystemClock, SystemRandom
+from faunadb.server.time_keeper import TimeKeeper
 from faunadb.store.changes import KeyRange
 from faunadb.store.keyspace.ports import KeyValue
 
@@ -117,6 +119,8 @@ class RunningMember:
             act=self._act,
             on_fatal=self.fatal,
         )
+        boot_id = current_boot(settings.pod_uid).boot_id
+        self._time_keeper = TimeKeeper(opener.files, boot_id, clock, logger)
         member = Member(
             identity=identity,
             core=Core(CoreConfig(), identity.member_id, identity.nonce, restored),
@@ -128,6 +132,7 @@ class RunningMember:
             clock=clock,
             random=random,
             process=process,
+            saved_time=self._time_keeper.load(),
         )
         self.node = MemberDriver(member, clock, self.fatal)
 
@@ -141,6 +146,7 @@ class RunningMember:
             group.create_task(self._keep_worker_ready())
             group.create_task(self._check_collation())
             group.create_task(self.snapshots.run())
+            group.create_task(self._time_keeper.run(self.node.member.cluster_time))
 
     async def _keep_worker_ready(self) -> None:
         """Keep a worker running on the leader, which evaluates all logins and schema changes."""

@@ -10,6 +10,9 @@ class SystemClock:
 
     monotonic_s = staticmethod(time.monotonic)
 
+    def uptime_us(self) -> int:
+        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1000
+
     def wall_us(self) -> int:
         return time.time_ns() // 1000
 

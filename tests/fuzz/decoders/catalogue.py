@@ -43,6 +43,7 @@ from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.model.values import Fields, Time
 from faunadb.net import frames as net
 from faunadb.node.admin.models import InitRequest, MembershipRequest
+from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.query.request import Caller, Query
 from faunadb.node.routing import error_codec
 from faunadb.node.routing import messages as routing_messages
@@ -100,7 +101,7 @@ NODE_MESSAGES: list[routing_messages.NodeMessage] = [
     routing_messages.ReadPoint(1, 2, 3),
     routing_messages.MemberStatus(1, 2, 3),
     routing_messages.SnapshotTicket(1),
-    routing_messages.ClusterTime(1, 2),
+    routing_messages.ClusterTime(1, SteadyTime(2)),
     routing_messages.HashReport(1, b"h" * 16),
 ]
 RAFT_MESSAGES: list[messages.Message] = [

@@ -62,6 +62,9 @@ class Clock:
     def monotonic_s(self) -> float:
         return self._now_s()
 
+    def uptime_us(self) -> int:
+        return int(self._now_s() * 1_000_000)
+
     def wall_us(self) -> int:
         return START_US + int(self._now_s() * 1_000_000) + self.skew_us
 

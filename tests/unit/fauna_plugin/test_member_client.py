@@ -15,7 +15,7 @@ import pytest
 
 from fauna_operator import pki
 from fauna_plugin.kubectl import Kubectl, Object, Refused
-from fauna_plugin.member_client import transfer_leadership
+from fauna_plugin.member_client import confirm_clocks, transfer_leadership
 
 CLUSTER = {"metadata": {"name": "orders", "namespace": "shop"}, "spec": {}}
 CLUSTER_ID = "6f1c2b0e9a7d4f53b8e1d2c3a4f5e607"
@@ -47,6 +47,8 @@ class AdminHandler(BaseHTTPRequestHandler):
         refused = {"error": {"code": "change_refused", "message": "member 3 is no voter"}}
         accepted = {"leader": {"id": 2, "name": "orders-2.orders-members.shop.svc"}}
         good = (self.path, body) == ("/cluster/transfer", {"to": 2})
+        if (self.path, body) == ("/cluster/confirm-clock", {}):
+            good, accepted = True, {"clock": {"offset_us": 0}}
         content = json.dumps(accepted if good else refused).encode()
         self.send_response(200 if good else 409)
         self.send_header("content-length", str(len(content)))
@@ -99,6 +101,12 @@ def test_transfer_returns_new_leader(ca: pki.KeyPair, tmp_path: Path) -> None:
     with running_leader(ca, "orders-1", tmp_path) as kubectl:
         assert "orders-2" == transfer_leadership(kubectl, CLUSTER, "orders-1", 2)
     assert [("secret", "orders-member-tls-2"), ("pod/orders-1", "8444")] == kubectl.calls
+
+
+def test_clock_confirmation_is_sent_to_the_leader(ca: pki.KeyPair, tmp_path: Path) -> None:
+    with running_leader(ca, "orders-1", tmp_path) as kubectl:
+        assert {"offset_us": 0} == confirm_clocks(kubectl, CLUSTER, "orders-1")
+    assert [("secret", "orders-member-tls-1"), ("pod/orders-1", "8444")] == kubectl.calls
 
 
 def test_rejected_transfer_reports_code_and_message(ca: pki.KeyPair, tmp_path: Path) -> None:

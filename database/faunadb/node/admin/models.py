@@ -83,6 +83,15 @@ class DiskReport(msgspec.Struct, frozen=True):
     writes: Writes  # the writes that this member has space for
 
 
+class ClockReport(msgspec.Struct, frozen=True):
+    """Cluster time, and its difference from the median of the voters' wall clocks."""
+
+    time_us: int
+    offset_us: int  # negative if cluster time is behind the clocks
+    follows_in_ms: int  # until a jump of the clocks is followed; 0 if none is being held
+    provisional: bool
+
+
 class PeerRejectionReport(msgspec.Struct, frozen=True):
     """The rejection of this member's last connection attempt by member `id`.
 
@@ -126,6 +135,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     configuration: ConfigurationReport | None
     members: tuple[ProgressReport, ...] | None
     refused_by: tuple[PeerRejectionReport, ...] = ()
+    clock: ClockReport | None = None  # None until the member knows the cluster time
 
 
 class InitReport(msgspec.Struct, frozen=True):
@@ -175,6 +185,10 @@ class OpenRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A request to enable client writes, provided that there are at least `voters` voters."""
 
     voters: int
+
+
+class ConfirmClockRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A confirmation that the voters' wall clocks are right. It has no fields."""
 
 
 class MemberSpec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -20,6 +20,7 @@ from faunadb.model.codec import FEATURE_LEVEL
 from faunadb.node.admin.models import (
     AdminError,
     AdminErrorCode,
+    ClockReport,
     ClusterReport,
     ConfigurationId,
     ConfigurationReport,
@@ -45,6 +46,7 @@ from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult
 CONFIRM_TIMEOUT_S = 1.0  # without a quorum by then, the report omits the configuration
 CHANGE_TIMEOUT_S = 10.0
 TRANSFER_TIMEOUT_S = 2.0
+CLOCK_REPORTS_WAIT_S = 1.5  # every running voter reports its clock within this time
 POLL_S = 0.005
 READY_LAG_ENTRIES_MAX = 1000
 CATCH_UP_TIMEOUT_MS = 10_000
@@ -148,6 +150,7 @@ class MemberAdmin:
             configuration=committed,
             members=self._progress(member) if committed is not None else None,
             refused_by=self._server.refused_by(),
+            clock=_clock_report(member),
         )
 
     async def init(self, request: InitRequest) -> InitReport:
@@ -247,6 +250,25 @@ class MemberAdmin:
         leader = _member_name(member.core.leader, member.core.configuration[1])
         assert leader is not None
         return leader
+
+    async def confirm_clock(self) -> ClockReport:
+        """Make cluster time follow the wall clocks at once, and return the result.
+
+        It waits for new reports, so that it confirms the clocks as they are after the call.
+        """
+        self._require_leader()
+        await asyncio.sleep(CLOCK_REPORTS_WAIT_S)
+        is_confirmed = await self._confirm_leadership()
+        node, member = self._require_leader()
+        if is_confirmed:
+            node.act(member.confirm_clock)
+        report = _clock_report(member)
+        if not is_confirmed or report is None:
+            raise AdminError(
+                "unavailable",
+                "a majority of the voters did not respond; retry when they are running",
+            )
+        return report
 
     async def catch_up(self) -> None:
         """Wait until this member has applied everything that was committed before the call.
@@ -420,6 +442,14 @@ class MemberAdmin:
                 )
             )
         return tuple(reports)
+
+
+def _clock_report(member: Member) -> ClockReport | None:
+    time = member.cluster_time()
+    if time is None:
+        return None
+    follows_in_ms = time.hold_remaining_us // 1000
+    return ClockReport(time.now_us, time.offset_us, follows_in_ms, time.is_provisional)
 
 
 def _peer_reports(peers: tuple[Peer, ...]) -> tuple[PeerReport, ...]:

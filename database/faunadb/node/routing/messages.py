@@ -14,6 +14,7 @@ import msgspec
 from faunadb.errors import Malformed
 from faunadb.model.codec import QueryResponse
 from faunadb.node.cluster.disk_admission import WriteAdmission
+from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.query.request import Query
 
 
@@ -57,14 +58,16 @@ class ReadPoint(msgspec.Struct, frozen=True, array_like=True, tag=4):
 class MemberStatus(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A member's status, sent to the leader of `term` once a second.
 
-    It carries the member's wall clock (safety rule 11), the highest feature level that it supports,
-    and the writes that its disk has space for (safety rule 21).
+    It carries the member's wall clock and its estimate of cluster time (safety rule 11), the
+    highest feature level that it supports, and the writes that its disk has space for (safety rule
+    21).
     """
 
     term: int
     wall_us: int
     feature_level: int = 1
     admission: int = WriteAdmission.ALL  # an int, so that unknown values still decode
+    time: SteadyTime | None = None
 
 
 class HashReport(msgspec.Struct, frozen=True, array_like=True, tag=6):
@@ -78,7 +81,7 @@ class ClusterTime(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """The leader's response to `MemberStatus`: the current cluster time (safety rule 11)."""
 
     term: int
-    now_us: int
+    time: SteadyTime
 
 
 class SnapshotTicket(msgspec.Struct, frozen=True, array_like=True, tag=8):

@@ -20,6 +20,7 @@ from faunadb.cli.dev_ca import write_dev_ca
 from faunadb.net.tls import client_context, server_context
 from faunadb.node.admin.models import (
     AdminError,
+    ClockReport,
     ClusterReport,
     ConfigurationReport,
     InitReport,
@@ -86,6 +87,10 @@ class FakeAdministration:
     async def transfer(self, request: TransferLeaderRequest) -> MemberName:
         self._record(request)
         return msgspec.convert(EXAMPLES["answer transfer"]["leader"], MemberName)
+
+    async def confirm_clock(self) -> ClockReport:
+        self._record({})
+        return msgspec.convert(EXAMPLES["answer confirm-clock"]["clock"], ClockReport)
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         self._record((offset, digest, fresh))
@@ -188,6 +193,7 @@ async def test_documented_cluster_reports_match_the_model(name: str) -> None:
         ("/cluster/membership", "request membership add_learner", "answer membership"),
         ("/cluster/membership", "request membership swap", "answer membership"),
         ("/cluster/transfer", "request transfer", "answer transfer"),
+        ("/cluster/confirm-clock", "request confirm-clock", "answer confirm-clock"),
     ],
 )
 async def test_documented_requests_get_the_documented_responses(

@@ -97,7 +97,9 @@ class FakeTip:
     def close(self) -> None:
         self.closed = True
 
-    def background_step(self, ts: int, *, may_grow: bool) -> Evaluated | RemoveVersions | None:
+    def background_step(
+        self, ts: int, *, may_grow: bool, may_remove: bool
+    ) -> Evaluated | RemoveVersions | None:
         step = self.background_steps.pop() if self.background_steps else None
         return step if may_grow or isinstance(step, RemoveVersions) else None
 
@@ -146,6 +148,12 @@ class LeaderHarness:
 
     def latest_us(self) -> int | None:
         return self.wall_us or None
+
+    def may_remove_data(self) -> bool:
+        return True
+
+    def has_just_stepped(self) -> bool:
+        return False
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.has_reserve if only_deletes else self.has_space

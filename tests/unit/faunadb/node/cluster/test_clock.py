@@ -154,7 +154,8 @@ def test_last_txn_ts_is_honoured_unless_far_in_future(three: Cluster) -> None:
 def test_new_leader_starts_above_all_issued_timestamps(three: Cluster) -> None:
     """Reads log only a ceiling, and all clocks may have moved backwards (safety rule 9)."""
     old = three.leaders()[-1]
-    earlier = [old.execute("A.byId(1)!.left", last_txn_ts=0) for _ in range(5)][-1]
+    ahead_us = old.clock.wall_us() + LAST_TXN_TS_AHEAD_MAX_US // 2
+    earlier = [old.execute("A.byId(1)!.left", last_txn_ts=ahead_us) for _ in range(5)][-1]
     three.isolate(old)
     for host in three.hosts:
         host.clock.skew_us = -US_PER_HOUR
