@@ -203,7 +203,10 @@ def test_status_without_name_lists_clusters_in_namespace(plugin: Plugin) -> None
 @pytest.mark.parametrize(
     "page", sorted((ROOT / "docs/runbooks").glob("*.md")), ids=lambda p: p.stem
 )
-def test_runbook_commands_run(plugin: Plugin, page: Path) -> None:
+def test_runbook_commands_run(plugin: Plugin, page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fake kubectl has no admin API. `test_member_client.py` tests the request to it."""
+    clock = {"time_us": 1_800_000_000_000_000, "offset_us": 0}
+    monkeypatch.setattr("fauna_plugin.__main__.confirm_clocks", lambda *_: clock)
     for line in re.findall(r"kubectl fauna ([^`\n]+)", page.read_text()):
         args = line.replace("NAMESPACE", "shop").replace("NAME", "orders").split()
         result = plugin.run(*args)
