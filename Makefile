@@ -11,7 +11,7 @@ export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
 .PHONY: help run down dev requirements tools test-fast test test-extended check unit process e2e \
-	docs references sim mutation fuzz fuzz-guided bench
+	images manifest chart docs references sim mutation fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -37,6 +37,17 @@ requirements:
 
 tools: requirements ## fill the tool cache (Kubernetes, Helm, Go, Node.js, base images)
 	@$(PYTHON) -m devcluster.tools
+
+RELEASE_OPTIONS = --registry='$(REGISTRY)' --tag='$(TAG)'
+
+images: ## build both images and push them to REGISTRY=host/path; TAG and PLATFORMS are optional
+	@$(PYTHON) -m devcluster.release images $(RELEASE_OPTIONS) --platforms='$(PLATFORMS)'
+
+manifest: ## write dist/fauna-operator.yaml for kubectl apply, with the images in REGISTRY
+	@$(PYTHON) -m devcluster.release manifest $(RELEASE_OPTIONS)
+
+chart: ## package the Helm chart into dist/, with the images in REGISTRY as its defaults
+	@$(PYTHON) -m devcluster.release chart $(RELEASE_OPTIONS)
 
 test-fast: ## lint, types and unit tests; needs neither root nor Kubernetes
 	@$(PYTHON) tools/run_tests.py test-fast

@@ -56,6 +56,7 @@ nav:
           - how-to/customize-pods.md
           - how-to/tls.md
           - how-to/kubectl-plugin.md
+          - how-to/gitops.md
           - how-to/monitor.md
           - how-to/troubleshoot.md
       - Back up and recover:

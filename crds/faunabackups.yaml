@@ -29,7 +29,7 @@ spec:
           jsonPath: .status.phase
         - name: Reason
           type: string
-          jsonPath: .status.conditions[?(@.type=="Succeeded")].reason
+          jsonPath: .status.conditions[?(@.type=="Ready")].reason
         - name: Size
           type: string
           jsonPath: .status.size
@@ -52,7 +52,7 @@ spec:
         - name: Message
           type: string
           priority: 1
-          jsonPath: .status.conditions[?(@.type=="Succeeded")].message
+          jsonPath: .status.conditions[?(@.type=="Ready")].message
         - name: URI
           type: string
           priority: 1
@@ -371,6 +371,8 @@ spec:
             status:
               description: The progress and result of the backup.
               type: object
+              # Without a status, kstatus would report a new resource as healthy.
+              default: {observedGeneration: -1}
               x-kubernetes-validations:
                 - rule: '!has(oldSelf.phase) || oldSelf.phase != ''Completed'' || !has(self.phase)
                     || self.phase in [''Completed'', ''Deleting'']'

@@ -143,14 +143,16 @@ spec:
                   default: {}
                   properties:
                     repository:
-                      description: The image name, without a tag.
+                      description: >-
+                        The image name, without a tag. If omitted, the image that was installed with
+                        the operator is used (the Helm value `memberImage`).
                       type: string
-                      default: faunadb
                       minLength: 1
                     tag:
-                      description: The image tag.
+                      description: >-
+                        The image tag. If omitted, the members run the operator's version, and an
+                        upgrade of the operator starts a rolling update.
                       type: string
-                      default: latest
                       pattern: ^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$
                     digest:
                       description: >-
@@ -1061,6 +1063,8 @@ spec:
             status:
               description: The most recently observed state of the cluster.
               type: object
+              # Without a status, kstatus would report a new resource as healthy.
+              default: {observedGeneration: -1}
               x-kubernetes-validations:
                 - rule: '!has(oldSelf.clusterID) || !has(self.clusterID) || self.clusterID ==
                     oldSelf.clusterID'
@@ -1204,6 +1208,9 @@ spec:
                   description: The current number of members.
                   type: integer
                   format: int32
+                image:
+                  description: The image that `spec.image` resolves to, including any defaults.
+                  type: string
                 selector:
                   description: >-
                     The label selector of the member pods, for the scale subresource.
@@ -1285,7 +1292,11 @@ spec:
                         description: >-
                           The member's state, such as Member, Starting, Waiting (to join), Unreachable,
                           Unschedulable, Quarantined (its data directory is unusable), Removed,
-                          NoPod or NoVolume.
+                          NoPod or NoVolume, or the reason that its pod is not running, such as
+                          ImagePullBackOff.
+                        type: string
+                      problem:
+                        description: Why the member's pod is not running, as Kubernetes reports it.
                         type: string
                       ready:
                         description: Whether the member's pod is Ready.

@@ -498,6 +498,8 @@ spec:
             status:
               description: The progress and result of the restore.
               type: object
+              # Without a status, kstatus would report a new resource as healthy.
+              default: {observedGeneration: -1}
               x-kubernetes-validations:
                 - rule: '!has(oldSelf.phase) || !(oldSelf.phase in [''Completed'', ''Failed''])
                     || (has(self.phase) && self.phase == oldSelf.phase)'
@@ -592,6 +594,10 @@ spec:
                       description: The time of that observation.
                       type: string
                       format: date-time
+                observedGeneration:
+                  description: The `metadata.generation` that this status describes.
+                  type: integer
+                  format: int64
                 safetyBackupName:
                   description: >-
                     The name of the FaunaBackup that was taken before the data was replaced.
@@ -619,6 +625,10 @@ spec:
                       message:
                         description: A human-readable explanation of the condition's status.
                         type: string
+                      observedGeneration:
+                        description: The `metadata.generation` for which the condition was set.
+                        type: integer
+                        format: int64
                       lastTransitionTime:
                         description: The time when the condition's status last changed.
                         type: string

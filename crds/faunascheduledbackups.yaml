@@ -474,6 +474,8 @@ spec:
             status:
               description: The most recently observed state of the schedule.
               type: object
+              # Without a status, kstatus would report a new resource as healthy.
+              default: {observedGeneration: -1}
               properties:
                 observedGeneration:
                   description: The `metadata.generation` that this status describes.

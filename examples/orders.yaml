@@ -5,9 +5,6 @@ metadata:
   name: orders
 spec:
   replicas: 3
-  image:
-    repository: faunadb
-    tag: latest
   storage:
     size: 2Gi
   resources:

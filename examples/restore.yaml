@@ -1,30 +1,14 @@
-# Recovers from the permanent loss of a majority, using the member with the most complete log. It is
-# refused while the cluster has a leader. See docs/how-to/quorum-loss.md. Set clusterUID to the output of:
-#   kubectl get faunacluster orders -o jsonpath='{.metadata.uid}'
-apiVersion: fauna.dev/v1alpha1
-kind: FaunaRestore
-metadata:
-  name: orders-recovery
-spec:
-  source:
-    survivingMember: {auto: true}
-  target:
-    inPlace: {clusterName: orders}
-  confirm:
-    clusterUID: 00000000-0000-0000-0000-000000000000
-    acceptDataLoss: true
----
-# Restores a backup into a new cluster, which gets its own cluster ID.
+# Restores the backup of backup.yaml into a new cluster, which gets its own cluster ID.
 apiVersion: fauna.dev/v1alpha1
 kind: FaunaRestore
 metadata:
   name: orders-copy
 spec:
   source:
-    backupName: orders-nightly
+    backupName: orders-first
   target:
     newCluster:
       name: orders-copy
       spec:
-        replicas: 3
-        storage: {size: 1Gi}
+        replicas: 1
+        storage: {size: 2Gi}

@@ -71,7 +71,9 @@ SELECTIONS = {
     "extended-e2e-operator": _extended_e2e(
         "bootstrap", "failures", "operator_killed", "replace", "rollout", "scale", "volumes"
     ),
-    "extended-e2e-data": _extended_e2e("backup", "recovery", "restore", "status"),
+    "extended-e2e-data": _extended_e2e(
+        "backup", "recovery", "restore", "status", "examples", "registry"
+    ),
     "extended-e2e-platform": _extended_e2e(
         "chart", "container", "encryption", "make_run", "plugin", "rbac", "run", "tutorial"
     ),

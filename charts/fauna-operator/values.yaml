@@ -5,6 +5,9 @@ image:
   digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
+memberImage:
+  repository: ""
+  tag: ""
 replicas: 2
 watchNamespaces: []
 watchAllNamespaces: false

@@ -21,7 +21,8 @@ from fauna_operator.manager.leader_election import LeaseLost
 from fauna_operator.manager.manager import run as run_operator
 from fauna_operator.manager.watchdog import WatchStalled
 from fauna_operator.model import Desired
-from fauna_operator.settings import Settings, identity
+from fauna_operator.model.desired import DEFAULT_IMAGE
+from fauna_operator.settings import Settings, default_kubeconfig, identity
 
 USAGE, UNAVAILABLE = 64, 69  # EX_USAGE and EX_UNAVAILABLE of sysexits.h
 
@@ -51,6 +52,12 @@ def main() -> None:
     help="Name of the leader election Lease.",
 )
 @click.option(
+    "--member-image",
+    default=Settings.member_image,
+    show_default=True,
+    help="Image of the FaunaClusters that do not set spec.image. The Helm chart sets this.",
+)
+@click.option(
     "--health-port",
     default=8080,
     show_default=True,
@@ -64,13 +71,15 @@ def run(
     kubeconfig: str | None,
     lease_namespace: str | None,
     lease_name: str,
+    member_image: str,
     health_port: int,
     log_format: str,
     verbose: bool,
 ) -> None:
     """Run the operator.
 
-    Waits to become the leader, then reconciles until it is terminated or loses the Lease.
+    Waits to become the leader, then reconciles until it is terminated. If it loses the Lease, it
+    continues as a standby.
     """
     settings = Settings(
         namespaces=namespace,
@@ -78,6 +87,7 @@ def run(
         lease_namespace=lease_namespace or os.environ.get("POD_NAMESPACE", "default"),
         lease_name=lease_name,
         identity=identity(os.environ),
+        member_image=member_image,
         health_port=health_port,
         log_format=log_format,
     )
@@ -85,6 +95,7 @@ def run(
     if problems:
         _exit("\n".join(problems), USAGE)
     _configure_logging(json=log_format == "json", verbose=verbose)
+    DEFAULT_IMAGE.configure(member_image)
     run_program(run_operator(settings))
 
 
@@ -92,10 +103,13 @@ def run(
 @click.argument("name")
 @click.option("--namespace", default="default", show_default=True, help="Namespace of the cluster.")
 @click.option(
-    "--kubeconfig", type=click.Path(exists=True), help="Kubeconfig file. Required outside a pod."
+    "--kubeconfig",
+    type=click.Path(exists=True),
+    help="Kubeconfig file. Default: $KUBECONFIG, the pod's service account, or ~/.kube/config.",
 )
 def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
     """Print the operator's next step for the FaunaCluster NAME, without changing anything."""
+    kubeconfig = kubeconfig or default_kubeconfig(os.environ)
 
     async def describe_plan() -> str:
         async with await connect(kubeconfig) as client, AdminSession() as session:
@@ -103,6 +117,8 @@ def show_plan(name: str, namespace: str, kubeconfig: str | None) -> None:
             resource = await kube.get("FaunaCluster", namespace, name)
             if resource is None:
                 return f"FaunaCluster {namespace}/{name} not found"
+            if image := (resource.get("status") or {}).get("image"):
+                DEFAULT_IMAGE.configure(image)  # as the running operator has resolved it
             desired, now = Desired.from_resource(resource), time.time()
             observed = await observe(kube, AdminClient(session), resource, desired, now=now)
             return str(plan(desired, observed, now))

@@ -1,9 +1,11 @@
 """The operator's settings, read once at startup and validated together."""
 
 import os
+import re
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 
 @dataclass(frozen=True)
@@ -15,6 +17,7 @@ class Settings:
     lease_namespace: str = "default"
     lease_name: str = "fauna-operator"
     identity: str = "fauna-operator"
+    member_image: str = "faunadb:latest"
     health_port: int = 8080
     log_format: str = "text"  # "text" or "json"
 
@@ -23,6 +26,8 @@ class Settings:
         problems = []
         if self.log_format not in ("text", "json"):
             problems.append(f"--log-format must be text or json, not {self.log_format!r}")
+        if not re.fullmatch(r"[^@\s]+:[\w][\w.-]*", self.member_image):
+            problems.append(f"--member-image must be repository:tag, not {self.member_image!r}")
         if not 0 <= self.health_port <= 65535:
             problems.append(f"--health-port must be between 0 and 65535, not {self.health_port}")
         if self.kubeconfig is not None and not os.path.exists(self.kubeconfig):  # noqa: PTH110
@@ -30,6 +35,14 @@ class Settings:
         if self.kubeconfig is None and "KUBERNETES_SERVICE_HOST" not in os.environ:
             problems.append("not running in a pod; use --kubeconfig")
         return problems
+
+
+def default_kubeconfig(environment: Mapping[str, str]) -> str | None:
+    """Return the kubeconfig that kubectl would use, or None for the pod's service account."""
+    if environment.get("KUBECONFIG"):
+        return environment["KUBECONFIG"]
+    path = Path(environment.get("HOME", "/"), ".kube", "config")
+    return str(path) if "KUBERNETES_SERVICE_HOST" not in environment and path.exists() else None
 
 
 def identity(environment: Mapping[str, str]) -> str:

@@ -21,6 +21,7 @@ from fauna_plugin.member_client import (
     server_certificate,
     transfer_leadership,
 )
+from fauna_plugin.report import report
 
 FAILED, USAGE, SHORT_OF_SPACE = 1, 2, 3
 POLL_S = 1.0
@@ -303,6 +304,10 @@ def shell(kubectl: Kubectl, name: str, query: str) -> None:
             _repl(client)
         finally:
             client.close()
+
+
+_kubectl_options(report)
+commands.add_command(report)
 
 
 def _repl(client: QueryClient) -> None:

@@ -94,8 +94,9 @@ def progress(resource: Object) -> str:
     if attempts := status.get("attempts", 0):
         parts += [f"attempt {attempts}"] if attempts > 1 else []
     parts += [str(status[key]) for key in ("message", "error") if status.get(key)]
-    if resource["kind"] == "FaunaBackup" and status.get("phase") == "Pending":
-        parts += filter(None, [_condition(resource, "Succeeded").get("message")])
+    succeeded = _condition(resource, "Succeeded")
+    if resource["kind"] == "FaunaBackup" and succeeded.get("status") == "Unknown":
+        parts += filter(None, [succeeded.get("message")])
     if resource["kind"] == "FaunaBackup" and status.get("phase") == "Completed":
         parts += [f"{status.get('size', '?')}, {status.get('documentCount', '?')} documents"]
         parts += [f"verified: {status.get('verified', 'None')}"]

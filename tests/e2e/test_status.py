@@ -1,9 +1,12 @@
 """What the status, the events and `kubectl fauna` report about faults on a real cluster."""
 
 import json
+import os
 import subprocess
 import sys
+import zipfile
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -41,7 +44,8 @@ def plugin(database: Database, *arguments: str) -> tuple[int, str]:
     cluster = database.cluster
     result = subprocess.run(
         [sys.executable, "-m", "fauna_plugin", "-n", database.namespace, *arguments],
-        env={"KUBECONFIG": str(cluster.kubeconfig), "KUBECTL": str(cluster.kubectl_program)},
+        env=os.environ
+        | {"KUBECONFIG": str(cluster.kubeconfig), "KUBECTL": str(cluster.kubectl_program)},
         capture_output=True,
         text=True,
         check=False,
@@ -130,3 +134,55 @@ def test_volume_that_is_too_small_is_rejected_at_apply(installed: Database) -> N
         manifest = {"apiVersion": "fauna.dev/v1alpha1", "kind": kind, "metadata": metadata}
         with pytest.raises(CommandFailed, match="size must be at least 128Mi"):
             installed.cluster.apply({**manifest, "spec": body})
+
+
+def test_pods_and_jobs_that_cannot_run_are_reported(installed: Database, tmp_path: Path) -> None:
+    """Each cause appears in the resource that the user created, and the bundle has no secret."""
+    cluster, namespace = installed.cluster, installed.namespace
+    base = f"{deploy.API_PATH}/namespaces/{namespace}"
+    store = {"s3": {"bucket": "backups", "endpoint": "http://127.0.0.1:9"}}
+    missing = {"repository": "localhost:9/faunadb", "tag": "missing"}
+
+    def create(kind: str, name: str, spec: Json) -> str:
+        metadata = {"name": name, "namespace": namespace}
+        manifest = {"apiVersion": "fauna.dev/v1alpha1", "kind": kind, "metadata": metadata}
+        cluster.apply({**manifest, "spec": spec})
+        return f"{base}/{kind.lower()}s/{name}"
+
+    spec = deploy.manifest(cluster, "single")["spec"]
+    create("FaunaCluster", installed.name, {**spec, "backup": {"storage": store}})
+    typo = create("FaunaCluster", "typo", {**spec, "image": missing})
+    storage = {"size": "1Gi", "storageClassName": "missing"}
+    unbound = create("FaunaCluster", "unbound", {**spec, "storage": storage})
+    source = {"external": {"storage": store, "clusterID": "0" * 32, "backupID": "first"}}
+    target = {"newCluster": {"name": "copy", "spec": {**spec, "image": missing}}}
+    restore = create("FaunaRestore", "copy", {"source": source, "target": target})
+
+    message = await_condition(installed, typo, "Stalled", "ImagePullBackOff")
+    assert message.startswith("typo-1: ImagePullBackOff localhost:9/faunadb:missing")
+    assert "typo-1: ImagePullBackOff" in plugin(installed, "status", "typo")[1]
+    assert "data-unbound-1" in await_condition(installed, unbound, "Ready", "ProvisioningFailed")
+    wait_for(
+        "the restore to name its pod",
+        lambda: "ImagePullBackOff" in cluster.api.get(restore)["status"].get("message", ""),
+        seconds_max=TIMEOUT_S,
+    )
+    print(cluster.kubectl("get", "-n", namespace, "fauna,faunarestores", "-o", "wide"))
+
+    cluster.kubectl(
+        "wait", "-n", namespace, "--for=condition=Ready", "fauna/orders", "--timeout=100s"
+    )
+    cluster.kubectl("create", "quota", "none", "-n", namespace, "--hard=pods=1")
+    backup = create("FaunaBackup", "first", {"clusterRef": {"name": installed.name}})
+    cluster.api.merge(installed.path, {"spec": {"backup": {"archive": {"enabled": True}}}})
+    assert "quota" in await_condition(installed, backup, "Stalled", "FailedCreate")
+    assert "quota" in await_condition(installed, installed.path, "ArchiveHealthy", "FailedCreate")
+
+    assert 0 == plugin(installed, "report", installed.name, "-o", str(tmp_path / "report.zip"))[0]
+    with zipfile.ZipFile(tmp_path / "report.zip") as archive:
+        files = {name: archive.read(name).decode() for name in archive.namelist()}
+    print(sorted(files), files.get("errors.txt"))
+    assert "logs/orders-1.log" in files
+    assert "quota" in files["events.json"]
+    assert any(name.startswith("logs/fauna-operator") for name in files)
+    assert installed.secret() not in "".join(files.values())

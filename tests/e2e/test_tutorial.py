@@ -52,7 +52,6 @@ def test_tutorial_runs_from_install_to_cleanup(
         **release.environment,
         "PATH": f"{tmp_path}:{os.environ['PATH']}",
         "PYTHONPATH": str(REPOSITORY / "operator"),
-        "FAUNADB_IMAGE": kubernetes.images["faunadb"],
         "OPERATOR_IMAGE": kubernetes.images["fauna-operator"],
     }
     kubernetes.kubectl("delete", "namespace", namespace)  # the tutorial creates it

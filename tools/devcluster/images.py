@@ -71,6 +71,16 @@ def ensure_images() -> tuple[Image, ...]:
     return wanted
 
 
+def push(image: Image, reference: str) -> None:
+    """Push a built image as `reference`, with the credentials of `buildah login` or Docker."""
+    host = reference.partition("/")[0].partition(":")[0]
+    is_local = host in ("localhost", "127.0.0.1")  # Docker also allows plain HTTP for these
+    with held("images"), stage(f"pushing {reference}"):
+        _buildah("pull", "--quiet", f"docker-archive:{image.archive}")
+        verify = f"--tls-verify={str(not is_local).lower()}"
+        _buildah("push", "--quiet", verify, image.reference, f"docker://{reference}")
+
+
 def tag_of(repository: Path) -> str:
     """Return a digest of everything that affects the content of the images."""
     hashed = hashlib.sha256(f"{BASE.digest} {WORKSHOP.digest}".encode())

@@ -33,6 +33,12 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
+{{/* The default image of the members: faunadb, with the registry and the tag of the operator. */}}
+{{- define "fauna-operator.memberImage" -}}
+{{- $sibling := append (initial (splitList "/" .Values.image.repository)) "faunadb" | join "/" -}}
+{{ .Values.memberImage.repository | default $sibling }}:{{ .Values.memberImage.tag | default .Values.image.tag | default .Chart.AppVersion }}
+{{- end -}}
+
 {{- define "fauna-operator.account" -}}
 system:serviceaccount:{{ .Release.Namespace }}:{{ .Release.Name }}
 {{- end -}}
@@ -86,7 +92,7 @@ true
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, create, patch]
-- apiGroups: [events.k8s.io]
+- apiGroups: [events.k8s.io]   # list: to report why a pod or Job does not start
   resources: [events]
-  verbs: [create]
+  verbs: [create, list]
 {{- end -}}

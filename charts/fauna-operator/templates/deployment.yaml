@@ -40,6 +40,7 @@ spec:
           args:
             - run
             - --log-format=json
+            - --member-image={{ include "fauna-operator.memberImage" . }}
             - --lease-name={{ .Release.Name }}
             {{- range without (splitList "," (include "fauna-operator.namespaces" .)) "" }}
             - --namespace={{ . }}
@@ -57,6 +58,7 @@ spec:
             httpGet: {path: /livez, port: health}
             periodSeconds: 10
             timeoutSeconds: 5
+            failureThreshold: 30   # a restart does not help a starved operator, and the standby takes over
           readinessProbe:
             httpGet: {path: /readyz, port: health}
             periodSeconds: 5

@@ -11,7 +11,7 @@ its data is gone.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol, Self
 
 import aiohttp
@@ -64,16 +64,29 @@ class AdminApi(Protocol):
 class AdminSession:
     """The HTTP session and the concurrency limit that all `AdminClient`s share."""
 
-    def __init__(self, calls_max: int = CALLS_MAX) -> None:
+    def __init__(
+        self, calls_max: int = CALLS_MAX, fence: Callable[[], None] = lambda: None
+    ) -> None:
+        self._fence = fence  # called just before each change; it may raise to prevent it
         self.slots = asyncio.Semaphore(calls_max)
 
     async def __aenter__(self) -> Self:
         # Connections are not reused, because a pod's IP may be reassigned to another pod.
         connector = aiohttp.TCPConnector(force_close=True, limit=0)
         self.http = aiohttp.ClientSession(
-            connector=connector, cookie_jar=aiohttp.DummyCookieJar(), trust_env=False
+            connector=connector,
+            cookie_jar=aiohttp.DummyCookieJar(),
+            trust_env=False,
+            middlewares=[self._fenced],
         )
         return self
+
+    async def _fenced(
+        self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        if request.method != "GET":
+            self._fence()
+        return await send(request)
 
     async def __aexit__(self, *_: object) -> None:
         await self.http.close()

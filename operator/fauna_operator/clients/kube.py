@@ -12,7 +12,7 @@ skips discovery by calling its `request` method with the fixed paths in `PATHS`.
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol
 
@@ -68,6 +68,10 @@ class Kubernetes(Protocol):
         """List objects by label selector. Use "" for all namespaces or a cluster-scoped kind."""
         ...
 
+    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+        """List the Events about the object with this UID."""
+        ...
+
     async def create(self, manifest: Object) -> Object:
         """Create an object. Raises `Stale` if it already exists."""
         ...
@@ -100,10 +104,12 @@ class Kubernetes(Protocol):
 class Kube:
     """The network implementation of `Kubernetes`.
 
-    At most `CALLS_MAX` calls run at once. A call's timeout starts when it gets a slot.
+    At most `CALLS_MAX` calls run at once. A call's timeout starts when it gets a slot. `fence` is
+    called just before each write, and may raise to prevent it.
     """
 
-    def __init__(self, client: ApiClient) -> None:
+    def __init__(self, client: ApiClient, fence: Callable[[], None] = lambda: None) -> None:
+        self._fence = fence
         self._client = DynamicClient(client)  # type: ignore[no-untyped-call]
         self._slots = asyncio.Semaphore(CALLS_MAX)
 
@@ -120,6 +126,11 @@ class Kube:
         decoded = await self._call("get", _path(kind, namespace), query=query)
         type_meta = {"apiVersion": decoded["apiVersion"], "kind": kind}  # list items omit these
         return [{**item, **type_meta} for item in decoded["items"]]
+
+    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+        """List the Events about the object with this UID."""
+        query = [("fieldSelector", f"regarding.uid={uid}")]
+        return list((await self._call("get", _path("Event", namespace), query=query))["items"])
 
     async def find_metadata(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
         """List only the `metadata` of objects."""
@@ -188,6 +199,8 @@ class Kube:
         """Send one request and return the decoded response. A 404 raises `Stale`."""
         try:
             async with self._slots, asyncio.timeout(TIMEOUT_S):
+                if verb != "get":
+                    self._fence()
                 response = await self._client.request(
                     verb,
                     path,

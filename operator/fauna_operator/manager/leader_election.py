@@ -1,8 +1,9 @@
 """Leader election among operator replicas, by compare-and-set on a Kubernetes Lease.
 
 Another replica's Lease expires when it has not changed for `lease_s` on the local monotonic clock,
-so the clocks of two machines are never compared. The leader gives up when it has been unable to
-renew for `renew_s`, which is shorter. A request that times out counts as one failed attempt.
+so the clocks of two machines are never compared. The leader may act only for `renew_s`, which is
+shorter, after it began its last successful renewal. Every write checks this with `require_held`,
+so a process that was frozen cannot act on waking, before it has noticed that the Lease is lost.
 
 `kubernetes.aio.leaderelection` is not used because, in version 37, it builds a request that its own
 client rejects, propagates connection errors, and waits five minutes for a response.
@@ -16,7 +17,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.errors import OperatorError, Stale
+from fauna_operator.errors import OperatorError, Stale, Unreachable
 
 log = logging.getLogger(__name__)
 
@@ -60,6 +61,17 @@ class Lease:
         # The resourceVersion of this replica's last write, or "" if the Lease must be read first.
         self._written_version = ""
         self._last_error = ""  # the error of the last attempt, "" if it had none
+        self._held_until_s = -math.inf
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the Lease was renewed so recently that no other replica can be the leader."""
+        return time.monotonic() < self._held_until_s
+
+    def require_held(self) -> None:
+        """Raise `Unreachable` unless this replica may act as the leader now."""
+        if not self.is_held:
+            raise Unreachable(f"the operator has not renewed its Lease {self._name} in time")
 
     async def acquire(self) -> None:
         """Wait until this replica holds the Lease."""
@@ -67,13 +79,15 @@ class Lease:
             await asyncio.sleep(self._timings.retry_s)
 
     async def hold(self) -> None:
-        """Keep renewing the Lease. Raises `LeaseLost` after `renew_s` without a renewal."""
-        deadline_s = time.monotonic() + self._timings.renew_s
-        while (remaining_s := deadline_s - time.monotonic()) > 0:
-            await asyncio.sleep(min(self._timings.retry_s, remaining_s))
-            started = time.monotonic()
-            if await self._attempt(started, deadline_s - started):
-                deadline_s = started + self._timings.renew_s
+        """Keep renewing the Lease. Raises `LeaseLost` if a renewal fails after `renew_s`.
+
+        A late renewal that succeeds continues the term, because no other replica holds the Lease.
+        """
+        while True:
+            await asyncio.sleep(self._timings.retry_s)
+            was_held = self.is_held
+            if not await self._attempt(time.monotonic()) and not was_held:
+                break
         raise LeaseLost(
             f"{self._identity} could not renew its Lease for {self._timings.renew_s:g} s"
             + (f": {self._last_error}" if self._last_error else "")
@@ -92,13 +106,11 @@ class Lease:
         except OperatorError:
             return  # the Lease will expire instead
 
-    async def _attempt(self, now_s: float, remaining_s: float = math.inf) -> bool:
-        """Try once to acquire or renew the Lease within `remaining_s`. Return whether it is
-        held.
-        """
+    async def _attempt(self, now_s: float) -> bool:
+        """Try once to acquire or renew the Lease, and return whether that succeeded."""
         failure, held = "", False
         try:
-            async with asyncio.timeout(min(self._timings.renew_s / 2, remaining_s)):
+            async with asyncio.timeout(self._timings.renew_s / 2):
                 held = await self._acquire_or_renew(now_s)
         except Stale:
             log.debug("another replica updated the Lease first")
@@ -107,6 +119,8 @@ class Lease:
         if failure and failure != self._last_error:  # log a repeated error only once
             log.warning("cannot acquire or renew Lease %s: %s", self._name, failure)
         self._last_error = failure
+        if held:
+            self._held_until_s = now_s + self._timings.renew_s
         return held
 
     async def _acquire_or_renew(self, now_s: float) -> bool:
@@ -122,7 +136,8 @@ class Lease:
             return True
         spec = lease.get("spec", {})
         is_holder = spec.get("holderIdentity") == self._identity
-        if not is_holder and not self._expired(spec, now_s):
+        # The time is read after the response, because a frozen process may receive it much later.
+        if not is_holder and not self._expired(spec, now_s, time.monotonic()):
             return False
         acquired = {} if is_holder else {"acquireTime": timestamp}
         version = {"resourceVersion": lease["metadata"]["resourceVersion"]}
@@ -140,14 +155,14 @@ class Lease:
         self._written_version = stored["metadata"]["resourceVersion"]
         return True
 
-    def _expired(self, spec: Object, now_s: float) -> bool:
+    def _expired(self, spec: Object, requested_at_s: float, received_at_s: float) -> bool:
         """Return whether the Lease has no holder or has not changed for `lease_s`."""
         if not spec.get("holderIdentity"):
             return True
         renewal = (spec.get("holderIdentity"), spec.get("renewTime"))
         if renewal != self._observed[0]:
-            self._observed = (renewal, now_s)
-        return now_s - self._observed[1] > self._timings.lease_s
+            self._observed = (renewal, received_at_s)
+        return requested_at_s - self._observed[1] > self._timings.lease_s
 
     def _manifest(self, metadata: Object, spec: Object, timestamp: str) -> Object:
         return {

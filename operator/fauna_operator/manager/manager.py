@@ -1,12 +1,14 @@
 """Startup and shutdown of the operator process.
 
 `run` serves the health endpoints, waits for the leader election Lease, and only then starts the
-watches and the controllers. All of them run in one task group, so losing the Lease or a stalled
-watch stops the whole process.
+watches and the controllers. All of them run in one task group. Losing the Lease stops them all,
+and the process continues as a standby. A restart would cost the most CPU time just when a starved
+operator has the least. A stalled watch ends the process.
 """
 
 import asyncio
 import logging
+import signal
 
 from fauna_operator.clients.admin_api import AdminClient, AdminSession
 from fauna_operator.clients.kube import Kube, connect
@@ -19,10 +21,10 @@ from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
 from fauna_operator.manager.health import run_watchdog, serve_health
-from fauna_operator.manager.leader_election import Lease
+from fauna_operator.manager.leader_election import Lease, LeaseLost
 from fauna_operator.manager.resync import run_resync
 from fauna_operator.manager.watch import ShutdownRequested, WatchMonitor, run_watches
-from fauna_operator.manager.watchdog import Watchdog
+from fauna_operator.manager.watchdog import Watchdog, WatchStalled
 from fauna_operator.runtime.change_tracker import ChangeTracker
 from fauna_operator.runtime.metrics import Metrics
 from fauna_operator.runtime.workqueue import WorkQueue
@@ -34,36 +36,70 @@ log = logging.getLogger(__name__)
 async def run(settings: Settings) -> None:
     """Run the operator until it receives a termination signal.
 
-    Raises `LeaseLost` or `WatchStalled`, inside an exception group, if it has to stop earlier.
+    Raises `WatchStalled`, inside an exception group, if it has to stop earlier.
     """
-    watchdog, metrics, changes = Watchdog(), Metrics(), ChangeTracker()
-    namespaces = settings.namespaces or ("",)
+    watchdog, metrics = Watchdog(), Metrics()
     async with (
         await connect(settings.kubeconfig) as client,
         serve_health(settings.health_port, watchdog, metrics),
-        AdminSession() as admin_session,
     ):
-        kube = Kube(client)
-        queue = _work_queue(kube, admin_session, metrics, changes)
         # A separate `Kube`, so that Lease renewals do not queue behind the reconcilers' calls.
         lease = Lease(
             Kube(client), settings.lease_namespace, settings.lease_name, settings.identity
         )
-        await lease.acquire()
-        log.info("leading as %s", settings.identity)
-        metrics.is_leader = True
-        monitor = WatchMonitor(watchdog, metrics, namespaces)
-        handler = EventHandler(queue, changes)
+        kube = Kube(client, fence=lease.require_held)
         try:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(lease.hold())
-                group.create_task(queue.run())
-                group.create_task(run_resync(kube, handler, namespaces, watchdog, metrics))
-                group.create_task(run_watches(handler, settings, monitor))
-                group.create_task(run_watchdog(watchdog))
+            while True:
+                # A task of its own, because a failed task group leaves its task marked as
+                # cancelled in Python 3.11.
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(_run_term(settings, kube, lease, watchdog, metrics))
         except* ShutdownRequested:
-            await remove_finalizers_in_terminating_namespaces(kube, namespaces)
-            await lease.release()  # lets a standby take over without waiting for the expiry
+            if lease.is_held:
+                await remove_finalizers_in_terminating_namespaces(
+                    kube, settings.namespaces or ("",)
+                )
+                await lease.release()  # lets a standby take over without waiting for the expiry
+
+
+async def _run_term(
+    settings: Settings, kube: Kube, lease: Lease, watchdog: Watchdog, metrics: Metrics
+) -> None:
+    """Wait for the Lease and lead until it is lost. No state carries over to the next term."""
+    changes, namespaces = ChangeTracker(), settings.namespaces or ("",)
+    try:
+        async with (
+            AdminSession(fence=lease.require_held) as admin_session,
+            asyncio.TaskGroup() as group,
+        ):
+            group.create_task(_await_signal())
+            await lease.acquire()
+            log.info("leading as %s", settings.identity)
+            metrics.is_leader = True
+            queue = _work_queue(kube, admin_session, metrics, changes)
+            monitor = WatchMonitor(watchdog, metrics, namespaces)
+            handler = EventHandler(queue, changes)
+            group.create_task(lease.hold())
+            group.create_task(queue.run())
+            group.create_task(run_resync(kube, handler, namespaces, watchdog, metrics))
+            group.create_task(run_watches(handler, settings, monitor))
+            group.create_task(run_watchdog(watchdog))
+    except* LeaseLost as lost:
+        log.warning("%s; continuing as a standby", lost.exceptions[0])
+    except* WatchStalled:
+        if lease.is_held:  # otherwise the whole process was stalled, not only a watch
+            raise
+    watchdog.reset()
+    metrics.resign()
+
+
+async def _await_signal() -> None:
+    """Raise `ShutdownRequested` on a termination signal. kopf takes the signals while it runs."""
+    received = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, received.set)
+    await received.wait()
+    raise ShutdownRequested
 
 
 def _work_queue(

@@ -138,6 +138,8 @@ def kopf_settings() -> kopf.OperatorSettings:
     """Return kopf settings that make it reconnect idle watches and never write to the API."""
     options = kopf.OperatorSettings()
     options.posting.enabled = False
+    # By default, kopf kills the process ten minutes after it was stopped, even a standby.
+    options.process.ultimate_exiting_timeout = None
     # Scanning would watch all CRDs. The operator's own are installed before it starts.
     options.scanning.disabled = True
     options.networking.request_timeout = 30

@@ -29,6 +29,10 @@ class Watchdog:
         """Start tracking the resync and these watches, which are identified by their API paths."""
         self._last_activity = dict.fromkeys((*streams, RELIST), now_s)
 
+    def reset(self) -> None:
+        """Stop tracking all streams."""
+        self._last_activity = {}
+
     def record_activity(self, stream: str, now_s: float) -> None:
         """Record a response on a stream. Streams that are not tracked are ignored."""
         if stream in self._last_activity:

@@ -36,6 +36,18 @@ def conditions(
     return entries
 
 
+def readiness(ready: ConditionState, *, stalled: bool) -> dict[str, ConditionState]:
+    """Return the conditions from which kstatus, and therefore Flux, computes a resource's health.
+
+    A resource that is not ready is either `Stalled`, because it needs intervention, or
+    `Reconciling`. By convention, these two conditions are present only while they are true.
+    """
+    status, reason, message = ready
+    if status == "True":
+        return {"Ready": ready}
+    return {"Ready": ready, "Stalled" if stalled else "Reconciling": ("True", reason, message)}
+
+
 def has_quorum(status: Mapping[str, Any]) -> bool:
     """Return whether a FaunaCluster serves reads, even if it has no disk space for writes."""
     available = find_condition(status, "Available")

@@ -43,11 +43,26 @@ def quantity(text: str) -> Fraction:
     return Fraction(number) * int((1024 if binary else 1000) ** power)
 
 
-class Image(msgspec.Struct, frozen=True, rename="camel"):
-    """The container image of the members. `digest` takes precedence over `tag`."""
+class DefaultImage(msgspec.Struct):
+    """The values for the parts of `spec.image` that a FaunaCluster omits."""
 
     repository: str = "faunadb"
     tag: str = "latest"
+
+    def configure(self, reference: str) -> None:
+        """Set both parts from `repository:tag`. Call this before any spec is parsed."""
+        self.repository, _, self.tag = reference.rpartition(":")
+
+
+# The only default that depends on the installation, and therefore not part of the CRD.
+DEFAULT_IMAGE = DefaultImage()
+
+
+class Image(msgspec.Struct, frozen=True, rename="camel"):
+    """The container image of the members. `digest` takes precedence over `tag`."""
+
+    repository: str = msgspec.field(default_factory=lambda: DEFAULT_IMAGE.repository)
+    tag: str = msgspec.field(default_factory=lambda: DEFAULT_IMAGE.tag)
     digest: str = ""
     pull_policy: str = "IfNotPresent"
     pull_secrets: tuple[str, ...] = ()
@@ -187,7 +202,7 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     storage: Storage
     replicas: int = 3
     max_voters: int = 5
-    image: Image = Image()
+    image: Image = msgspec.field(default_factory=Image)
     resources: Resources = Resources()
     scheduling: Scheduling = Scheduling()
     pod_templates: dict[str, PodTemplate] = {}  # by kind of pod, or "all"

@@ -14,6 +14,7 @@ import msgspec
 
 from fauna_operator.model.desired import Spec
 from fauna_operator.model.identity import ClusterIdentity
+from fauna_operator.model.problems import Problem
 from fauna_operator.model.restores import Job, RestoreRequest
 
 Manifest = dict[str, Any]
@@ -42,6 +43,7 @@ class Pod(msgspec.Struct, frozen=True):
     exit_code: int | None = None  # of the last termination; None if there was none
     exit_reason: str = ""  # `reason` in the JSON termination message that accompanies exit code 78
     exit_detail: str = ""
+    problem: Problem | None = None  # why it is not running
 
 
 class Pvc(msgspec.Struct, frozen=True):

@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.model.problems import Problem
 from fauna_operator.model.stores import BackupStore
 
 Manifest = dict[str, Any]
@@ -105,6 +106,7 @@ class DataLoss(msgspec.Struct, frozen=True, rename="camel"):
 class RestoreStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """The status of a FaunaRestore. It is always written in full."""
 
+    observed_generation: int = 0
     phase: str = PENDING
     message: str = ""
     started_at: str = ""
@@ -192,3 +194,10 @@ class Job(msgspec.Struct, frozen=True):
     state: str = "Running"  # "Running", "Complete" or "Failed"
     message: str = ""
     result: Mapping[str, Any] = {}  # the JSON result of a completed Job
+    problem: Problem | None = None  # why an unfinished Job is not running
+
+    def progress(self, activity: str) -> str:
+        """Describe an unfinished Job, which does `activity` unless it has a problem."""
+        if self.problem is not None:
+            return f"Job {self.name} is not running: {self.problem}"
+        return f"Job {self.name} is {activity}"

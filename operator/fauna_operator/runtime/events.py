@@ -30,6 +30,7 @@ from fauna_operator.model import (
 from fauna_operator.model.conditions import find_condition, has_quorum
 from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
+from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.render import names
 from fauna_operator.render.restores import is_automatic
 
@@ -163,7 +164,10 @@ def _operation_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> It
 def _member_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
     states = {member["name"]: member.get("state") for member in before.get("members") or ()}
     for member in after.get("members") or ():
-        if member.get("state") == "Quarantined" and states.get(member["name"]) != "Quarantined":
+        state = member.get("state")
+        if state in PERSISTENT_REASONS and state != states.get(member["name"]):
+            yield Event("MemberCannotStart", member["problem"], warning=True)
+        if state == "Quarantined" and states.get(member["name"]) != "Quarantined":
             message = (
                 f"{member['name']} stopped and will not restart; see kubectl logs for the cause"
             )

@@ -77,6 +77,12 @@ class Metrics:
         stats = self._stats.setdefault(key, ReconcileStats())
         stats.rule, stats.blocked = rule, frozenset(blocked)
 
+    def resign(self) -> None:
+        """Remove all series that only the leader exports."""
+        self.is_leader = False
+        for series in (self.stream_times, self._stats, self._resources):
+            series.clear()
+
     def forget(self, key: Key) -> None:
         """Remove the series of a deleted FaunaCluster."""
         self._stats.pop(key, None)
@@ -199,7 +205,7 @@ class Metrics:
         )
         for key, item in self._resources.get("FaunaScheduledBackup", {}).items():
             for entry in (item.get("status") or {}).get("conditions", ()):
-                if entry["status"] != "True":
+                if entry["type"] == "Ready" and entry["reason"] != "Scheduled":
                     blocked.add_metric((*key, entry["reason"]), 1)
         return blocked
 

@@ -55,18 +55,21 @@ class FaultyApiServer:
 
     async def find(self, kind: str, namespace: str, selector: str = "") -> list[Object]:
         self._begin_read()
-        key, _, value = selector.partition("=")
+        wanted = dict(term.partition("=")[::2] for term in selector.split(",") if term)
         return [
             copy.deepcopy(item)
             for (item_kind, _), item in sorted(self._visible_objects().items())
-            if item_kind == kind
-            and (not key or item["metadata"].get("labels", {}).get(key) == value)
+            if item_kind == kind and wanted.items() <= item["metadata"].get("labels", {}).items()
         ]
 
     async def dry_run(self, manifest: Object) -> None:
         self._begin_read()
         if self.dry_run_error:
             raise Refused(self.dry_run_error, code="403")
+
+    async def find_events(self, namespace: str, uid: str) -> list[Object]:
+        events = await self.find("Event", namespace)
+        return [event for event in events if event["regarding"]["uid"] == uid]
 
     def save_stale_view(self) -> None:
         """Save the current objects as the state that reads return while `faults.stale` is set."""

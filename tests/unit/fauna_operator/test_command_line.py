@@ -28,8 +28,21 @@ def test_invalid_kubeconfig_is_reported(
     assert f"{file} is not a valid kubeconfig" in result.output
 
 
-def test_plan_outside_a_pod_suggests_kubeconfig_option() -> None:
-    result = CliRunner().invoke(program.main, ["plan", "orders"])
+@pytest.mark.parametrize("variable", ["KUBECONFIG", "HOME"])
+def test_plan_finds_the_kubeconfig_as_kubectl_does(tmp_path: Path, variable: str) -> None:
+    file = tmp_path / ".kube/config"
+    file.parent.mkdir()
+    file.write_text("[")
+    environment = {"KUBECONFIG": None, variable: str(tmp_path if variable == "HOME" else file)}
+
+    result = CliRunner().invoke(program.main, ["plan", "orders"], env=environment)
+
+    assert f"{file} is not a valid kubeconfig" in result.output
+
+
+def test_plan_outside_a_pod_suggests_kubeconfig_option(tmp_path: Path) -> None:
+    environment = {"KUBECONFIG": None, "HOME": str(tmp_path)}
+    result = CliRunner().invoke(program.main, ["plan", "orders"], env=environment)
 
     assert program.UNAVAILABLE == result.exit_code
     assert "not running in a pod; use --kubeconfig" in result.output

@@ -6,6 +6,7 @@ from base64 import b64decode
 import msgspec
 
 from fauna_operator import pki
+from fauna_operator.clients.diagnosis import diagnose_deployment
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.archive.plan import BackupSummary, Observation
 from fauna_operator.controllers.backup.model import KIND, Record
@@ -28,12 +29,14 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
             )
     except ExceptionGroup as errors:  # the first error is enough to report
         raise errors.exceptions[0] from None
+    deployment = _if_owned(archiver.result(), desired)
     return Observation(
         source=source,
         desired=desired,
         ca_fingerprint=_fingerprint(ca.result()),
         certificate=_parse_certificate(tls.result()),
-        archiver=_if_owned(archiver.result(), desired),
+        archiver=deployment,
+        archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
         backups=tuple(
             _parse_backup(item)
             for item in backups.result()

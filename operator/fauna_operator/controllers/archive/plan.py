@@ -23,6 +23,7 @@ from fauna_operator.model import Apply, Certificate, Delete, Desired
 from fauna_operator.model.conditions import ConditionState, conditions
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.observed import RENEW_BEFORE_S
+from fauna_operator.model.problems import Problem
 from fauna_operator.render.customize import template_error
 from fauna_operator.render.names import TEMPLATE_HASH
 
@@ -50,6 +51,7 @@ class Observation(msgspec.Struct, frozen=True):
     certificate: Certificate | None = None
     backups: tuple[BackupSummary, ...] = ()
     archiver: Manifest | None = None  # the archiver's Deployment
+    archiver_problem: Problem | None = None  # why the archiver is not running
 
     @property
     def archive_enabled(self) -> bool:
@@ -118,7 +120,7 @@ def updated_status(
         return None
     states = {BACKUP_HEALTHY: _backup_health(observed.backups)}
     if observed.archive_enabled:
-        states[ARCHIVE_HEALTHY] = _archive_health(observed.archiver)
+        states[ARCHIVE_HEALTHY] = _archive_health(observed.archiver, observed.archiver_problem)
     entries = before.get("conditions") or []
     fresh = conditions(states, entries, generation, now)
     others = [entry for entry in entries if entry["type"] not in (BACKUP_HEALTHY, ARCHIVE_HEALTHY)]
@@ -164,8 +166,10 @@ def _backup_health(backups: Iterable[BackupSummary]) -> ConditionState:
     return "True", "LastBackupVerified", f"FaunaBackup {last.name} is complete and verified"
 
 
-def _archive_health(live: Manifest | None) -> ConditionState:
+def _archive_health(live: Manifest | None, problem: Problem | None) -> ConditionState:
     """Return the ArchiveHealthy condition. The archiver is ready while it lags by at most 60 s."""
+    if problem is not None:
+        return "False", problem.reason, str(problem)
     if live is not None and (live.get("status") or {}).get("readyReplicas"):
         return "True", "Archiving", "committed log entries are archived within a minute"
     name = live["metadata"]["name"] if live is not None else "the archiver"

@@ -4,11 +4,15 @@ import logging
 import time
 from collections.abc import Callable
 
+import msgspec
+
 from fauna_operator.clients.kube import Kubernetes
 from fauna_operator.controllers.archive.act import Actor
 from fauna_operator.controllers.archive.observe import observe
 from fauna_operator.controllers.archive.plan import plan, updated_status
+from fauna_operator.errors import Refused
 from fauna_operator.model import Desired
+from fauna_operator.model.problems import Problem
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.reconciler import Key, Reconciler
 
@@ -21,7 +25,7 @@ ARCHIVING_S = 10.0  # the archiver's Deployment is not watched, so it has to be 
 class ArchiveReconciler(Reconciler):
     """Reconciles the backup-related objects of one FaunaCluster.
 
-    Errors are only logged. Reporting them in the cluster's status is left to `ClusterReconciler`.
+    A rejected archiver is reported in the condition ArchiveHealthy. Other errors are only logged.
     """
 
     def __init__(
@@ -58,7 +62,14 @@ class ArchiveReconciler(Reconciler):
         actor = Actor(self._kube, desired, resource, now)
         for action in actions:
             log.info("%s/%s: %s", desired.namespace, desired.name, action)
-            await actor.perform(action)
+            try:
+                await actor.perform(action)
+            except Refused as refused:
+                if not observed.archive_enabled:
+                    raise
+                log.warning("%s/%s: cannot %s: %s", *self._key, action, refused)
+                problem = Problem(f"{desired.name}-archive", "CreateRefused", f"({refused})")
+                observed = msgspec.structs.replace(observed, archiver_problem=problem)
         status = updated_status(observed, resource.get("status") or {}, desired.generation, now)
         if status is not None:
             await actor.write_status(status)

@@ -12,7 +12,9 @@ from typing import Any, Literal
 import msgspec
 
 from fauna_operator.model.actions import Blocked, Create, Delete
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
+from fauna_operator.model.problems import Problem
 from fauna_operator.model.stores import BackupStore
 
 Manifest = dict[str, Any]
@@ -105,12 +107,16 @@ class Backup(msgspec.Struct, frozen=True):
     record: Record = Record()
     deleted: float | None = None  # the deletionTimestamp as Unix time, if it is set
     finalizers: tuple[str, ...] = ()
+    progress: str = PENDING  # the phase, followed by what an unfinished backup is waiting for
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
         """Parse a FaunaBackup. Raises `msgspec.ValidationError` if it does not match the CRD."""
         metadata = resource["metadata"]
         deleted_at = metadata.get("deletionTimestamp")
+        status = resource.get("status") or {}
+        record, ready = msgspec.convert(status, Record), find_condition(status, "Ready", "False")
+        is_blocked = ready.get("reason", record.phase) != record.phase
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
@@ -119,7 +125,8 @@ class Backup(msgspec.Struct, frozen=True):
             generation=int(metadata.get("generation", 1)),
             created=epoch(metadata["creationTimestamp"]),
             spec=msgspec.convert(resource["spec"], BackupSpec, strict=True),
-            record=msgspec.convert(resource.get("status") or {}, Record),
+            record=record,
+            progress=f"{record.phase}: {ready['message']}" if is_blocked else record.phase,
             deleted=epoch(deleted_at) if deleted_at else None,
             finalizers=tuple(metadata.get("finalizers", ())),
         )
@@ -174,7 +181,7 @@ class JobState(msgspec.Struct, frozen=True):
     message: str = ""
     failed: int = 0  # the number of failed pods
     deleting: bool = False
-    waiting: str = ""  # why its pod cannot start, or ""
+    problem: Problem | None = None  # why an unfinished Job is not running
     result: Mapping[str, Any] | None = None  # the command's JSON result, or None if unavailable
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from fauna_operator.clients.diagnosis import diagnose_job
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.model import (
     KIND,
@@ -24,7 +25,7 @@ from fauna_operator.controllers.job.outcome import job_pods, job_state, success_
 from fauna_operator.errors import Refused, Stale
 from fauna_operator.model import Desired
 from fauna_operator.model.conditions import find_condition, has_quorum
-from fauna_operator.model.containers import STARTING_REASONS, termination, waiting_state
+from fauna_operator.model.containers import termination
 from fauna_operator.render import names
 from fauna_operator.render.customize import pod_template, template_error
 
@@ -47,14 +48,25 @@ async def observe(kube: Kubernetes, backup: Backup) -> Observation:
         raise errors.exceptions[0] from None
     return Observation(
         cluster=source,
-        job=parse_job(backup_job.result(), pods.result(), backup.uid),
-        delete_job=parse_job(deletion.result(), pods.result(), backup.uid),
+        job=await _diagnosed(kube, backup_job.result(), pods.result(), backup.uid),
+        delete_job=await _diagnosed(kube, deletion.result(), pods.result(), backup.uid),
         active_pods=_count_active_pods(pods.result()),
         running_backups=running_backups.result(),
         restores=restores.result(),
         missing=missing,
         namespace_terminating=terminating.result(),
     )
+
+
+async def _diagnosed(
+    kube: Kubernetes, job: Object | None, pods: list[Object], owner: str
+) -> JobState | None:
+    """Return the result of `parse_job`, with the reason that an unfinished Job is not running."""
+    state = parse_job(job, pods, owner)
+    if job is None or state is None or state.state != "Running":
+        return state
+    problem = await diagnose_job(kube, job, job_pods(job, pods))
+    return msgspec.structs.replace(state, problem=problem)
 
 
 def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | None:
@@ -77,7 +89,6 @@ def parse_job(job: Object | None, pods: list[Object], owner: str) -> JobState | 
         message=f"{reason}: {why}" if reason == "DeadlineExceeded" and why else why or reason,
         failed=int(status.get("failed", 0)),
         deleting="deletionTimestamp" in metadata,
-        waiting=next((why for pod in reversed(own_pods) if (why := _waiting_reason(pod))), ""),
         result=result if "backup_id" in result else None,
     )
 
@@ -198,18 +209,6 @@ def _parse_termination_message(terminated: Mapping[str, Any]) -> Mapping[str, An
             "detail": f"exit code {terminated.get('exitCode')}",
         }
     return decoded
-
-
-def _waiting_reason(pod: Mapping[str, Any]) -> str:
-    """Return why a pod cannot start, or "" if nothing prevents it."""
-    status = pod.get("status", {})
-    scheduled = find_condition(status, "PodScheduled", "False")
-    if scheduled:
-        return f"{pod['metadata']['name']}: {scheduled.get('message', 'cannot be scheduled')}"
-    waiting = waiting_state(pod)
-    if waiting.get("reason", "") not in STARTING_REASONS:
-        return f"{pod['metadata']['name']}: {waiting['reason']}: {waiting.get('message', '')}"
-    return ""
 
 
 def _owner_uids(item: Object) -> set[str]:

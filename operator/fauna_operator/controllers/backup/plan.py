@@ -122,7 +122,7 @@ def delete_data(view: View) -> RuleResult:
         return (Create(delete_job(view.backup, view.observed.cluster)),)
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
-    return _wait("Deleting", job.waiting or f"Job {job.name} is deleting the data")
+    return _wait_for_job(job, "Deleting", "deleting the data")
 
 
 def stop_when_finished(view: View) -> RuleResult:
@@ -211,7 +211,7 @@ def record_outcome(view: View) -> RuleResult:
     if job is None:
         return None
     if job.state == "Running" or job.deleting:
-        return _wait("Running", job.waiting or f"Job {job.name} is taking the backup")
+        return _wait_for_job(job, "Running", "taking the backup")
     if job.state == "Failed":
         return (_failed(view, job.message or job.reason),)
     if job.result is None:
@@ -302,6 +302,12 @@ def _retain(view: View, why: str) -> RemoveFinalizer:
 
 def _wait(reason: str, message: str) -> Blocked:
     return Blocked(reason, message, final=True)
+
+
+def _wait_for_job(job: JobState, reason: str, activity: str) -> Blocked:
+    if job.problem is not None:
+        return _wait(job.problem.reason, str(job.problem))
+    return _wait(reason, f"Job {job.name} is {activity}")
 
 
 def _failed(view: View, why: str) -> PersistRecord:

@@ -1,4 +1,4 @@
-"""The status of a FaunaBackup: its record, its phase, and the conditions Succeeded and Verified.
+"""The status of a FaunaBackup: its record, its phase and its conditions.
 
 The status is a pure function of its inputs, so the caller can skip the write if nothing changed.
 """
@@ -10,7 +10,8 @@ import msgspec
 
 from fauna_operator.controllers.backup.model import COMPLETED, DELETING, FAILED, Backup, Record
 from fauna_operator.model.actions import Blocked
-from fauna_operator.model.conditions import ConditionState, conditions
+from fauna_operator.model.conditions import ConditionState, conditions, readiness
+from fauna_operator.model.problems import PERSISTENT_REASONS
 
 Status = dict[str, Any]
 
@@ -27,7 +28,15 @@ def status(
     # The JSON round trip turns tuples into lists, so the result compares equal to the stored
     # status.
     fields: Status = msgspec.json.decode(msgspec.json.encode(record))
-    states = {"Succeeded": _succeeded(record, blocked), "Verified": _verified(backup, record)}
+    succeeded = _succeeded(record, blocked)
+    ready = str(succeeded[0] == "True"), succeeded[1], succeeded[2]
+    if backup.deleted is not None:
+        ready = ("False", blocked.reason, blocked.message) if blocked else ("False", DELETING, "")
+    states = {
+        "Succeeded": succeeded,
+        "Verified": _verified(backup, record),
+        **readiness(ready, stalled=ready[1] in (FAILED, *PERSISTENT_REASONS)),
+    }
     return {
         **fields,
         "observedGeneration": backup.generation,

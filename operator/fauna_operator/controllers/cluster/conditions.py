@@ -9,9 +9,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from fauna_operator.controllers.cluster.volumes import space_shortage, volumes_ready
 from fauna_operator.model import Blocked, Desired, Observed, Plan
-from fauna_operator.model.conditions import ConditionState, find_condition
+from fauna_operator.model.conditions import ConditionState, find_condition, readiness
 from fauna_operator.model.desired import quorum
 from fauna_operator.model.observed import CONTACT_MS_MAX
+from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 # The reason of the Progressing condition for each blocking reason.
@@ -33,6 +34,26 @@ PROGRESS_REASONS = {
     "AutoRestoreBlocked": "Stalled",
 }
 STALLED_REASONS = ("Stalled", "Unschedulable")  # these do not resolve without intervention
+# The reasons of Ready that say only that a pod is being waited for. Its problem replaces them.
+WAITING_REASONS = (
+    "Bootstrapping",
+    "CatchingUp",
+    "MembersNotReady",
+    "Restoring",
+    "WaitingForMember",
+)
+# The reasons of Ready that make the Stalled condition true.
+INTERVENTION_REASONS = PERSISTENT_REASONS | {
+    "CASecretMissing",
+    "DiskFull",
+    "IdentityMismatch",
+    "OrphanedVolumes",
+    "RemoveBlocked",
+    "ReplaceBlocked",
+    "RestoreFailed",
+    "RolloutStuck",
+    "VolumeLost",
+}
 DEGRADED_REASONS = ("ReplaceBlocked", "VolumeLost", "CASecretMissing", "RolloutStuck")
 
 
@@ -41,9 +62,11 @@ def condition_states(
 ) -> dict[str, ConditionState]:
     """Return the state of each condition that the cluster controller owns, by condition type."""
     available = _available(desired, observed)
+    ready = _with_problems(_ready(desired, observed, plan, blocked, available), observed)
+    stalled = ready[1] in INTERVENTION_REASONS
     return {
         "Available": available,
-        "Ready": _ready(desired, observed, plan, blocked, available),
+        **({"Ready": ready} if desired.spec.paused else readiness(ready, stalled=stalled)),
         "Progressing": _progressing(plan, blocked, observed),
         "Degraded": _degraded(desired, observed, blocked),
         "QuorumAtRisk": _quorum_at_risk(observed),
@@ -143,6 +166,21 @@ def _ready(
     if len(pods) < desired.spec.replicas:
         return "False", "MembersNotReady", "a member pod is missing"
     return "True", "AllMembersReady", ""
+
+
+def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:
+    """Put the pods and Jobs that are not running at the start of a false Ready condition."""
+    status, reason, message = ready
+    pods = sorted(observed.inventory.pods, key=lambda pod: pod.member_id)
+    problems = [pod.problem for pod in pods if pod.problem]
+    problems += [job.problem for job in observed.jobs if job.problem]
+    if status == "True" or not problems:
+        return ready
+    if reason in WAITING_REASONS:
+        worst = min(problems, key=lambda problem: problem.reason not in PERSISTENT_REASONS)
+        return status, worst.reason, "; ".join(map(str, problems))
+    unmentioned = [str(problem) for problem in problems if str(problem) not in message]
+    return status, reason, "; ".join([*unmentioned, message])
 
 
 def _progressing(plan: Plan, blocked: Iterable[Blocked], observed: Observed) -> ConditionState:

@@ -15,9 +15,11 @@ import msgspec
 
 from fauna_operator import pki
 from fauna_operator.clients.admin_api import Address, AdminApi
+from fauna_operator.clients.diagnosis import diagnose_job, diagnose_pod
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.cluster import parse
 from fauna_operator.controllers.cluster.observe_recovery import with_recovery_objects
+from fauna_operator.controllers.job.outcome import job_pods
 from fauna_operator.errors import OperatorError, Refused, Stale
 from fauna_operator.model import (
     Desired,
@@ -97,7 +99,12 @@ async def read_job(kube: Kubernetes, namespace: str, name: str) -> Job | None:
     item = await kube.get("Job", namespace, name)
     if item is None:
         return None
-    return parse.job(item, await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}"))
+    pods = await kube.find("Pod", namespace, f"{names.JOB_NAME}={name}")
+    job = parse.job(item, pods)
+    if job.state != "Running":
+        return job
+    problem = await diagnose_job(kube, item, job_pods(item, pods))
+    return msgspec.structs.replace(job, problem=problem)
 
 
 async def _read_restore_requests(
@@ -171,7 +178,7 @@ async def _read_inventory(
     ca_config_map, server_secret_error = client_tls.result()
     if ca_config_map is not None:
         objects[f"ConfigMap/{ca_config_map['metadata']['name']}"] = ca_config_map
-    pods = tuple(pod for item in own("Pod") if (pod := parse.pod(item)))
+    pods = await _diagnose_members(kube, own("Pod"))
     ready = {pod.member_id for pod in pods if pod.ready}
     pvcs = [item for item in listed["PersistentVolumeClaim"].result() if parse.member_id(item)]
     # The node of a volume matters only while its member is not ready.
@@ -193,6 +200,16 @@ async def _read_inventory(
         templates=parse_template_history(templates.result()),
     )
     return inventory, ca, identity.result()
+
+
+async def _diagnose_members(kube: Kubernetes, items: list[Object]) -> tuple[Pod, ...]:
+    """Parse the member pods among `items`, each with the reason that it is not running."""
+    pods = [
+        msgspec.structs.replace(pod, problem=await diagnose_pod(kube, item))
+        for item in items
+        if (pod := parse.pod(item))
+    ]
+    return tuple(pods)
 
 
 async def _read_client_tls(kube: Kubernetes, desired: Desired) -> tuple[Object | None, str]:
@@ -250,14 +267,14 @@ async def _query_members(
 
     async def query(pod: Pod) -> None:
         if not pod.ip or pod.phase not in ("Running", "Pending"):
-            errors[pod.member_id] = pod.unschedulable or pod.waiting or f"its pod is {pod.phase}"
+            errors[pod.member_id] = str(pod.problem or f"its pod is {pod.phase}")
             return
         try:
             address = Address(pod.member_id, pod.ip, desired.host(pod.member_id))
             responses[pod.member_id] = await members.get_status(address)
         except OperatorError as error:
             responses.pop(pod.member_id, None)
-            errors[pod.member_id] = str(error)
+            errors[pod.member_id] = str(pod.problem or error)
 
     queried_at_s = time.monotonic()
     async with asyncio.TaskGroup() as group:

@@ -46,6 +46,7 @@ def status(
         **(msgspec.to_builtins(identity) if identity is not None else {}),
         "observedGeneration": desired.generation,
         "phase": phase(desired, states),
+        "image": desired.spec.image.reference,
         "selector": f"{CLUSTER}={desired.name},{COMPONENT}=member",
         **_counts(desired, observed),
         "members": _members(desired, observed),
@@ -173,6 +174,7 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
                 "node": pod.node if pod else "",
                 "role": role,
                 "state": _member_state(observed, member_id),
+                **({"problem": str(pod.problem)} if pod and pod.problem else {}),
                 "ready": bool(pod and pod.ready),
                 "version": response.version if response else "",
             }
@@ -192,7 +194,8 @@ def _member_state(observed: Observed, member_id: int) -> str:
         return "Quarantined"
     if pod.unschedulable:
         return "Unschedulable"
-    return "Starting" if pod.phase == "Pending" else "Unreachable"
+    otherwise = "Starting" if pod.phase == "Pending" else "Unreachable"
+    return pod.problem.reason if pod.problem else otherwise
 
 
 def _quarantined_volumes(observed: Observed) -> list[Status]:

@@ -214,7 +214,7 @@ def _resolve_source(
         message = f"FaunaBackup {requested.backup_name} {state}"
         return Step(updated_restore_status(request, 0.0, phase=FAILED, message=message))
     if record.phase != BACKUP_COMPLETED or record.storage is None:
-        return f"FaunaBackup {requested.backup_name} is {record.phase}"
+        return f"FaunaBackup {requested.backup_name} is {observed.backup.progress}"
     return ExternalBackup(record.storage, record.cluster_id, record.backup_id)
 
 
@@ -257,7 +257,9 @@ def _validate(request: RestoreRequest, observed: Observation, now: float) -> Ste
         return _update_status(
             request, now, phase=FAILED, message=f"Job {job.name} failed: {job.message}"
         )
-    return _after_validation(request, observed, job, now) if job.state == "Complete" else Step()
+    if job.state != "Complete":
+        return _wait(request, now, job.progress("validating the backup"))
+    return _after_validation(request, observed, job, now)
 
 
 def _after_validation(request: RestoreRequest, observed: Observation, job: Job, now: float) -> Step:
@@ -329,7 +331,7 @@ def _await_safety_backup(request: RestoreRequest, observed: Observation, now: fl
         why = f"FaunaBackup {name} failed: {record.error}; safetyBackup: false skips it"
         return _update_status(request, now, phase=FAILED, message=why)
     if record.phase != BACKUP_COMPLETED:
-        return _wait(request, now, f"FaunaBackup {name} is {record.phase}")
+        return _wait(request, now, f"FaunaBackup {name} is {safety_backup.progress}")
     return _update_status(
         request,
         now,
@@ -415,6 +417,4 @@ def _wait(request: RestoreRequest, now: float, message: str) -> Step:
 def _update_status(request: RestoreRequest, now: float, **changes: object) -> Step:
     """Return a step that writes the changed status, or an empty step if nothing changes."""
     updated = updated_restore_status(request, now, **changes)
-    return (
-        Step(updated) if updated != request.status or not request.resource.get("status") else Step()
-    )
+    return Step(updated) if updated != request.status else Step()

@@ -21,7 +21,7 @@ from fauna_operator.controllers.schedule.retention import (
     backups_to_delete,
 )
 from fauna_operator.model.actions import Blocked, Create, Delete
-from fauna_operator.model.conditions import conditions
+from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.render import names
@@ -223,14 +223,15 @@ def status(
     upcoming = None if spec.suspend or schedule.deleting else _upcoming(spec, last, now)
     if upcoming is not None:
         fields["nextScheduleTime"] = iso(upcoming)
-    ready = ("False", blocked.reason, blocked.message) if blocked else ("True", "Scheduled", "")
+    reason, message = (blocked.reason, blocked.message) if blocked else ("Scheduled", "")
+    # A suspended or waiting schedule does what its spec says, so it must not fail a health check.
+    ready = str(reason in ("Scheduled", "Suspended", "Waiting")), reason, message
+    states = readiness(ready, stalled=reason == "InvalidSchedule")
     return {
         **fields,
         "observedGeneration": schedule.generation,
         "active": [backup.name for backup in backups if backup.active],
-        "conditions": conditions(
-            {"Ready": ready}, before.get("conditions", ()), schedule.generation, now
-        ),
+        "conditions": conditions(states, before.get("conditions", ()), schedule.generation, now),
     }
 
 

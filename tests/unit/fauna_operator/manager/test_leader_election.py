@@ -1,9 +1,13 @@
 """Tests of the operator's leader election through a Kubernetes Lease."""
 
 import asyncio
+import time
+from types import SimpleNamespace
 
 import pytest
 
+from fauna_operator.errors import Unreachable
+from fauna_operator.manager import leader_election
 from fauna_operator.manager.leader_election import Lease, LeaseLost, LeaseTimings
 from support.k8s.fake_cluster import NAMESPACE, ClusterEnvironment
 
@@ -60,6 +64,38 @@ def test_leader_steps_down_when_renewal_keeps_failing() -> None:
 
     with pytest.raises(LeaseLost, match="the API server is unavailable"):
         asyncio.run(main())
+
+
+@pytest.mark.parametrize("taken_over", [False, True])
+def test_frozen_leader_cannot_act_until_it_has_renewed(
+    monkeypatch: pytest.MonkeyPatch, *, taken_over: bool
+) -> None:
+    env, now_s = ClusterEnvironment(), [0.0]
+    clock = SimpleNamespace(monotonic=lambda: now_s[0], time=time.time)
+    monkeypatch.setattr(leader_election, "time", clock)
+
+    async def main() -> None:
+        first, second = candidate(env, "first"), candidate(env, "second")
+        await first.acquire()
+        first.require_held()
+        standby = asyncio.create_task(second.acquire())
+        await asyncio.sleep(0)
+        now_s[0] += 60
+        with pytest.raises(Unreachable, match="has not renewed its Lease"):
+            first.require_held()
+        if taken_over:
+            await standby
+            with pytest.raises(LeaseLost):
+                await first.hold()
+        else:
+            standby.cancel()
+            holding = asyncio.create_task(first.hold())
+            while not (first.is_held or holding.done()):  # noqa: ASYNC110 - no event to await
+                await asyncio.sleep(FAST.retry_s)
+            assert holding.cancel()
+        assert (not taken_over, taken_over) == (first.is_held, second.is_held)
+
+    asyncio.run(main())
 
 
 def test_repeated_acquire_error_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:

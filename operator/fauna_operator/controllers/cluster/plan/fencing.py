@@ -11,6 +11,7 @@ import msgspec
 
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Action, Annotate, Delete, Pod, Pvc, UpdateRestoreStatus
+from fauna_operator.model.conditions import conditions, readiness
 from fauna_operator.model.dates import iso
 from fauna_operator.model.restores import (
     FAILED,
@@ -128,7 +129,7 @@ def report(view: View, request: RestoreRequest, **changes: Any) -> Outcome:
 
 
 def updated_restore_status(request: RestoreRequest, now: float, **changes: Any) -> RestoreStatus:
-    """Return the status with `changes` applied and its times and Succeeded condition updated."""
+    """Return the status with `changes` applied and its times and conditions updated."""
     before = request.status
     updated = msgspec.structs.replace(before, **changes)
     if not updated.started_at:
@@ -136,13 +137,11 @@ def updated_restore_status(request: RestoreRequest, now: float, **changes: Any) 
     if updated.phase in TERMINAL_PHASES and not updated.completed_at:
         updated = msgspec.structs.replace(updated, completed_at=iso(now))
     succeeded = {"Completed": "True", "Failed": "False"}.get(updated.phase, "Unknown")
-    old = next(iter(before.conditions), {})
-    since = old.get("lastTransitionTime") if old.get("status") == succeeded else None
-    condition = {
-        "type": "Succeeded",
-        "status": succeeded,
-        "reason": updated.phase,
-        "message": updated.message[:1000],
-        "lastTransitionTime": since or iso(now),
+    ready = str(succeeded == "True"), updated.phase, updated.message
+    states = {
+        "Succeeded": (succeeded, updated.phase, updated.message),
+        **readiness(ready, stalled=updated.phase == FAILED),
     }
-    return msgspec.structs.replace(updated, conditions=(condition,))
+    generation = int(request.resource["metadata"].get("generation", 1))
+    entries = tuple(conditions(states, before.conditions, generation, now))
+    return msgspec.structs.replace(updated, observed_generation=generation, conditions=entries)

@@ -181,12 +181,14 @@ def _restore_volume(view: View, request: RestoreRequest) -> Outcome:
     )
     job, action = _ensure_job(view, job_spec)
     if action is not None:
-        return Outcome((action,))
+        why = view.observed.rejections.get(job_spec.name)
+        refused = f"cannot create Job {job_spec.name}: {why}"
+        return wait_for(view, request, refused) if why else Outcome((action,))
     assert job is not None, "_ensure_job returns a Job or an action"
     if why := _job_error(job):
         return fail_restore(view, request, why)
     if job.state != "Complete":
-        return wait_for(view, request, f"Job {job.name} is restoring the backup to {pvc.name}")
+        return wait_for(view, request, job.progress(f"restoring the backup to {pvc.name}"))
     loss = estimate_data_loss(view, int(job.result.get("index", 0)))
     reported = report(
         view,
@@ -284,14 +286,17 @@ def _start_incarnation(
     )
     if quarantines:
         return Outcome(quarantines)
-    if (
-        request is not None
-        and request.uid == restore_origin.uid
-        and request.status.phase != STARTING
-    ):
+    if request is not None and request.uid == restore_origin.uid:
         message = f"member {restore_origin.member} is starting incarnation {identity.incarnation}"
-        return report(view, request, phase=STARTING, message=message)
+        return report(view, request, phase=STARTING, message=message + _pod_problems(view))
     return NOTHING
+
+
+def _pod_problems(view: View) -> str:
+    """Return a suffix for a FaunaRestore's message that names the members that cannot start."""
+    observed = view.observed
+    problems = [str(pod.problem) for pod in observed.inventory.pods if pod.problem]
+    return "".join(f"; {text}" for text in sorted({*problems, *observed.rejections.values()}))
 
 
 def complete_restore(view: View) -> Outcome:
@@ -337,7 +342,7 @@ def _report_scale_up(
             f"{message}; quorum was lost again, and FaunaRestore {next_request.name} takes over"
         )
         return report(view, request, phase=FAILED, message=message)
-    return report(view, request, phase=SCALING_UP, message=message)
+    return report(view, request, phase=SCALING_UP, message=message + _pod_problems(view))
 
 
 def _loss_report(request: RestoreRequest) -> str:
@@ -405,5 +410,5 @@ def restore_bootstrap_volume(view: View) -> Outcome:
     if why := _job_error(job):
         return Outcome.stop("RestoreFailed", why)
     if job.state != "Complete":
-        return Outcome.stop("Restoring", f"Job {job.name} is restoring the backup to {pvc.name}")
+        return Outcome.stop("Restoring", job.progress(f"restoring the backup to {pvc.name}"))
     return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))

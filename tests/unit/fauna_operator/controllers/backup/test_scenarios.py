@@ -79,7 +79,11 @@ def test_backup_completes_and_status_reports_job_result() -> None:
 
     status = env.status("one")
     assert "Completed" == status["phase"]
-    assert {"Succeeded": ("True", "Completed"), "Verified": ("True", "Checksum")} == conditions(env)
+    assert {
+        "Succeeded": ("True", "Completed"),
+        "Verified": ("True", "Checksum"),
+        "Ready": ("True", "Completed"),
+    } == conditions(env)
     assert (812, 3, "381.5Mi", 3376, 1) == tuple(
         status[key]
         for key in ("snapshotIndex", "snapshotTerm", "size", "documentCount", "attempts")
@@ -186,7 +190,8 @@ def test_backup_fails_with_job_error_after_last_attempt() -> None:
     assert ("Failed", "checksum: data-00002.zst", 2) == tuple(
         env.status("one")[key] for key in ("phase", "error", "attempts")
     )
-    assert ("False", "Failed") == conditions(env)["Succeeded"]
+    assert ("False", "Failed") == conditions(env)["Succeeded"] == conditions(env)["Ready"]
+    assert ("True", "Failed") == conditions(env)["Stalled"]
     assert before == repr(env.objects["FaunaCluster", CLUSTER])
 
 

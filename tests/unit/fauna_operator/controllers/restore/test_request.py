@@ -323,7 +323,8 @@ def test_crd_and_model_agree_and_example_parses() -> None:
     assert msgspec.convert(minimal, RestoreSpec) == msgspec.convert(filled, RestoreSpec)
     fields = {each.encode_name for each in msgspec.structs.fields(RestoreSpec)}
     assert fields == set(spec)
-    for document in yaml.safe_load_all((ROOT / "examples/restore.yaml").read_text()):
+    for example in ("restore", "quorum-loss"):
+        document = yaml.safe_load((ROOT / f"examples/{example}.yaml").read_text())
         assert msgspec.convert(document["spec"], RestoreSpec, strict=True).target
 
 

@@ -379,6 +379,7 @@ def test_invalid_schedule_is_reported_in_condition() -> None:
     asyncio.run(scenario.advance(2 * HOUR))
 
     assert [] == scenario.created()
-    [condition] = scenario.status()["conditions"]
+    condition, stalled = scenario.status()["conditions"]
+    assert ("Stalled", "True") == (stalled["type"], stalled["status"])
     assert ("False", "InvalidSchedule") == (condition["status"], condition["reason"])
     assert "Mars/Olympus" in condition["message"]

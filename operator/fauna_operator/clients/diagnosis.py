@@ -1,0 +1,117 @@
+"""The diagnosis of pods, Jobs and Deployments that are not running.
+
+A pod's status does not say why a volume is not provisioned or mounted, and a Job's status does not
+say why it has no pod. Kubernetes records these causes only in Events. They are read only after an
+object has been waiting for `SLOW_START_S`, so a normal start costs no additional requests.
+"""
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from fauna_operator.clients.kube import Kubernetes
+from fauna_operator.errors import Refused
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import container_status
+from fauna_operator.model.dates import epoch
+from fauna_operator.model.problems import Problem, pod_problem
+
+Object = Mapping[str, Any]
+
+SLOW_START_S = 5.0
+PENDING_S_MAX = 15.0  # a pod that is Pending for longer is reported even without a known cause
+
+
+async def diagnose_pod(kube: Kubernetes, pod: Object) -> Problem | None:
+    """Return why a pod is not running, or None if it runs or is starting normally."""
+    problem, metadata = pod_problem(pod), pod["metadata"]
+    is_pending = pod.get("status", {}).get("phase", "Pending") == "Pending"
+    if not is_pending or "deletionTimestamp" in metadata or _age_s(pod) < SLOW_START_S:
+        return problem
+    if not pod.get("spec", {}).get("nodeName"):
+        problem = await _unbound_pvc(kube, pod) or problem
+    event = _latest(await _events(kube, pod)) if problem is None else None
+    if event and event.get("type") == "Warning":
+        problem = Problem(metadata["name"], event["reason"], f"({event.get('note', '')})")
+    if problem is None and _age_s(pod) > PENDING_S_MAX:
+        problem = Problem(metadata["name"], "Pending", f"({_pending_step(pod)})")
+    return problem
+
+
+async def diagnose_job(kube: Kubernetes, job: Object, pods: Sequence[Object]) -> Problem | None:
+    """Return why an unfinished Job is not running. `pods` are its own pods, oldest first."""
+    newest = pods[-1] if pods else None
+    has_pod = newest is not None and newest.get("status", {}).get("phase") != "Failed"
+    if not has_pod and _age_s(job) >= SLOW_START_S:
+        event = _latest(e for e in await _events(kube, job) if e["reason"] == "FailedCreate")
+        if event and (newest is None or _last_seen(event) > _created(newest)):
+            return Problem(job["metadata"]["name"], "FailedCreate", f"({event.get('note', '')})")
+    return await diagnose_pod(kube, newest) if newest is not None else None
+
+
+async def diagnose_deployment(kube: Kubernetes, deployment: Object) -> Problem | None:
+    """Return why a Deployment has no ready pod, or None if it has one or the cause is unknown."""
+    metadata, status = deployment["metadata"], deployment.get("status") or {}
+    if failure := find_condition(status, "ReplicaFailure", "True"):
+        return Problem(metadata["name"], failure["reason"], f"({failure.get('message', '')})")
+    if status.get("readyReplicas"):
+        return None
+    labels = deployment["spec"]["selector"]["matchLabels"]
+    selector = ",".join(f"{key}={value}" for key, value in labels.items())
+    pods = await kube.find("Pod", metadata["namespace"], selector)
+    return await diagnose_pod(kube, max(pods, key=_created)) if pods else None
+
+
+async def _unbound_pvc(kube: Kubernetes, pod: Object) -> Problem | None:
+    """Return the provisioner's report on the first PVC of a pod that is not bound."""
+    metadata = pod["metadata"]
+    for volume in pod["spec"].get("volumes", ()):
+        name = volume.get("persistentVolumeClaim", {}).get("claimName")
+        pvc = await kube.get("PersistentVolumeClaim", metadata["namespace"], name) if name else None
+        if pvc is None or pvc.get("status", {}).get("phase") != "Pending":
+            continue
+        # The WaitFor… events only say that the pod has no node, which has a cause of its own.
+        events = [e for e in await _events(kube, pvc) if not e["reason"].startswith("WaitFor")]
+        if event := _latest(e for e in events if e.get("type") == "Warning") or _latest(events):
+            detail = f"of PVC {name} ({event.get('note', '')})"
+            return Problem(metadata["name"], event["reason"], detail)
+    return None
+
+
+def _pending_step(pod: Object) -> str:
+    if not pod.get("spec", {}).get("nodeName"):
+        return "not assigned to a node"
+    for container in pod.get("status", {}).get("initContainerStatuses", ()):
+        if "running" in container.get("state", {}) and not container.get("ready"):
+            return f"waiting for init container {container['name']}"
+    waiting = container_status(pod).get("state", {}).get("waiting", {})
+    return f"{waiting.get('reason', 'not started')} on node {pod['spec']['nodeName']}"
+
+
+async def _events(kube: Kubernetes, item: Object) -> Sequence[Object]:
+    """Return an object's Events, except the scheduler's, which the pod's status supersedes."""
+    try:
+        events = await kube.find_events(item["metadata"]["namespace"], item["metadata"]["uid"])
+    except Refused:  # a diagnosis must never stop a reconcile
+        return ()
+    return [event for event in events if event.get("reason", "") not in ("", "FailedScheduling")]
+
+
+def _latest(events: Iterable[Object]) -> Object | None:
+    return max(events, key=lambda e: (_last_seen(e), e.get("type") == "Warning"), default=None)
+
+
+def _last_seen(event: Object) -> float:
+    """Return the time of an Event's last occurrence, from whichever field its writer has set."""
+    series = event.get("series") or {}
+    at = series.get("lastObservedTime") or event.get("deprecatedLastTimestamp")
+    return epoch(at) if at else _created(event)
+
+
+def _created(item: Object) -> float:
+    created = item["metadata"].get("creationTimestamp")
+    return epoch(created) if created else time.time()
+
+
+def _age_s(item: Object) -> float:
+    return time.time() - _created(item)

@@ -1,0 +1,94 @@
+"""The reasons for which a pod or Job is not running, in the words of Kubernetes.
+
+Members, Jobs and the log archiver all report through `Problem`. This module derives it from a pod's
+status. `clients/diagnosis.py` adds the causes that Kubernetes records only in Events.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.model.containers import CONTAINER, STARTING_REASONS
+
+Object = Mapping[str, Any]
+
+DETAIL_CHARS_MAX = 400
+# These do not clear until something is corrected. A pod that waits for a node or a volume may start
+# without intervention.
+PERSISTENT_REASONS = frozenset(
+    {
+        "CrashLoopBackOff",
+        "CreateContainerConfigError",
+        "CreateContainerError",
+        "CreateRefused",
+        "ErrImageNeverPull",
+        "FailedCreate",
+        "ImagePullBackOff",
+        "InvalidImageName",
+        "RunContainerError",
+    }
+)
+
+
+class Problem(msgspec.Struct, frozen=True):
+    """Why the pod, Job or Deployment `name` is not running. `reason` suits a condition."""
+
+    name: str
+    reason: str
+    detail: str = ""
+
+    def __str__(self) -> str:
+        detail = " ".join(self.detail.split())[:DETAIL_CHARS_MAX]
+        return f"{self.name}: {self.reason} {detail}".rstrip()
+
+
+def pod_problem(pod: Object) -> Problem | None:
+    """Return what a pod's status says is wrong with it, or None if it runs or starts normally."""
+    name, status = pod["metadata"]["name"], pod.get("status", {})
+    if "deletionTimestamp" in pod["metadata"]:
+        return None
+    if scheduled := find_condition(status, "PodScheduled", "False"):
+        reason = scheduled.get("reason") or "Unschedulable"
+        return Problem(name, reason, f"({scheduled.get('message', '')})")
+    if status.get("phase") == "Failed" and status.get("reason"):  # the kubelet rejected or ended it
+        return Problem(name, status["reason"], f"({status.get('message', '')})")
+    containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
+    containers.sort(key=lambda container: container.get("name") != CONTAINER)
+    return next(filter(None, (_container_problem(pod, each) for each in containers)), None)
+
+
+def _container_problem(pod: Object, container: Object) -> Problem | None:
+    name, state = pod["metadata"]["name"], container.get("state", {})
+    waiting, exited = state.get("waiting") or {}, state.get("terminated") or {}
+    reason, subject = waiting.get("reason", ""), f"in container {container.get('name')}"
+    if reason == "CrashLoopBackOff" or exited.get("exitCode"):
+        exited = exited or container.get("lastState", {}).get("terminated") or {}
+        last_line = str(exited.get("message", "")).strip().rpartition("\n")[2]
+        cause = ": ".join(filter(None, (exited.get("reason"), _summary(last_line))))
+        # The kubelet alternates between the states of a crash loop; the reason stays the same.
+        restarted = reason or container.get("restartCount")
+        reason = "CrashLoopBackOff" if restarted else "ContainerFailed"
+        return Problem(name, reason, f"{subject} (exit code {exited.get('exitCode')}, {cause})")
+    if reason in STARTING_REASONS:
+        return None
+    if "Image" in reason:
+        subject = _image(pod, container)
+    reason = "ImagePullBackOff" if reason == "ErrImagePull" else reason  # these alternate too
+    return Problem(name, reason, f"{subject} ({waiting.get('message', 'no details')})")
+
+
+def _image(pod: Object, container: Object) -> str:
+    spec = pod.get("spec", {})
+    declared = (*spec.get("initContainers", ()), *spec.get("containers", ()))
+    return next((c.get("image", "") for c in declared if c["name"] == container.get("name")), "")
+
+
+def _summary(line: str) -> str:
+    """Return the reason and detail of the JSON line of a fatal exit, or any other line as it is."""
+    try:
+        fields = msgspec.json.decode(line, type=dict[str, Any])
+    except msgspec.DecodeError:
+        return line
+    return ": ".join(str(fields[key]) for key in ("reason", "detail") if fields.get(key)) or line

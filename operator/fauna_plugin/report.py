@@ -1,0 +1,224 @@
+"""The support bundle of `kubectl fauna report`: one cluster's objects, events and logs.
+
+Invariant: the bundle contains no secret. Secrets are never read, and ConfigMaps are not included.
+Fields in which users may put credentials are replaced by `REDACTED`, and their values are also
+removed from events and logs. Only the logs of the project's own containers are collected.
+"""
+
+import json
+import re
+import time
+import zipfile
+from collections.abc import Callable, Iterator
+from functools import partial
+from importlib.metadata import version
+from pathlib import Path
+from typing import Any
+
+import click
+
+from fauna_plugin import output
+from fauna_plugin.kubectl import Kubectl, Object, Refused
+
+REDACTED = "REDACTED"
+CUSTOM_KINDS = ("faunabackups", "faunascheduledbackups", "faunarestores", "faunadatabases")
+CHILD_KINDS = (
+    "pods",
+    "persistentvolumeclaims",
+    "services",
+    "jobs",
+    "deployments",
+    "poddisruptionbudgets",
+)
+OPERATOR_SELECTOR = "app.kubernetes.io/name=fauna-operator"
+OWN_CONTAINERS = ("faunadb", "operator")
+# Everything below these keys is free-form, and may hold credentials.
+FREE_FORM_KEYS = ("command", "httpHeaders", "options", "volumeAttributes")
+PUBLIC_ANNOTATIONS = ("fauna.dev/", "pv.kubernetes.io/", "volume.kubernetes.io/")
+URL_CREDENTIALS = re.compile(r"(?<=://)[^/\s\"]+(?=@)|(?<=[?&])[\w-]+=[^\s\"\\&]+")
+SECRET_CHARS_MIN = 8  # shorter values, such as "true", would match unrelated text
+
+
+class Redactor:
+    """Removes possible credentials from objects, and then the same values from any text."""
+
+    def __init__(self) -> None:
+        self._removed: set[str] = set()
+
+    def redact(self, value: Any) -> Any:
+        """Return a copy of an object without the fields that may hold credentials."""
+        if isinstance(value, list):
+            return [self.redact(each) for each in value]
+        if not isinstance(value, dict):
+            return value
+        return {key: self._field(value, key) for key in value if key != "managedFields"}
+
+    def scrub(self, text: str) -> str:
+        """Remove the credentials in URLs and every value that `redact` has removed so far."""
+        for value in sorted(self._removed, key=len, reverse=True):
+            text = text.replace(value, REDACTED).replace(json.dumps(value)[1:-1], REDACTED)
+        return URL_CREDENTIALS.sub(REDACTED, text)
+
+    def _field(self, parent: Object, key: str) -> Any:
+        value = parent[key]
+        if key == "annotations" and isinstance(value, dict):
+            return {
+                name: text if name.startswith(PUBLIC_ANNOTATIONS) else self._remove(text)
+                for name, text in value.items()
+            }
+        if key == "env" and isinstance(value, list):
+            return [
+                {**each, "value": self._remove(each["value"])} if "value" in each else each
+                for each in value
+            ]
+        if key in FREE_FORM_KEYS or (key == "args" and parent.get("name") not in OWN_CONTAINERS):
+            return self._remove(value)
+        # The termination message of another container may be the end of its log.
+        exited = value.get("terminated", {}) if isinstance(value, dict) else {}
+        if "message" in exited and parent.get("name") not in OWN_CONTAINERS:
+            last_line = exited["message"].strip().rpartition("\n")[2]
+            return {"terminated": {**exited, "message": self._remove(last_line)}}
+        return self.redact(value)
+
+    def _remove(self, value: Any) -> str:
+        if isinstance(value, dict | list):
+            for each in value.values() if isinstance(value, dict) else value:
+                self._remove(each)
+        elif isinstance(value, str) and len(value) >= SECRET_CHARS_MIN:
+            self._removed.add(value)
+        return REDACTED
+
+
+class Bundle:
+    """Collects the files of a support bundle. What cannot be read is listed in `errors`."""
+
+    def __init__(self, log_lines: int) -> None:
+        self.errors: list[str] = []
+        self._files: dict[str, str] = {}
+        self._redactor = Redactor()
+        self._log_lines = log_lines
+
+    def add_text(self, path: str, read: Callable[[], str]) -> None:
+        """Add the file `path` with the text that `read` returns."""
+        try:
+            self._files[path] = read()
+        except Refused as refused:
+            self.errors.append(f"{path}: {refused}")
+
+    def add_objects(self, path: str, read: Callable[[], list[Object]]) -> list[Object]:
+        """Add the objects that `read` returns as redacted JSON, and return them."""
+        objects: list[Object] = []
+
+        def encode() -> str:
+            objects.extend(read())
+            return json.dumps(self._redactor.redact(objects), indent=2) + "\n"
+
+        self.add_text(path, encode)
+        return objects
+
+    def add_logs(self, kubectl: Kubectl, pods: list[Object]) -> None:
+        """Add the current log of each pod's own container, and the previous one if it restarted."""
+        for pod in pods:
+            name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
+            read = kubectl.with_options(namespace=namespace).text
+            for container, suffix, flags in _logs_of(pod):
+                command = ("logs", name, "-c", container, f"--tail={self._log_lines}", *flags)
+                self.add_text(f"logs/{name}{suffix}.log", partial(read, *command))
+
+    def write(self, path: Path) -> None:
+        """Write the bundle as a new ZIP file. Raises `OSError` if `path` exists."""
+        errors = {"errors.txt": "\n".join(self.errors) + "\n"} if self.errors else {}
+        with zipfile.ZipFile(path, "x", zipfile.ZIP_DEFLATED) as archive:
+            for name, text in {**self._files, **errors}.items():
+                archive.writestr(name, self._redactor.scrub(text))
+
+
+def _logs_of(pod: Object) -> Iterator[tuple[str, str, tuple[str, ...]]]:
+    """Yield the container, the file name suffix and the kubectl flags of each log to collect."""
+    for container in pod.get("status", {}).get("containerStatuses", ()):
+        if container["name"] in OWN_CONTAINERS:
+            yield container["name"], "", ()
+            if container.get("restartCount"):
+                yield container["name"], "-previous", ("--previous",)
+
+
+def collect(kubectl: Kubectl, name: str, operator_namespace: str, log_lines: int) -> Bundle:
+    """Collect the bundle of the cluster `name`. Raises `Refused` if the cluster cannot be read."""
+    cluster, bundle = kubectl.get("faunaclusters.fauna.dev", name), Bundle(log_lines)
+    objects = bundle.add_objects("faunacluster.json", lambda: [cluster])
+    bundle.add_text("status.txt", lambda: "\n".join(output.cluster_lines(cluster, ())) + "\n")
+    plugin = f"kubectl fauna {version('faunadb-kubernetes')}\n"
+    bundle.add_text("versions.txt", lambda: plugin + kubectl.text("version"))
+    for kind in CUSTOM_KINDS:
+        objects += bundle.add_objects(f"{kind}.json", partial(_referring, kubectl, kind, name))
+    for kind in CHILD_KINDS:
+        find = partial(kubectl.find, kind, f"fauna.dev/cluster={name}")
+        objects += bundle.add_objects(f"{kind}.json", find)
+    operators = bundle.add_objects(
+        "operator.json", partial(_operator_pods, kubectl, operator_namespace)
+    )
+    uids = {each["metadata"].get("uid") for each in objects}
+    bundle.add_objects(
+        "events.json",
+        lambda: [e for e in kubectl.find("events") if e["involvedObject"].get("uid") in uids],
+    )
+    bundle.add_text("nodes.txt", partial(kubectl.text, "get", "nodes", "-o", "wide"))
+    bundle.add_logs(kubectl, [each for each in objects if each["kind"] == "Pod"] + operators)
+    return bundle
+
+
+def _referring(kubectl: Kubectl, kind: str, cluster: str) -> list[Object]:
+    """Return the custom resources of a kind that belong to `cluster`."""
+
+    def cluster_of(spec: Object) -> str:
+        spec, target = spec.get("template", {}).get("spec", spec), spec.get("target")
+        if isinstance(target, dict):
+            return str(target.get("inPlace", {}).get("clusterName") or target["newCluster"]["name"])
+        return str(spec.get("clusterRef", {}).get("name"))
+
+    found = kubectl.find(f"{kind}.fauna.dev")
+    return [each for each in found if cluster_of(each["spec"]) == cluster]
+
+
+def _operator_pods(kubectl: Kubectl, namespace: str) -> list[Object]:
+    """Return the operator's pods in `namespace`, or else in the cluster's or any namespace."""
+    if namespace:
+        return kubectl.with_options(namespace=namespace).find("pods", OPERATOR_SELECTOR)
+    everywhere = ("get", "pods", "-l", OPERATOR_SELECTOR, "--all-namespaces", "-o", "json")
+    found = kubectl.find("pods", OPERATOR_SELECTOR)
+    return found or list(json.loads(kubectl.text(*everywhere))["items"])
+
+
+@click.command()
+@click.argument("name")
+@click.option(
+    "-o",
+    "--output",
+    "path",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="The ZIP file to create. Default: NAME-report-TIMESTAMP.zip.",
+)
+@click.option(
+    "--operator-namespace",
+    default="",
+    help="Namespace of the operator. Default: search the cluster's namespace, then all.",
+)
+@click.option("--tail", default=5000, show_default=True, help="Number of recent lines per log.")
+@click.pass_obj
+def report(
+    kubectl: Kubectl, name: str, path: Path | None, operator_namespace: str, tail: int
+) -> None:
+    """Collect a support bundle for cluster NAME: its objects, events and logs.
+
+    The bundle contains no Secrets or ConfigMaps. The values of environment variables and of other
+    tools' annotations are redacted.
+    """
+    path = path or Path(f"{name}-report-{time.strftime('%Y%m%d%H%M%S', time.gmtime())}.zip")
+    bundle = collect(kubectl, name, operator_namespace, tail)
+    try:
+        bundle.write(path)
+    except OSError as error:
+        raise Refused(f"cannot create {path}: {error.strerror}; choose another --output") from None
+    if bundle.errors:
+        click.echo(f"{len(bundle.errors)} items could not be read; see errors.txt", err=True)
+    click.echo(path)

@@ -1,0 +1,92 @@
+"""Tests of the release artifacts, and of the default member image that they configure."""
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from devcluster import release
+from fauna_operator.model import Desired, desired
+from support.chart import CHART, helm, of_kind, render
+
+REGISTRY = "registry.example.com:5000/team"
+ANNOTATION_BYTES_MAX = 256 * 1024  # `kubectl apply` stores each object in an annotation
+
+
+def images(objects: list[dict[str, Any]]) -> tuple[str, str]:
+    """Return the operator's image and the default image of the members."""
+    [deployment] = of_kind(objects, "Deployment")
+    container = deployment["spec"]["template"]["spec"]["containers"][0]
+    [flag] = [each for each in container["args"] if each.startswith("--member-image=")]
+    return container["image"], flag.partition("=")[2]
+
+
+def test_manifest_is_complete_and_uses_the_registry(tmp_path: Path) -> None:
+    arguments = ["manifest", f"--registry={REGISTRY}", "--tag=1", f"--output={tmp_path}"]
+    assert 0 == release.main(arguments)
+
+    text = (tmp_path / "fauna-operator.yaml").read_text()
+    objects = [each for each in yaml.load_all(text, yaml.CSafeLoader) if each]
+    assert "Namespace" == objects[0]["kind"]
+    assert (f"{REGISTRY}/fauna-operator:1", f"{REGISTRY}/faunadb:1") == images(objects)
+    crds = of_kind(objects, "CustomResourceDefinition")
+    assert len(list((CHART / "files/crds").glob("*.yaml"))) == len(crds)
+    assert max(len(str(crd)) for crd in crds) < ANNOTATION_BYTES_MAX
+
+
+def test_packaged_chart_needs_no_values(tmp_path: Path) -> None:
+    archive = release.package_chart(REGISTRY, release.VERSION, tmp_path)
+    rendered = helm("template", str(archive), "--kube-version=1.30.0", "--set=crds.install=false")
+
+    found = images([each for each in yaml.safe_load_all(rendered.stdout) if each])
+
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    assert (f"{REGISTRY}/fauna-operator:{version}", f"{REGISTRY}/faunadb:{version}") == found
+
+
+def test_member_image_can_be_set_in_the_chart() -> None:
+    settings = ("crds.install=false", "memberImage.repository=r/db", "memberImage.tag=v2")
+    assert "r/db:v2" == images(render(*settings))[1]
+
+
+@pytest.mark.parametrize(
+    ("image", "expected"),
+    [({}, "r:5000/faunadb:1"), ({"tag": "2"}, "r:5000/faunadb:2"), ({"repository": "db"}, "db:1")],
+)
+def test_omitted_parts_of_the_image_come_from_the_operator(
+    monkeypatch: pytest.MonkeyPatch, image: dict[str, str], expected: str
+) -> None:
+    monkeypatch.setattr(desired, "DEFAULT_IMAGE", desired.DefaultImage())
+    desired.DEFAULT_IMAGE.configure("r:5000/faunadb:1")
+    spec = {"storage": {"size": "1Gi"}, **({"image": image} if image else {})}
+    metadata = {"name": "orders", "namespace": "shop", "uid": "u"}
+
+    found = Desired.from_resource({"metadata": metadata, "spec": spec})
+
+    assert expected == found.spec.image.reference
+
+
+def test_docker_builds_and_pushes_every_platform(monkeypatch: pytest.MonkeyPatch) -> None:
+    commands: list[str] = []
+
+    def record(command: list[str], **_: object) -> subprocess.CompletedProcess[str]:
+        commands.append(" ".join(command))
+        return subprocess.CompletedProcess(command, 0)
+
+    monkeypatch.setattr(release, "docker_answers", lambda: True)
+    monkeypatch.setattr(subprocess, "run", record)
+
+    release.push_images("r", "1", "linux/amd64,linux/arm64")
+
+    for target, command in zip(("faunadb", "fauna-operator"), commands, strict=True):
+        assert f"--push --target {target} --tag r/{target}:1" in command
+        assert "--platform linux/amd64,linux/arm64" in command
+
+
+@pytest.mark.parametrize("registry", ["", "https://registry.example.com"])
+def test_invalid_registry_is_rejected(registry: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        release.main(["images", f"--registry={registry}"])
+    assert "REGISTRY must be like" in capsys.readouterr().err

@@ -1,0 +1,121 @@
+"""The release artifacts: both images, the packaged chart and the single-file manifest.
+
+Usage: `python -m devcluster.release images|manifest|chart --registry REGISTRY`, or the targets of
+the same names in the Makefile. This module needs only the standard library.
+"""
+
+import argparse
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import tomllib
+from pathlib import Path
+
+from devcluster.commands import run
+from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
+from devcluster.images import TARGETS, ensure_images, pip_index, push
+from devcluster.paths import REPOSITORY
+from devcluster.select_provider import docker_answers
+from devcluster.tool_versions import HELM
+from devcluster.tools import ensure
+
+NAME = "fauna-operator"
+NAMESPACE = "fauna-system"
+KUBERNETES_VERSION_MIN = "1.30.0"  # the manifest includes the admission policies
+VERSION: str = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]["version"]
+REGISTRY = re.compile(r"[A-Za-z0-9.-]+(:[0-9]+)?(/[a-z0-9._-]+)*")
+TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
+NAMESPACE_MANIFEST = f"""\
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: {NAMESPACE}
+  labels:
+    pod-security.kubernetes.io/enforce: restricted
+"""
+
+
+def push_images(registry: str, tag: str, platforms: str) -> list[str]:
+    """Build both images, push them and return their references.
+
+    `platforms` is a list such as "linux/amd64,linux/arm64", or "" for this machine's platform.
+    """
+    references = {target: f"{registry}/{target}:{tag}" for target in TARGETS}
+    if docker_answers():
+        for target, reference in references.items():
+            command = ["docker", "buildx", "build", "--push", "--target", target]
+            command += ["--tag", reference, *pip_index()]
+            command += ["--platform", platforms] if platforms else []
+            if status := subprocess.run([*command, str(REPOSITORY)], check=False).returncode:
+                raise CommandFailed(command, status, "see the output above")
+    elif platforms:
+        raise Unavailable(
+            f"Building for {platforms} requires a Docker daemon with buildx. Start one, or omit "
+            "PLATFORMS to build for this machine with buildah."
+        )
+    else:
+        for image in ensure_images():
+            push(image, references[image.target])
+    return list(references.values())
+
+
+def manifest(registry: str, tag: str) -> str:
+    """Return a manifest that installs an operator for all namespaces into `NAMESPACE`."""
+    return NAMESPACE_MANIFEST + run(
+        *(_helm(), "template", NAME, REPOSITORY / "charts" / NAME, "--namespace", NAMESPACE),
+        *("--kube-version", KUBERNETES_VERSION_MIN, "--set", "watchAllNamespaces=true"),
+        *("--set-string", f"image.repository={registry}/{NAME},image.tag={tag}"),
+    )
+
+
+def package_chart(registry: str, tag: str, folder: Path) -> Path:
+    """Package the chart with the images in `registry` as its defaults, and return the archive."""
+    with tempfile.TemporaryDirectory() as temporary:
+        chart = Path(shutil.copytree(REPOSITORY / "charts" / NAME, Path(temporary, NAME)))
+        values = (chart / "values.yaml").read_text()
+        values = values.replace(f"repository: {NAME}\n", f"repository: {registry}/{NAME}\n")
+        (chart / "values.yaml").write_text(values)
+        versions = ("--version", VERSION, "--app-version", tag)
+        run(_helm(), "package", chart, *versions, "--destination", folder)
+    return folder / f"{NAME}-{VERSION}.tgz"
+
+
+def _helm() -> str | Path:
+    return shutil.which("helm") or ensure(HELM)
+
+
+def main(arguments: list[str]) -> int:
+    """Produce one kind of artifact and print its name. Returns the exit status."""
+    parser = argparse.ArgumentParser(prog="devcluster.release", description=__doc__)
+    parser.add_argument("artifact", choices=("images", "manifest", "chart"))
+    parser.add_argument("--registry", default="")
+    parser.add_argument("--tag", default="")
+    parser.add_argument("--platforms", default="")
+    parser.add_argument("--output", type=Path, default=REPOSITORY / "dist")
+    options = parser.parse_args(arguments)
+    registry, tag = options.registry.rstrip("/"), options.tag or VERSION
+    if not REGISTRY.fullmatch(registry):
+        parser.error(f"REGISTRY must be like registry.example.com/team, not {registry!r}")
+    if not TAG.fullmatch(tag):
+        parser.error(f"TAG must be an image tag such as {VERSION}, not {tag!r}")
+    try:
+        if options.artifact == "images":
+            print(*push_images(registry, tag, options.platforms), sep="\n")
+            return 0
+        options.output.mkdir(parents=True, exist_ok=True)
+        if options.artifact == "chart":
+            print(package_chart(registry, tag, options.output))
+        else:
+            path = options.output / f"{NAME}.yaml"
+            path.write_text(manifest(registry, tag))
+            print(path)
+    except (Unavailable, CommandFailed, WaitTimeout, OSError) as failed:
+        print(f"Cannot make the {options.artifact} for {registry}.\n{failed}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
