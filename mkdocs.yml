@@ -54,6 +54,8 @@ nav:
           - how-to/scale.md
           - how-to/upgrade.md
           - how-to/customize-pods.md
+          - how-to/networking.md
+          - how-to/tune.md
           - how-to/tls.md
           - how-to/kubectl-plugin.md
           - how-to/gitops.md

@@ -369,6 +369,153 @@ spec:
                           `runAsUser`, `runAsGroup` and `fsGroup`.
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                server:
+                  description: >-
+                    Settings of the database process in each member. Changing them starts a rolling
+                    update.
+                  type: object
+                  default: {}
+                  properties:
+                    logLevel:
+                      description: The least severe level of the events that members log.
+                      type: string
+                      default: info
+                      enum: [info, warning, error]
+                    logFormat:
+                      description: The format of the members' log.
+                      type: string
+                      default: text
+                      enum: [text, json]
+                    queryTimeout:
+                      description: >-
+                        The longest time that a query may take, whatever timeout its client
+                        requests: `1s` to `10m`. If omitted, it is `10m`.
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1s') && duration(self) <= duration('10m')
+                          message: queryTimeout must be between 1s and 10m
+                    idleTimeout:
+                      description: >-
+                        The time after which an idle client connection is closed: `1s` to `24h`.
+                        If omitted, it is `75s`.
+                      type: string
+                      maxLength: 16
+                      pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
+                          message: idleTimeout must be between 1s and 24h
+                    shutdownDelay:
+                      description: >-
+                        How long a terminating member keeps serving while it is removed from the
+                        Services and its clients reconnect: `0s` to `10m`. Increase it for a load
+                        balancer that is slow to remove endpoints.
+                      type: string
+                      default: 5s
+                      maxLength: 16
+                      pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('0s') && duration(self) <= duration('10m')
+                          message: shutdownDelay must be between 0s and 10m
+                    shutdownTimeout:
+                      description: >-
+                        How long requests in progress may take after the shutdown delay: `0s` to
+                        `10m`.
+                      type: string
+                      default: 15s
+                      maxLength: 16
+                      pattern: ^([0-9]+[hms])+$
+                      x-kubernetes-validations:
+                        - rule: duration(self) >= duration('0s') && duration(self) <= duration('10m')
+                          message: shutdownTimeout must be between 0s and 10m
+                    queryCacheEntries:
+                      description: >-
+                        The number of compiled queries that each member caches. If omitted, it is
+                        4096.
+                      type: integer
+                      minimum: 0
+                      maximum: 1000000
+                    changeCacheKeys:
+                      description: >-
+                        The number of recently written keys that each member caches for event feeds
+                        and streams. If omitted, it is 100000, which takes about 12 MB.
+                      type: integer
+                      minimum: 0
+                      maximum: 100000000
+                    snapshotLogSize:
+                      description: >-
+                        The least amount of log after which a member takes a snapshot, such as
+                        `1Gi`. More log means less disk traffic, but a longer recovery after a
+                        crash. If omitted, it depends on the size of the volume.
+                      type: string
+                      maxLength: 32
+                      x-kubernetes-validations:
+                        - rule: isQuantity(self) && !quantity(self).isLessThan(quantity('1Mi'))
+                          message: snapshotLogSize must be a quantity of at least 1Mi, such as 1Gi
+                services:
+                  description: >-
+                    How the Services for clients are exposed. The key selects the Service: `client`
+                    (named like the cluster), `read` (`<cluster>-read`) or `leader`
+                    (`<cluster>-leader`).
+                  type: object
+                  maxProperties: 3
+                  x-kubernetes-validations:
+                    - rule: self.all(key, key in ['client', 'read', 'leader'])
+                      message: the keys of services must be client, read or leader
+                  additionalProperties:
+                    description: The options of one Service.
+                    type: object
+                    x-kubernetes-validations:
+                      - rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) ||
+                          has(self.loadBalancerSourceRanges))
+                        message: loadBalancerClass and loadBalancerSourceRanges require the type
+                          LoadBalancer
+                      - rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        message: externalTrafficPolicy requires the type NodePort or LoadBalancer
+                    properties:
+                      type:
+                        description: The type of the Service.
+                        type: string
+                        default: ClusterIP
+                        enum: [ClusterIP, NodePort, LoadBalancer]
+                      labels:
+                        description: Labels to add to the Service.
+                        type: object
+                        additionalProperties:
+                          type: string
+                      annotations:
+                        description: >-
+                          Annotations to add to the Service. Annotations that others add are kept.
+                        type: object
+                        additionalProperties:
+                          type: string
+                      ipFamilyPolicy:
+                        description: Whether the Service has both an IPv4 and an IPv6 address.
+                        type: string
+                        enum: [SingleStack, PreferDualStack, RequireDualStack]
+                      externalTrafficPolicy:
+                        description: >-
+                          `Local` routes external traffic only to members on the node that received
+                          it.
+                        type: string
+                        enum: [Cluster, Local]
+                      loadBalancerClass:
+                        description: The load balancer implementation to use.
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: The CIDR ranges from which the load balancer accepts clients.
+                        type: array
+                        items:
+                          type: string
+                clusterDomain:
+                  description: >-
+                    The DNS domain of the Kubernetes cluster. The members' certificates cover the
+                    fully qualified names in this domain.
+                  type: string
+                  default: cluster.local
+                  maxLength: 100
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 auth:
                   description: Authentication settings.
                   type: object

@@ -76,6 +76,7 @@ class AdminServer:
         app.router.add_post("/cluster/membership", self._membership)
         app.router.add_post("/cluster/transfer", self._transfer)
         app.router.add_post("/cluster/confirm-clock", self._confirm_clock)
+        app.router.add_post("/cluster/drain", self._drain)
         app.router.add_get("/snapshot", self._snapshot, allow_head=False)
         app.router.add_get("/log", self._log, allow_head=False)
         app.router.add_get("/metrics", self._metrics, allow_head=False)
@@ -153,6 +154,10 @@ class AdminServer:
     async def _confirm_clock(self, request: web.Request) -> web.Response:
         await _read_body(request, ConfirmClockRequest)
         return _json_response({"clock": await self._administration.confirm_clock()})
+
+    async def _drain(self, _: web.Request) -> web.Response:
+        self._administration.drain()
+        return _json_response({})
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
         offset, digest = _parse_range(request)

@@ -18,6 +18,7 @@ class Limits:
     responses_bytes_max: int = 64 * MIB  # unsent responses of one HTTP/2 connection
     unsent_bytes_max: int = 256 * MIB  # all connections; beyond it, slow readers are dropped
     resets_max: int = 1000  # cancelled streams of one HTTP/2 connection ("rapid reset")
+    query_s: float = 600.0  # caps the timeout that a client requests for a query
     idle_s: float = 75.0  # a keep-alive connection without a request
     request_s: float = 30.0  # time to receive an entire request; stops slowloris attacks
     write_s: float = 30.0  # time for which a client may stop reading its response

@@ -112,6 +112,10 @@ class Administration(Protocol):
 
     async def confirm_clock(self) -> ClockReport: ...
 
+    def drain(self) -> None:
+        """Begin to move this member's clients to other members, before it is removed."""
+        ...
+
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         """Open the newest verified snapshot, or the one with `digest`, at byte `offset`.
 

@@ -17,6 +17,7 @@ from faunadb.api.cors import preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
 from faunadb.api.headers import Options, read_feed_options, read_options
+from faunadb.api.limits import Limits
 from faunadb.api.ports import Database, PingScope
 from faunadb.api.responses import Response, error_response, protocol_error, query_response
 from faunadb.api.schema import PREFIX as SCHEMA_PREFIX
@@ -64,8 +65,14 @@ class Routes:
     """Authenticates client requests and dispatches them to the endpoint handlers."""
 
     def __init__(
-        self, database: Database, authenticator: Authenticator, streams: Streams, keys: KeyProvider
+        self,
+        database: Database,
+        authenticator: Authenticator,
+        streams: Streams,
+        keys: KeyProvider,
+        query_s: float = Limits.query_s,
     ) -> None:
+        self._timeout_ms_max = round(query_s * 1000)
         self._database, self._authenticator = database, authenticator
         self._jwt_authenticator = JwtAuthenticator(database, keys)
         self.streams = streams
@@ -189,7 +196,7 @@ class Routes:
             body=request.body,
             format=form,
             caller=caller,
-            timeout_ms=options.timeout_ms,
+            timeout_ms=min(options.timeout_ms, self._timeout_ms_max),
             last_txn_ts=options.last_txn_ts,
             attempts_max=options.attempts_max,
             typecheck=options.typecheck is True,

@@ -113,5 +113,5 @@ async def _listen(archive: Archiver, listen: Address) -> web.AppRunner:
     app.router.add_get("/status", status)
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=1.0)
     await runner.setup()
-    await web.TCPSite(runner, listen.host, listen.port, reuse_address=True).start()
+    await web.TCPSite(runner, listen.host or None, listen.port, reuse_address=True).start()
     return runner

@@ -290,7 +290,7 @@ def delete_backup(**options: Any) -> None:
 )
 @click.option(
     "--listen",
-    default="0.0.0.0:8080",
+    default=":8080",
     show_default=True,
     help="Listen address for /readyz and /status.",
 )

@@ -21,8 +21,8 @@ from faunadb.server.exit_codes import (
     fail,
     primary_exception,
 )
-from faunadb.server.log import Logger
-from faunadb.server.settings import Address
+from faunadb.server.log import LEVELS, Logger
+from faunadb.server.settings import Address, Tuning
 
 if not __debug__:
     sys.exit("faunadb: cannot run with python -O because its safety checks are assertions")
@@ -144,21 +144,21 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
 @click.option(
     "--api-listen",
     type=ADDRESS,
-    default="0.0.0.0:8443",
+    default=":8443",
     show_default=True,
-    help="Listen address of the client API.",
+    help="Listen address of the client API. An empty host means all IPv4 and IPv6 addresses.",
 )
 @click.option(
     "--admin-listen",
     type=ADDRESS,
-    default="0.0.0.0:8444",
+    default=":8444",
     show_default=True,
     help="Listen address of the admin API, the probes and the metrics.",
 )
 @click.option(
     "--peer-listen",
     type=ADDRESS,
-    default="0.0.0.0:7500",
+    default=":7500",
     show_default=True,
     help="Listen address for other members.",
 )
@@ -192,6 +192,78 @@ def dev(data_dir: Path, listen: Address, secret: str) -> None:
     show_default=True,
     envvar="FAUNADB_LOG_FORMAT",
     help="Format of the log on standard error.",
+)
+@click.option(
+    "--log-level",
+    type=click.Choice(LEVELS),
+    default="info",
+    show_default=True,
+    help="Least severe level of the events that are logged.",
+)
+@click.option(
+    "--query-timeout",
+    "query_timeout_s",
+    type=click.IntRange(1, 600),
+    default=Tuning.query_timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Longest time that a query may take, whatever timeout its client requests.",
+)
+@click.option(
+    "--idle-timeout",
+    "idle_timeout_s",
+    type=click.IntRange(min=1),
+    default=Tuning.idle_timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time after which an idle client connection is closed.",
+)
+@click.option(
+    "--shutdown-delay",
+    "shutdown_delay_s",
+    type=click.IntRange(min=0),
+    default=Tuning.shutdown_delay_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time for which the member keeps serving after SIGTERM, while a load balancer moves "
+    "its clients to other members.",
+)
+@click.option(
+    "--shutdown-timeout",
+    "shutdown_timeout_s",
+    type=click.IntRange(min=0),
+    default=Tuning.shutdown_timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Time that requests in progress get to finish after the shutdown delay.",
+)
+@click.option(
+    "--query-cache-entries",
+    "query_cache_entries",
+    type=click.IntRange(min=0),
+    default=Tuning.query_cache_entries,
+    show_default=True,
+    metavar="COUNT",
+    help="Number of compiled queries to cache.",
+)
+@click.option(
+    "--change-cache-keys",
+    "change_cache_keys",
+    type=click.IntRange(min=0),
+    default=Tuning.change_cache_keys,
+    show_default=True,
+    metavar="COUNT",
+    help="Number of recently written keys to cache for event feeds and streams.",
+)
+@click.option(
+    "--snapshot-log-mib",
+    "snapshot_log_mib",
+    type=click.IntRange(min=1),
+    default=Tuning.snapshot_log_mib,
+    show_default=True,
+    metavar="MIB",
+    help="Least amount of log after which a snapshot is taken. By default it depends on the "
+    "size of the volume.",
 )
 def serve(**options: Any) -> None:
     """Run one member of a cluster.

@@ -2,12 +2,13 @@
 
 import os
 import uuid
+from dataclasses import fields
 from typing import Any
 
 from faunadb.api.auth.header import ROOT_KEY_FORMAT, is_valid_root_secret
 from faunadb.raft.entries import MemberId
 from faunadb.server.exit_codes import USAGE, fail
-from faunadb.server.settings import MemberSettings, RecoverSingle
+from faunadb.server.settings import MemberSettings, RecoverSingle, Tuning
 
 
 def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
@@ -34,6 +35,8 @@ def parse_serve_options(options: dict[str, Any]) -> MemberSettings:
         client_tls_dir=options["client_tls_dir"],
         pod_uid=os.environ.get("POD_UID"),
         log_format=options["log_format"],
+        log_level=options["log_level"],
+        tuning=Tuning(**{field.name: options[field.name] for field in fields(Tuning)}),
         recovery=recovery,
     )
 

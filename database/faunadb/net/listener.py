@@ -53,10 +53,17 @@ class Listener:
         self._evictable: dict[socket.socket, str] = {}  # the remote hosts, oldest first
 
     async def start(self, host: str, port: int) -> int:
-        """Listen on every address of `host` and return the bound port. Raises OSError."""
-        found = await self._loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+        """Listen on every address of `host` and return the bound port. Raises OSError.
+
+        An empty `host` means all IPv4 and IPv6 addresses.
+        """
+        found = await self._loop.getaddrinfo(
+            host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
         addresses = dict.fromkeys((family, address) for family, _, _, _, address in found)
         for left, (family, address) in zip(range(len(addresses), 0, -1), addresses, strict=True):
+            if self._listening:  # port 0 must select the same port for every address
+                address = (address[0], self._listening[0].getsockname()[1], *address[2:])  # noqa: PLW2901
             try:
                 self._listening.append(
                     socket.create_server(address, family=family, backlog=BACKLOG)

@@ -45,7 +45,7 @@ from faunadb.raft.entries import (
     decode_configuration,
 )
 from faunadb.state_machine import Applied, Hashed, StateMachine
-from faunadb.store.change_cache import ChangeCache
+from faunadb.store.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.changes import Change, EventPosition, KeyRange
 from faunadb.store.effects import changes_schema
 from faunadb.store.keyspace.ids import IdSource
@@ -71,6 +71,7 @@ class AppliedState:
         process: bytes,
         *,
         supported_feature_level: int = FEATURE_LEVEL,
+        change_cache_keys: int = KEYS_MAX,
     ) -> None:
         self.supported_feature_level = supported_feature_level
         self._engine, self._workers = engine, workers
@@ -80,7 +81,7 @@ class AppliedState:
         self._ids: IdSource | None = None
         self._unflushed: list[Entry] = []
         self.subscriptions = Subscriptions()
-        self._change_cache = ChangeCache()
+        self._change_cache = ChangeCache(change_cache_keys)
         self.reopen(kv)
 
     def reopen(self, kv: KeyValue) -> None:

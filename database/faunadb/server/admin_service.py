@@ -1,14 +1,18 @@
 """The server's implementation of the admin API (`api.ports`).
 
 `MemberAdmin` provides the status, membership and leadership operations. This module adds those that
-need the data directory or the HTTP server: snapshot download, log streaming and metrics.
+need the data directory or the HTTP server: snapshot download, log streaming, draining and
+metrics.
 """
+
+import msgspec
 
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.api.transport.server_state import ServerState
-from faunadb.node.admin.models import AdminError
+from faunadb.node.admin.models import AdminError, ClusterReport
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.server.context import MemberContext
+from faunadb.server.drainer import Drainer
 from faunadb.server.log_stream import open_log_stream
 from faunadb.server.metrics import render_metrics
 
@@ -17,10 +21,28 @@ class AdminService(MemberAdmin):
     """Handles the admin requests of one `faunadb serve` process."""
 
     def __init__(
-        self, startup: StartupIdentity, context: MemberContext, http_state: ServerState
+        self,
+        startup: StartupIdentity,
+        context: MemberContext,
+        http_state: ServerState,
+        drainer: Drainer,
     ) -> None:
         super().__init__(startup, context)
         self._context, self._http_state = context, http_state
+        self._drainer = drainer
+
+    async def cluster(self) -> ClusterReport:
+        """Return this member's status, including the progress of a drain."""
+        return msgspec.structs.replace(await super().cluster(), drain=self._drainer.state)
+
+    def drain(self) -> None:
+        """Begin to move this member's clients to other members, before it is removed."""
+        self._drainer.before_removal()
+
+    def ready(self) -> str:
+        """Return "" if this member should receive new clients, otherwise a short reason code."""
+        is_draining = self._drainer.state in ("draining", "drained")
+        return super().ready() or ("draining" if is_draining else "")
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         """Stream the newest snapshot, or the one with `digest`, from byte `offset`.

@@ -104,7 +104,7 @@ class DirectoryOpener:
             pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
         )
-        logger = Logger(self._settings.log_format, self._settings.name)
+        logger = Logger(self._settings.log_format, self._settings.name, self._settings.log_level)
         for note in directory.notes if directory is not None else ():
             logger.event("storage_recovery", level="warning", message=note)
         return directory

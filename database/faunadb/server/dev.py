@@ -54,7 +54,7 @@ def dev_settings(data_dir: Path, listen: Address, secret: str) -> MemberSettings
         cluster_id=CLUSTER_ID,
         incarnation=1,
         member_id=MemberId(1),
-        name=listen.host,
+        name="localhost" if not listen.host or ":" in listen.host else listen.host,
         root_secret=secret,
         client_listen=listen,
     )
@@ -63,7 +63,8 @@ def dev_settings(data_dir: Path, listen: Address, secret: str) -> MemberSettings
 def exposure_warning(settings: MemberSettings) -> str:
     """Return a warning if the default secret is used on a non-loopback address, otherwise ""."""
     host = settings.client_listen.host
-    if settings.root_secret != DEFAULT_SECRET or host == "localhost" or host.startswith("127."):
+    is_loopback = host in ("localhost", "::1") or host.startswith("127.")
+    if settings.root_secret != DEFAULT_SECRET or is_loopback:
         return ""
     return (
         "WARNING: the default root secret is in use, so any client that can reach "
@@ -94,9 +95,10 @@ async def run_dev(settings: MemberSettings) -> None:
         await _elect_and_enable_writes(running)
         database.running = running
         port = await http_server.start(settings.client_listen.host, settings.client_listen.port)
+        address = Address(settings.client_listen.host or "localhost", port)
         click.echo(
             f"faunadb dev is ready after {time.monotonic() - started_s:.2f} s: "
-            f"http://{settings.client_listen.host}:{port}  data in {settings.data_dir}"
+            f"http://{address}  data in {settings.data_dir}"
         )
         await stopped.wait()
         await http_server.drain(DRAIN_S)

@@ -11,7 +11,7 @@ import time
 import traceback
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, get_args
 
 from faunadb.histogram import Histogram
 
@@ -25,16 +25,23 @@ STALL_THRESHOLD_S = 0.1  # one heartbeat interval; a leader can lose leadership 
 STALL_LOG_INTERVAL_S = 5.0
 
 Level = Literal["info", "warning", "error"]
+LEVELS: tuple[Level, ...] = get_args(Level)
 
 
 class Logger:
-    """Writes log events synchronously. `name` is the `logger` field of the JSON format."""
+    """Writes log events synchronously. `name` is the `logger` field of the JSON format.
 
-    def __init__(self, log_format: str, name: str) -> None:
+    Events that are less severe than `level_min` are dropped.
+    """
+
+    def __init__(self, log_format: str, name: str, level_min: Level = "info") -> None:
+        self._levels = LEVELS[LEVELS.index(level_min) :]
         self._json, self._name = log_format == "json", name
 
     def event(self, event: str, *, level: Level = "info", **fields: object) -> None:
         """Write one line for `event`, a stable snake_case name that operators can search for."""
+        if level not in self._levels:
+            return
         now = time.time()
         if self._json:
             record = {"time": round(now, 3), "level": level, "logger": self._name, "event": event}

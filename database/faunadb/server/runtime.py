@@ -75,13 +75,12 @@ class RunningMember:
         peers: Peers,
         transfer: Transfer | None,
     ) -> None:
-        self._loop = asyncio.get_running_loop()
-        self._files = opener.files
+        self._loop, self._files = asyncio.get_running_loop(), opener.files
         self.directory, restored = opened
         identity = self.directory.identity
         clock, random = SystemClock(), SystemRandom()
         process = random.bytes(16)
-        logger = self._logger = Logger(settings.log_format, settings.name)
+        logger = self._logger = Logger(settings.log_format, settings.name, settings.log_level)
         key, incarnation = cursor_key(settings), incarnation_bytes(identity)
         self.workers = WorkerPool(
             worker_command(settings, incarnation),
@@ -92,12 +91,14 @@ class RunningMember:
             workers_max=worker_limits(len(os.sched_getaffinity(0))).processes,
             ended=self._release_stale_readers,
         )
+        programs_max = settings.tuning.query_cache_entries
         self.state = AppliedState(
             self.directory.engine,
-            QueryEngine(key, incarnation, random.bytes, InternalErrorLog(logger)),
+            QueryEngine(key, incarnation, random.bytes, InternalErrorLog(logger), programs_max),
             self.workers,
             clock,
             process,
+            change_cache_keys=settings.tuning.change_cache_keys,
         )
         self.wal = WalThread(
             self.directory.wal, self._loop.call_soon_threadsafe, self._on_persisted, self.fatal
@@ -118,6 +119,7 @@ class RunningMember:
             verify_hash=self.state.verify_hash,
             act=self._act,
             on_fatal=self.fatal,
+            log_mib_min=settings.tuning.snapshot_log_mib,
         )
         boot_id = current_boot(settings.pod_uid).boot_id
         self._time_keeper = TimeKeeper(opener.files, boot_id, clock, logger)

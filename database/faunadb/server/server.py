@@ -8,12 +8,14 @@ The process goes through these states:
     member      Raft, the client API and the peer network are running
     removed     an applied configuration has removed this member; only the admin API works
 
-On SIGTERM the server transfers leadership, drains client requests, closes the WAL and writes the
-CLEAN marker. `PeerInbox` handles events from peers, and `AdminService` handles admin requests.
+On SIGTERM the server transfers leadership, hands its clients over (`drainer.py`), finishes their
+requests, closes the WAL and writes the CLEAN marker. `PeerInbox` handles events from peers, and
+`AdminService` handles admin requests.
 """
 
 import asyncio
 import signal
+from dataclasses import replace
 from importlib.metadata import version
 
 from faunadb.api.admin import AdminServer
@@ -33,6 +35,7 @@ from faunadb.server.admin_service import AdminService
 from faunadb.server.bootstrap import DirectoryOpener, describe
 from faunadb.server.context import MemberContext
 from faunadb.server.descriptors import claim_descriptors
+from faunadb.server.drainer import Drainer
 from faunadb.server.exit_codes import IO_ERROR, fail
 from faunadb.server.log import Logger, log_raft_changes, log_stalls
 from faunadb.server.memory import (
@@ -45,9 +48,6 @@ from faunadb.server.runtime import MemberDatabase, RunningMember
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_transport import IncomingSnapshots
 
-DRAIN_TIMEOUT_S = (
-    3.0  # keeps shutdown within 5 s, including leadership transfer and the final fsync
-)
 POLL_S = 0.01
 CERTIFICATE_RELOAD_INTERVAL_S = 60.0
 
@@ -64,7 +64,7 @@ class MemberServer:
             version("faunadb-kubernetes"),
         )
         self._settings, self._credentials, self._version = settings, credentials, startup.version
-        self._log = Logger(settings.log_format, settings.name)
+        self._log = Logger(settings.log_format, settings.name, settings.log_level)
         self._context = MemberContext(DirectoryOpener(settings))
         scheme = "http" if credentials.api_server is None else "https"
         self._database = MemberDatabase(scheme, settings.client_listen.port)
@@ -72,8 +72,12 @@ class MemberServer:
         if credentials.api_server is not None:
             clients_max = min(clients_max, encrypted_connections_max())
         limits = Limits(connections_max=clients_max)
+        tuning = settings.tuning
+        limits = replace(limits, idle_s=tuning.idle_timeout_s, query_s=tuning.query_timeout_s)
         self._http_server = HttpServer(self._database, Authenticator(settings.root_secret), limits)
-        self._admin_service = AdminService(startup, self._context, self._http_server.state)
+        http_state = self._http_server.state
+        self._drainer = Drainer(http_state, tuning.shutdown_delay_s, tuning.shutdown_timeout_s)
+        self._admin_service = AdminService(startup, self._context, http_state, self._drainer)
         self._admin_server = AdminServer(
             self._admin_service, settings.cluster_id.hex(), self._internal_connections_max
         )
@@ -189,11 +193,19 @@ class MemberServer:
         self._log.event("server_stopping")
         raft_log_task.cancel()
         stall_log_task.cancel()
-        await running.transfer_leadership()
-        await self._http_server.drain(DRAIN_TIMEOUT_S)
+        await self._hand_over(running)
         network.close()
         await network_task
         member_task.cancel()
+
+    async def _hand_over(self, running: RunningMember) -> None:
+        """Move leadership and the clients to other members, and finish the remaining requests."""
+        await running.transfer_leadership()
+        tuning, peers = self._settings.tuning, running.node.member.core.configuration[1].all_peers()
+        if tuning.shutdown_delay_s and len(peers) > 1 and not self._admin_service.removed:
+            await self._drainer.before_stop()
+            await running.transfer_leadership()  # it may have been elected in the meantime
+        await self._http_server.drain(tuning.shutdown_timeout_s)
 
     async def _reload_certificates(self) -> None:
         """Pick up renewed certificates periodically. A failed reload is retried the next time."""

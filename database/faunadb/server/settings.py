@@ -4,27 +4,28 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from faunadb.raft.entries import MemberId
+from faunadb.server.log import Level
 
 CLIENT_PORT, ADMIN_PORT, PEER_PORT = 8443, 8444, 7500
 
 
 @dataclass(frozen=True)
 class Address:
-    """A listen address. Port 0 selects a free port."""
+    """A listen address. An empty host means all IPv4 and IPv6 addresses, and port 0 a free port."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str) -> "Address":
-        """Parse `host:port`, where an empty host means all interfaces. Raises ValueError."""
+        """Parse `host:port`, `[IPv6 address]:port` or `:port`. Raises ValueError."""
         host, colon, port = text.rpartition(":")
         if not colon or not port.isdigit() or int(port) > 65535:
             raise ValueError(f"expected HOST:PORT, got {text!r}")
-        return cls(host.strip("[]") or "0.0.0.0", int(port))  # noqa: S104 - requested by the user
+        return cls(host.strip("[]"), int(port))
 
     def __str__(self) -> str:
-        return f"{self.host}:{self.port}"
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 @dataclass(frozen=True)
@@ -38,6 +39,19 @@ class RecoverSingle:
 
     from_incarnation: int
     min_timestamp_us: int = 0
+
+
+@dataclass(frozen=True)
+class Tuning:
+    """The settings that `docs/how-to/tune.md` explains."""
+
+    query_timeout_s: int = 600
+    idle_timeout_s: int = 75
+    shutdown_delay_s: int = 0
+    shutdown_timeout_s: int = 3  # keeps a shutdown without a delay within 5 s
+    query_cache_entries: int = 4096
+    change_cache_keys: int = 100_000
+    snapshot_log_mib: int | None = None  # None derives it from the size of the volume
 
 
 @dataclass(frozen=True)
@@ -57,4 +71,6 @@ class MemberSettings:
     client_tls_dir: Path | None = None  # None: the client port is plain HTTP
     pod_uid: str | None = None
     log_format: str = "text"
+    log_level: Level = "info"
+    tuning: Tuning = Tuning()
     recovery: RecoverSingle | None = None

@@ -52,8 +52,10 @@ class SnapshotManager:
         verify_hash: VerifyHash,
         act: Callable[[Callable[[], None]], None],
         on_fatal: Callable[[BaseException], None],
+        log_mib_min: int | None = None,
     ) -> None:
-        self._policy = SnapshotPolicy(directory, files, log)
+        threshold = {"log_bytes_min": log_mib_min * 2**20} if log_mib_min else {}
+        self._policy = SnapshotPolicy(directory, files, log, **threshold)
         self._directory, self._flusher = directory, flusher
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal

@@ -24,7 +24,8 @@ IDLE_TRANSACTIONS_MAX = 100_000  # Transactions without a request before the cac
 class ChangeCache:
     """The written keys of every transaction after `_since`, oldest first."""
 
-    def __init__(self) -> None:
+    def __init__(self, keys_max: int = KEYS_MAX) -> None:
+        self._keys_max = keys_max
         self._written: deque[tuple[int, list[bytes]]] = deque()
         self._key_count = self._idle_transactions = 0
         self._since: int | None = None
@@ -40,7 +41,7 @@ class ChangeCache:
         keys = [key for key, raw in writes if raw is not None]
         self._written.append((ts, keys))
         self._key_count += len(keys)
-        while self._key_count > KEYS_MAX:
+        while self._key_count > self._keys_max:
             self._since, evicted = self._written.popleft()
             self._key_count -= len(evicted)
 

@@ -194,6 +194,15 @@ class TransferLeadership(msgspec.Struct, frozen=True, tag=True):
         return f"transfer leadership from member {self.leader} to {self.to} ({self.why})"
 
 
+class DrainMember(msgspec.Struct, frozen=True, tag=True):
+    """Move a member's clients to other members, because it is about to be removed."""
+
+    member_id: int
+
+    def __str__(self) -> str:
+        return f"drain member {self.member_id}"
+
+
 Action = (
     PersistIdentity
     | UpdateRestoreStatus
@@ -210,6 +219,7 @@ Action = (
     | EnableWrites
     | ChangeMembership
     | TransferLeadership
+    | DrainMember
 )
 
 

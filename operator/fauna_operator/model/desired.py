@@ -129,6 +129,32 @@ class PodTemplate(msgspec.Struct, frozen=True, omit_defaults=True):
     spec: dict[str, Any] = {}
 
 
+class Server(msgspec.Struct, frozen=True, rename="camel"):
+    """The settings of the `faunadb serve` process. None selects the server's own default."""
+
+    log_level: str = "info"
+    log_format: str = "text"
+    query_timeout: str | None = None
+    idle_timeout: str | None = None
+    shutdown_delay: str = "5s"
+    shutdown_timeout: str = "15s"
+    query_cache_entries: int | None = None
+    change_cache_keys: int | None = None
+    snapshot_log_size: str | None = None
+
+
+class ServiceOptions(msgspec.Struct, frozen=True, rename="camel"):
+    """How one of the Services for clients is exposed."""
+
+    type: str = "ClusterIP"
+    labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
+    ip_family_policy: str = ""
+    external_traffic_policy: str = ""
+    load_balancer_class: str = ""
+    load_balancer_source_ranges: tuple[str, ...] = ()
+
+
 class SecretKey(msgspec.Struct, frozen=True, rename="camel"):
     """A reference to a key in a Secret. An empty `name` selects the Secret the operator creates."""
 
@@ -206,6 +232,9 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     resources: Resources = Resources()
     scheduling: Scheduling = Scheduling()
     pod_templates: dict[str, PodTemplate] = {}  # by kind of pod, or "all"
+    server: Server = Server()
+    services: dict[str, ServiceOptions] = {}  # by "client", "read" or "leader"
+    cluster_domain: str = "cluster.local"
     auth: Auth = Auth()
     tls: Tls = Tls()
     self_healing: SelfHealing = SelfHealing()
@@ -268,16 +297,14 @@ class Desired(msgspec.Struct, frozen=True):
 
         In TLS mode SelfSigned, these include the Service names that clients connect to.
         """
-        host = self.host(member_id)
-        own = (host, f"{host}.cluster.local", self.member(member_id))
+        host, domain = self.host(member_id), self.spec.cluster_domain
+        own = (host, f"{host}.{domain}", self.member(member_id))
         if self.spec.tls.mode != "SelfSigned":
             return own
         scopes = ("", f".{self.namespace}", f".{self.namespace}.svc")
         services = (self.name, f"{self.name}-read", f"{self.name}-leader")
         service_names = tuple(
-            service + scope
-            for service in services
-            for scope in (*scopes, f"{scopes[-1]}.cluster.local")
+            service + scope for service in services for scope in (*scopes, f"{scopes[-1]}.{domain}")
         )
         return (*own, *service_names, "localhost", *self.spec.tls.extra_dns_names)
 

@@ -154,6 +154,7 @@ class MemberResponse(msgspec.Struct, frozen=True):
     cluster_feature_level: int = 1  # the feature level that all members support
     configuration: Configuration | None = None
     members: tuple[Progress, ...] | None = None
+    drain: str | None = None  # "serving", "draining" or "drained"; None if it does not drain
 
 
 class Watermark(msgspec.Struct, frozen=True, rename="camel"):

@@ -3,30 +3,35 @@
 from typing import Any
 
 from fauna_operator.model import Desired
-from fauna_operator.model.desired import quorum
+from fauna_operator.model.desired import ServiceOptions, quorum
 from fauna_operator.render import names
 
 Manifest = dict[str, Any]
 
 
-def services(desired: Desired) -> tuple[Manifest, ...]:
-    """Return the client, read, leader and headless Services."""
+def services(desired: Desired, *, read_replicas_only: bool = False) -> tuple[Manifest, ...]:
+    """Return the client, read, leader and headless Services.
+
+    The read Service selects the read replicas if `read_replicas_only`, and otherwise all members.
+    """
     members = {names.CLUSTER: desired.name, names.COMPONENT: "member"}
+    readers = {**members, names.ROLE: "learner"} if read_replicas_only else members
     client = [_port("client", names.CLIENT_PORT)]
-    all_ports = [*client, _port("admin", names.ADMIN_PORT), _port("peer", names.PEER_PORT)]
+    headless = {
+        "selector": members,
+        "ports": [*client, _port("admin", names.ADMIN_PORT), _port("peer", names.PEER_PORT)],
+        "clusterIP": "None",
+        # A member must be resolvable before it is Ready, because it needs its peers to become
+        # Ready.
+        "publishNotReadyAddresses": True,
+    }
     return (
-        _service(desired, desired.name, members, client),
-        _service(desired, f"{desired.name}-read", members, client),
-        _service(desired, f"{desired.name}-leader", {**members, names.ROLE: "leader"}, client),
+        _service(desired, "client", {"selector": members, "ports": client}),
+        _service(desired, "read", {"selector": readers, "ports": client}),
         _service(
-            desired,
-            f"{desired.name}-members",
-            members,
-            all_ports,
-            # A member must be resolvable before it is Ready, because it needs its peers to become
-            # Ready.
-            {"clusterIP": "None", "publishNotReadyAddresses": True},
+            desired, "leader", {"selector": members | {names.ROLE: "leader"}, "ports": client}
         ),
+        _service(desired, "members", headless),
     )
 
 
@@ -86,19 +91,25 @@ def is_up_to_date(live: object, manifest: object) -> bool:
     return live == manifest
 
 
-def _service(
-    desired: Desired,
-    name: str,
-    selector: dict[str, str],
-    ports: list[Manifest],
-    extra_spec: Manifest | None = None,
-) -> Manifest:
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": _metadata(desired, name),
-        "spec": {"selector": selector, "ports": ports, "type": "ClusterIP", **(extra_spec or {})},
+def _service(desired: Desired, key: str, spec: Manifest) -> Manifest:
+    """Return a Service with the options in `spec.services[key]`.
+
+    Server-side apply leaves the fields of others alone, such as node ports and the annotations of a
+    cloud controller. The hash makes `is_up_to_date` notice a field that is no longer wanted.
+    """
+    options = desired.spec.services.get(key, ServiceOptions())
+    optional = {
+        "ipFamilyPolicy": options.ip_family_policy,
+        "externalTrafficPolicy": options.external_traffic_policy,
+        "loadBalancerClass": options.load_balancer_class,
+        "loadBalancerSourceRanges": list(options.load_balancer_source_ranges),
     }
+    spec = {**spec, "type": options.type, **{k: value for k, value in optional.items() if value}}
+    metadata = _metadata(desired, desired.name if key == "client" else f"{desired.name}-{key}")
+    metadata["labels"] = options.labels | metadata["labels"]
+    digest = names.digest([metadata["name"], options, spec])
+    metadata["annotations"] = {**options.annotations, names.TEMPLATE_HASH: digest}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
 
 
 def _metadata(desired: Desired, name: str) -> Manifest:

@@ -10,6 +10,7 @@ from typing import Any
 
 from fauna_operator.model import ClusterIdentity, Desired
 from fauna_operator.model.containers import CONTAINER, container_spec
+from fauna_operator.model.desired import Server, quantity, seconds
 from fauna_operator.render import names
 from fauna_operator.render.customize import (
     JOB_CPU_MIN,
@@ -26,7 +27,7 @@ DATA_DIR = "/var/lib/faunadb"
 TLS_DIR = "/etc/faunadb/tls"
 CLIENT_TLS_DIR = "/etc/faunadb/client-tls"
 ROOT_KEY_DIR = "/etc/faunadb/root"
-TERMINATION_GRACE_S = 30  # time to transfer leadership, drain requests and sync
+STOP_S = 10  # time to transfer leadership and sync, in addition to the time for clients
 PLACEHOLDER_MEMBER_ID = 0  # never allocated; stands for any member in the template hash
 
 
@@ -104,14 +105,15 @@ def template_hash(desired: Desired) -> str:
 
 
 def _spec(desired: Desired, member_id: int, cluster_id: str, incarnation: int) -> Manifest:
-    scheduling = desired.spec.scheduling
+    scheduling, server = desired.spec.scheduling, desired.spec.server
+    clients_s = seconds(server.shutdown_delay) + seconds(server.shutdown_timeout)
     spec: Manifest = {
         "hostname": desired.member(member_id),
         "subdomain": f"{desired.name}-members",
         "automountServiceAccountToken": False,
         "enableServiceLinks": False,
         "restartPolicy": "Always",
-        "terminationGracePeriodSeconds": TERMINATION_GRACE_S,
+        "terminationGracePeriodSeconds": STOP_S + int(clients_s),
         "securityContext": pod_security_context(),
         "affinity": _affinity(desired),
         "containers": [_container(desired, member_id, cluster_id, incarnation)],
@@ -139,9 +141,10 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
         "--name": desired.host(member_id),
         "--tls-dir": TLS_DIR,
         "--root-secret-file": f"{ROOT_KEY_DIR}/secret",
-        "--api-listen": f"0.0.0.0:{names.CLIENT_PORT}",
-        "--admin-listen": f"0.0.0.0:{names.ADMIN_PORT}",
-        "--peer-listen": f"0.0.0.0:{names.PEER_PORT}",
+        "--api-listen": f":{names.CLIENT_PORT}",
+        "--admin-listen": f":{names.ADMIN_PORT}",
+        "--peer-listen": f":{names.PEER_PORT}",
+        **_server_arguments(desired.spec.server),
     }
     if desired.spec.tls.mode != "Disabled":
         arguments["--client-tls-dir"] = (
@@ -183,6 +186,25 @@ def _container(desired: Desired, member_id: int, cluster_id: str, incarnation: i
             ),
         ],
     }
+
+
+def _server_arguments(server: Server) -> dict[str, str]:
+    durations = {
+        "--query-timeout": server.query_timeout,
+        "--idle-timeout": server.idle_timeout,
+        "--shutdown-delay": server.shutdown_delay,
+        "--shutdown-timeout": server.shutdown_timeout,
+    }
+    log_size = server.snapshot_log_size
+    values = {
+        "--log-level": server.log_level,
+        "--log-format": server.log_format,
+        **{flag: int(seconds(text)) for flag, text in durations.items() if text},
+        "--query-cache-entries": server.query_cache_entries,
+        "--change-cache-keys": server.change_cache_keys,
+        "--snapshot-log-mib": max(1, quantity(log_size) // 2**20) if log_size else None,
+    }
+    return {flag: str(value) for flag, value in values.items() if value is not None}
 
 
 def _volumes(desired: Desired, member_id: int) -> list[Manifest]:

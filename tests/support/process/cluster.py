@@ -357,12 +357,13 @@ def cluster(
     member_addresses: Sequence[MemberAddress] | None = None,
     folder: Path | None = None,
     https: bool = False,
+    arguments: Sequence[str] = (),
 ) -> Iterator[Cluster]:
     """Run `count` members. With `formed`, they are voters that accept writes.
 
     `programs` and `environments` are keyed by member ID. `member_addresses` defaults to free
     loopback addresses. `folder` is removed on exit. With `https`, clients must trust `tls/ca.crt`
-    in that folder.
+    in that folder. `arguments` are added to the command line of every member.
     """
     folder = folder or Path(tempfile.mkdtemp(prefix="fauna-process-"))
     result = Cluster([], folder, uuid.uuid4().hex)
@@ -379,6 +380,7 @@ def cluster(
             arguments=[
                 *serve_arguments(folder, result.cluster_id, address),
                 *(["--client-tls-dir", str(tls / f"m{address.id}")] if https else []),
+                *arguments,
             ],
             operator_tls=tls / "operator",
             log=logs / f"member-{address.id}.log",

@@ -330,7 +330,7 @@ class Http1:
         self._responding = False
         if self._transport.is_closing():
             return
-        keep = keep_alive and not response.close and not self._state.draining
+        keep = keep_alive and not response.close and not self._state.closing
         keep = keep and not (self._eof_received and not self._queue)
         head = _cached_head(response.status, response.headers)
         end = b"content-length: %d\r\n%s%s\r\n" % (

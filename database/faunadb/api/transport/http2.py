@@ -17,6 +17,7 @@ import h2.events
 import h2.exceptions
 import h2.settings
 import hyperframe.exceptions
+import hyperframe.frame
 import msgspec
 
 from faunadb.api.responses import Response
@@ -28,6 +29,8 @@ from faunadb.api.transport.tracing import response_traceparent
 PREFACE_BYTES = 24
 _FRAME_BYTES_MAX = 16_384  # the protocol's default maximum frame size
 _WINDOW_BYTES = 1024 * 1024  # flow-control window for request bodies
+# A graceful GOAWAY that rejects no request, because some may be in transit (RFC 9113, 6.8).
+_GOAWAY = hyperframe.frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize()
 _ERROR = h2.errors.ErrorCodes
 _SETTING = h2.settings.SettingCodes
 
@@ -90,7 +93,7 @@ class Http2:
         # Frame boundary tracking for `_is_overlong`: bytes to skip, and a partial length field.
         self._skip, self._head = PREFACE_BYTES, b""
         self._closed = False
-        self._goaway_received = False
+        self._goaway_received = self._goaway_sent = False
         self._paused = False
         self._flush_scheduled = False
         self._idle_since_s = self._progress_s = state.now_s()
@@ -287,6 +290,8 @@ class Http2:
     def _respond(self, stream_id: int, response: Response, *, head_only: bool) -> None:
         if self._closed or stream_id not in self._streams:
             return
+        if self._state.closing:
+            self._send_goaway()
         headers = [
             (":status", str(response.status)),
             *response.headers,
@@ -392,6 +397,12 @@ class Http2:
         if data and not self._transport.is_closing():
             self._transport.write(data)
 
+    def _send_goaway(self) -> None:
+        """Ask the client once to use a new connection. h2 would send no responses after this."""
+        if not self._goaway_sent and not self._transport.is_closing():
+            self._goaway_sent = True
+            self._transport.write(self._h2.data_to_send() + _GOAWAY)
+
     def _close(self, code: h2.errors.ErrorCodes = _ERROR.NO_ERROR) -> None:
         """Close the connection, sending GOAWAY if `code` is an error.
 
@@ -429,6 +440,8 @@ class Http2:
         for stream_id, stream in list(self._streams.items()):
             if stream.began_s is not None and now_s - stream.began_s > self._limits.request_s:
                 self._reset(stream_id, _ERROR.CANCEL)
+        if self._state.closing and not self._in_flight:
+            self._send_goaway()
         idle = now_s - self._idle_since_s > self._limits.idle_s or self._state.draining
         idle = idle or self._goaway_received
         if not self._streams and not self._in_flight and idle and not self._closed:

@@ -39,7 +39,9 @@ class HttpServer:
         self._loop = asyncio.get_running_loop()
         limits = limits or Limits()
         self._keys = KeySets(self._loop.time)
-        routes = Routes(database, authenticator, Streams(database, limits), self._keys)
+        routes = Routes(
+            database, authenticator, Streams(database, limits), self._keys, limits.query_s
+        )
         self.state = ServerState(routes, limits, self._loop.time)
         self._connections: set[_Connection] = set()
         self._server: Listener | None = None
@@ -74,7 +76,7 @@ class HttpServer:
         """
         assert self._server is not None
         self._server.close()
-        self.state.draining = True
+        self.state.closing = self.state.draining = True
         self.state.streams.abort_all()
         self._sweep_once()
         deadline_s = self._loop.time() + timeout_s

@@ -103,6 +103,9 @@ class PeerRejectionReport(msgspec.Struct, frozen=True):
     detail: str
 
 
+DrainState = Literal["serving", "draining", "drained"]
+
+
 class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     """The response of `GET /cluster`."""
 
@@ -136,6 +139,7 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[ProgressReport, ...] | None
     refused_by: tuple[PeerRejectionReport, ...] = ()
     clock: ClockReport | None = None  # None until the member knows the cluster time
+    drain: DrainState | None = None  # None if the member has no shutdown delay
 
 
 class InitReport(msgspec.Struct, frozen=True):

@@ -37,7 +37,7 @@ from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import ROOT, Schema
 from faunadb.node.query.feeds import CachedChanges, FeedContext, build_feed_response
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
-from faunadb.node.query.program_cache import PreparedQuery, ProgramCache
+from faunadb.node.query.program_cache import PROGRAMS_CACHED_MAX, PreparedQuery, ProgramCache
 from faunadb.node.query.request import Query
 from faunadb.node.query.responses import Stats, error_response, unauthorized_response
 from faunadb.store.effects import Effects, ReadSet
@@ -79,6 +79,7 @@ class QueryEngine:
         incarnation: bytes,
         random_bytes: Callable[[int], bytes],
         on_internal_error: Callable[[Exception], object],
+        programs_max: int = PROGRAMS_CACHED_MAX,
     ) -> None:
         make_context = partial(
             Context, cursor_key=cursor_key, incarnation=incarnation, random_bytes=random_bytes
@@ -87,7 +88,7 @@ class QueryEngine:
             lambda role, hints: make_context(role=role, hints=hints)
         )
         self.on_internal_error = on_internal_error
-        self.programs = ProgramCache(on_internal_error)
+        self.programs = ProgramCache(on_internal_error, programs_max)
 
     @staticmethod
     def view(

@@ -55,9 +55,13 @@ _Entry = tuple[bytes, tuple[Any, ...], PreparedQuery | QueryResponse]  # body, k
 class ProgramCache:
     """Prepares queries for evaluation. `on_internal_error` is called if the compiler crashes."""
 
-    def __init__(self, on_internal_error: Callable[[Exception], object]) -> None:
+    def __init__(
+        self,
+        on_internal_error: Callable[[Exception], object],
+        programs_max: int = PROGRAMS_CACHED_MAX,
+    ) -> None:
         self._on_internal_error = on_internal_error
-        self._compile = lru_cache(PROGRAMS_CACHED_MAX)(_compile)
+        self._compile = lru_cache(programs_max)(_compile)
         # Keyed by `id(body)`. Each entry references its body, so the ID cannot be reused.
         self._prepared: OrderedDict[int, _Entry] = OrderedDict()
         self._schema_key = _SchemaKey.of(EMPTY_SCHEMA)  # for the most recently used schema

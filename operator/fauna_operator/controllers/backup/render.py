@@ -133,7 +133,7 @@ def archive_deployment(desired: Desired, cluster: SourceCluster) -> Manifest:
         f"--members={members}",
         f"--tls-dir={TLS_DIR}",
         f"--cluster-id={cluster.cluster_id}",
-        f"--listen=0.0.0.0:{ARCHIVE_PORT}",
+        f"--listen=:{ARCHIVE_PORT}",
     ]
     tls = {"secretName": tls_secret(desired.name), "defaultMode": 0o440}
     config = PodConfig(

@@ -30,6 +30,7 @@ from fauna_operator.model import (
     CreateRootSecret,
     Delete,
     Desired,
+    DrainMember,
     EnableWrites,
     InitializeCluster,
     IssueCertificate,
@@ -88,9 +89,9 @@ class Actor:
                 await self._create_secret(action)
             case InitializeCluster():
                 await self._initialize(action)
-            case EnableWrites() | ChangeMembership() | TransferLeadership():
-                path, body = _admin_request(action)
-                await self._post(action.leader, path, body)
+            case EnableWrites() | ChangeMembership() | TransferLeadership() | DrainMember():
+                target_id = action.member_id if isinstance(action, DrainMember) else action.leader
+                await self._post(target_id, *_admin_request(action))
             case _:
                 assert_never(action)
 
@@ -220,10 +221,12 @@ class Actor:
 
 
 def _admin_request(
-    action: EnableWrites | ChangeMembership | TransferLeadership,
+    action: EnableWrites | ChangeMembership | TransferLeadership | DrainMember,
 ) -> tuple[str, Object]:
     """Return the path and body of the admin API request for an action."""
     match action:
+        case DrainMember():
+            return "/cluster/drain", {}
         case EnableWrites():
             return "/cluster/open", {"voters": action.voters}
         case TransferLeadership():

@@ -20,6 +20,7 @@ PROGRESS_REASONS = {
     "Bootstrapping": "Bootstrapping",
     "CatchingUp": "Scaling",
     "ChangePending": "Scaling",
+    "Draining": "Scaling",
     "Retiring": "Scaling",
     "WaitingForMember": "Updating",
     "RolloutStuck": "Stalled",

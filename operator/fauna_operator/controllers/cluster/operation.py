@@ -13,6 +13,7 @@ from fauna_operator.model import (
     ChangeMembership,
     Delete,
     Desired,
+    DrainMember,
     EnableWrites,
     InitializeCluster,
     Observed,
@@ -33,6 +34,7 @@ MEMBERSHIP_STEPS = {
 # Blocking reasons that identify both the type and the step of the operation.
 BLOCKED_OPERATIONS = {
     "Bootstrapping": ("Bootstrap", "FirstMember"),
+    "Draining": ("RemoveMember", "Drain"),
     "RemoveBlocked": ("RemoveMember", "Remove"),
     "ReplaceBlocked": ("ReplaceMember", "AddLearner"),
     "RolloutStuck": ("Rollout", "Stuck"),
@@ -46,7 +48,14 @@ BLOCKED_STEPS = {
     "Unschedulable": "CatchUp",
 }
 # Normal waits that need no intervention, and so are not reported in `blockedBy`.
-TRANSIENT_REASONS = ("Bootstrapping", "CatchingUp", "ChangePending", "Retiring", "WaitingForMember")
+TRANSIENT_REASONS = (
+    "Bootstrapping",
+    "CatchingUp",
+    "ChangePending",
+    "Draining",
+    "Retiring",
+    "WaitingForMember",
+)
 
 
 def current_operation(desired: Desired, observed: Observed, plan: Plan, now: float) -> Operation:
@@ -73,7 +82,7 @@ def _from_actions(desired: Desired, plan: Plan) -> Operation | None:
     step, member = _step(desired, plan.actions[-1])  # earlier actions only prepare for the last
     if not step:
         return None
-    if operation_type == "AddMember" and step in ("Remove", "Transfer"):
+    if operation_type == "AddMember" and step in ("Drain", "Remove", "Transfer"):
         operation_type = "RemoveMember"
     return {"type": operation_type, "step": step, **({"member": member} if member else {})}
 
@@ -88,6 +97,8 @@ def _step(desired: Desired, action: Action) -> tuple[str, str]:
             step = "EnableWrites", ""
         case ChangeMembership():
             step = MEMBERSHIP_STEPS[action.op], desired.member(action.member_id)
+        case DrainMember():
+            step = "Drain", desired.member(action.member_id)
         case TransferLeadership():
             step = "Transfer", desired.member(action.leader)
         case PersistIdentity():

@@ -29,7 +29,7 @@ from fauna_operator.controllers.cluster.status import status
 from fauna_operator.controllers.cluster.template_check import TemplateCheck
 from fauna_operator.controllers.cluster.timers import Timers
 from fauna_operator.errors import Refused
-from fauna_operator.model import Action, Create, Desired, Observed, Plan
+from fauna_operator.model import Action, Apply, Create, Desired, Observed, Plan
 from fauna_operator.render import names
 from fauna_operator.runtime.change_tracker import CACHE_TTL_S, ChangeTracker
 from fauna_operator.runtime.events import EventRecorder
@@ -143,9 +143,10 @@ class ClusterReconciler(Reconciler):
 
     def _record_rejection(self, action: Action, message: str) -> None:
         """Record a rejected object and its template, so that later plans can proceed without it."""
-        if isinstance(action, Create):
+        if isinstance(action, Create | Apply):
             metadata = action.manifest["metadata"]
-            self._timers.record_rejection(metadata["name"], message, self._clock())
+            if isinstance(action, Create):
+                self._timers.record_rejection(metadata["name"], message, self._clock())
             if template := metadata.get("annotations", {}).get(names.TEMPLATE_HASH):
                 self._timers.record_rejection(template, message, self._clock())
 

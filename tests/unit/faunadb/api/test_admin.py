@@ -92,6 +92,9 @@ class FakeAdministration:
         self._record({})
         return msgspec.convert(EXAMPLES["answer confirm-clock"]["clock"], ClockReport)
 
+    def drain(self) -> None:
+        self._record("drain")
+
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         self._record((offset, digest, fresh))
         data = bytes(range(200))

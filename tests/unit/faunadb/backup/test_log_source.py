@@ -103,6 +103,9 @@ class FakeMember:
     async def transfer(self, request: TransferLeaderRequest) -> MemberName:
         raise AssertionError(request)
 
+    def drain(self) -> None:
+        raise AssertionError
+
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         raise AssertionError(offset, digest, fresh)
 

@@ -7,7 +7,7 @@ other learners are read replicas, which do not vote.
 Invariants:
 - A lost voter is not removed before its replacement is ready. The replacement joins as a learner
   and catches up, and then one joint-consensus change swaps the two.
-- A member leaves the committed configuration before its pod is stopped.
+- A member is drained before it leaves the committed configuration, and its pod is stopped last.
 - A learner that is no longer needed is removed, whatever it was added for. An operation can
   therefore be cancelled until its promotion commits.
 """
@@ -19,6 +19,7 @@ from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import Peer
 from fauna_operator.model.actions import (
     ChangeMembership,
+    DrainMember,
     EnableWrites,
     InitializeCluster,
     MembershipOp,
@@ -197,7 +198,7 @@ def remove_surplus_learner(view: View) -> Outcome:
     victim = min(
         configuration.learners, key=lambda p: (p.id in replacements, view.healthy(p.id), -p.id)
     )
-    return Outcome((_change(view, "remove", victim.id),))
+    return _drain_and_remove(view, victim.id)
 
 
 def scale_voters(view: View) -> Outcome:
@@ -318,7 +319,18 @@ def _remove_voter(view: View) -> Outcome:
         return Outcome(
             (TransferLeadership(leader.member_id, new_leader, "the leader is about to be removed"),)
         )
-    return Outcome((_change(view, "remove", victim.id),))
+    return _drain_and_remove(view, victim.id)
+
+
+def _drain_and_remove(view: View, member_id: int) -> Outcome:
+    """Remove a member once its clients have left, because a removed member cannot serve them."""
+    response, pod = view.observed.responses.get(member_id), view.observed.pod(member_id)
+    drain = response.drain if response is not None else None
+    if drain == "serving" and pod is not None and pod.ready:
+        return Outcome((DrainMember(member_id),))
+    if drain == "draining":
+        return Outcome.stop("Draining", f"the clients of member {member_id} are moving to others")
+    return Outcome((_change(view, "remove", member_id),))
 
 
 def _change(

@@ -26,7 +26,7 @@ from fauna_operator.model import (
     ResizePvc,
 )
 from fauna_operator.model.desired import quantity, seconds
-from fauna_operator.model.observed import RENEW_BEFORE_S
+from fauna_operator.model.observed import RENEW_BEFORE_S, Manifest
 from fauna_operator.render import (
     ca_config_map,
     disruption_budget,
@@ -36,7 +36,7 @@ from fauna_operator.render import (
     services,
     template_hash,
 )
-from fauna_operator.render.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE
+from fauna_operator.render.names import DELETE_AFTER, NONCE, QUARANTINED, ROLE, TEMPLATE_HASH
 
 LEADER_GRACE_S = 60.0  # how long the leader may be unresponsive before it counts as absent
 CANNOT_START = frozenset(
@@ -78,17 +78,46 @@ def ensure_objects(view: View) -> Outcome:
             actions.append(CreateRootSecret(desired.root_secret, key))
     if inventory.ca_fingerprint is not None:
         actions.extend(_certificates_to_issue(view, inventory.ca_fingerprint))
-    manifests = [*services(desired), disruption_budget(desired, _voter_count(view))]
+    manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
+    manifests += [disruption_budget(desired, _voter_count(view))]
     if desired.spec.tls.mode == "SelfSigned" and inventory.ca_pem:
         manifests.append(ca_config_map(desired, inventory.ca_pem))
     if view.server_secret_unusable:
         prefix = f"spec.tls refers to Secret {desired.spec.tls.secret.server_secret_name}, which "
         blockers.append(Blocked("ServerSecretUnusable", prefix + inventory.server_secret_error))
+    applied = _apply_changed(view, manifests)
+    return Outcome((*actions, *applied.actions), (*blockers, *applied.blocked))
+
+
+def _apply_changed(view: View, manifests: list[Manifest]) -> Outcome:
+    """Apply the manifests that differ. A rejected Service must not hold up the later rules."""
+    actions, blockers, inventory = [], [], view.observed.inventory
     for manifest in manifests:
-        live = inventory.objects.get(f"{manifest['kind']}/{manifest['metadata']['name']}")
-        if not is_up_to_date(live, manifest):
+        kind, metadata = manifest["kind"], manifest["metadata"]
+        if is_up_to_date(inventory.objects.get(f"{kind}/{metadata['name']}"), manifest):
+            continue
+        if why := view.observed.rejections.get(metadata.get("annotations", {}).get(TEMPLATE_HASH)):
+            message = f"cannot apply spec.services to {kind} {metadata['name']}: {why}"
+            blockers.append(Blocked("ServiceRefused", message))
+        else:
             actions.append(Apply(manifest))
     return Outcome(tuple(actions), tuple(blockers))
+
+
+def _has_read_replica(view: View) -> bool:
+    """Return whether a read replica is Ready and is not about to be restarted or removed.
+
+    The read Service therefore falls back to all members before it loses its last endpoint.
+    """
+    target_hash = template_hash(view.effective_desired)
+    return view.desired.spec.read_replicas > 0 and any(
+        pod.role == "learner"
+        and pod.ready
+        and not pod.deleting
+        and pod.template_hash == target_hash
+        and (view.observed.configuration is None or view.in_contact(pod.member_id))
+        for pod in view.observed.inventory.pods
+    )
 
 
 def _voter_count(view: View) -> int:
@@ -247,7 +276,8 @@ def ensure_labels(view: View) -> Outcome:
     leader, configuration = view.observed.leader, view.configuration
     voters = {peer.id for peer in configuration.voters}
     actions: list[Action] = []
-    for pod in view.observed.inventory.pods:
+    # The former leader is relabelled last, so that the leader Service always has an endpoint.
+    for pod in sorted(view.observed.inventory.pods, key=lambda pod: pod.role == "leader"):
         role = "voter" if pod.member_id in voters else "learner"
         if leader is not None and pod.member_id == leader.member_id:
             role = "leader"

@@ -420,6 +420,16 @@ def test_response_to_a_disconnected_client_is_discarded(server: ServerThread) ->
     assert_still_serving(server)
 
 
+def test_closing_server_accepts_connections_and_closes_each_after_a_response() -> None:
+    with running_server() as server:
+        server.http_server.state.closing = True
+        with connected(server) as client:
+            client.sendall(http1_query())
+            response = until_closed(client)
+        assert response.startswith(b"HTTP/1.1 200")
+        assert b"connection: close" in response
+
+
 def test_drain_completes_pending_requests_and_closes() -> None:
     """Idle connections are closed immediately."""
     with running_server() as server, contextlib.ExitStack() as stack:

@@ -132,11 +132,22 @@ def _inventory(
 ) -> Inventory:
     objects_exist = case.get("objects") != "none"
     voters = case.get("budget") or len(case.get("voters", [])) or desired.spec.voters
-    manifests = (*services(desired), disruption_budget(desired, voters))
+    pods = tuple(_pod(given, case, desired) for given in case.get("pods", []))
+    current = [pod for pod in pods if pod.ready and pod.template_hash == template_hash(desired)]
+    readers = {pod.member_id for pod in current if pod.role == "learner"}
+    in_contact = set(case.get("learners", [])) - {
+        *case.get("unreachable", []),
+        *case.get("waiting", []),
+    }
+    has_readers = bool(desired.spec.read_replicas and readers & in_contact)
+    manifests = (
+        *services(desired, read_replicas_only=has_readers),
+        disruption_budget(desired, voters),
+    )
     expiry_times = dict.fromkeys(range(1, 20), NOW + 60 * 86400)
     expiry_times |= dict.fromkeys(case.get("expiring", []), NOW + 5 * 86400)
     return Inventory(
-        pods=tuple(_pod(given, case, desired) for given in case.get("pods", [])),
+        pods=pods,
         pvcs=tuple(_pvc(given, case, identity) for given in case.get("pvcs", [])),
         objects={f"{m['kind']}/{m['metadata']['name']}": m for m in manifests}
         if objects_exist

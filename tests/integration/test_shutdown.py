@@ -1,0 +1,143 @@
+"""Tests that a stopping member hands its clients over, and that members work over IPv6."""
+
+import asyncio
+import contextlib
+import http.client
+import json
+import signal
+import socket
+import threading
+from collections.abc import Iterator
+
+import pytest
+
+from support.process.cluster import (
+    CONNECTION_ERRORS,
+    SECRET,
+    Cluster,
+    MemberProcess,
+    cluster,
+    free_addresses,
+    wait_until,
+)
+from support.process.driver_load import driver_load
+
+pytestmark = pytest.mark.process
+
+SETTINGS = ("--shutdown-delay=2", "--shutdown-timeout=15", "--log-format=json")
+
+
+class Service:
+    """A TCP proxy that sends new connections to `target` and, like kube-proxy, keeps old ones."""
+
+    def __init__(self, target: MemberProcess) -> None:
+        self.target, self.port = target, 0
+        self.busy: set[int] = set()  # the IDs of the members that have sent a response
+        self.stopped = threading.Event()
+
+    async def run(self) -> None:
+        server = await asyncio.start_server(self._connect, "127.0.0.1", 0)
+        self.port = server.sockets[0].getsockname()[1]
+        await asyncio.to_thread(self.stopped.wait)
+        server.close()
+
+    async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        address = self.target.address
+
+        async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+            with contextlib.suppress(OSError), contextlib.closing(sink):
+                while data := await source.read(65536):
+                    sink.write(data)
+                    if sink is writer:
+                        self.busy.add(address.id)
+
+        with contextlib.suppress(OSError, asyncio.CancelledError), contextlib.closing(writer):
+            responses, requests = await asyncio.open_connection(address.host, address.client_port)
+            await asyncio.gather(copy(reader, requests), copy(responses, writer))
+
+
+@contextlib.contextmanager
+def service(target: MemberProcess) -> Iterator[Service]:
+    proxy = Service(target)
+    thread = threading.Thread(target=lambda: asyncio.run(proxy.run()))
+    thread.start()
+    try:
+        wait_until(lambda: proxy.port, "the proxy")
+        yield proxy
+    finally:
+        proxy.stopped.set()
+        thread.join()
+
+
+def is_ready(member: MemberProcess) -> bool:
+    with contextlib.suppress(*CONNECTION_ERRORS):
+        return member.admin("/readyz").status == 200
+    return False
+
+
+def documents(member: MemberProcess) -> int:
+    return int(member.query("T.all().count()").data)
+
+
+def await_writes(members: Cluster, count: int = 100) -> None:
+    member = members.alive[-1]
+    before = documents(member)
+    wait_until(lambda: documents(member) > before + count, "more writes")
+
+
+def test_official_drivers_see_no_error_when_members_stop_or_are_removed() -> None:
+    """The first member to stop is the leader. Every write is applied exactly once."""
+    with cluster(3, arguments=SETTINGS) as members:
+        leader = members.leader()
+        second, third = (member for member in members.members if member is not leader)
+        leader.query('Collection.create({ name: "T" })')
+        with (
+            service(leader) as proxy,
+            driver_load(f"http://127.0.0.1:{proxy.port}", SECRET, "T.create({}).id") as results,
+        ):
+            await_writes(members)
+            leader.signal(signal.SIGTERM)
+            wait_until(lambda: not is_ready(leader), "the readiness probe to fail")
+            proxy.target = second
+            assert 0 == leader.exit_code()
+
+            leader.start()
+            wait_until(lambda: is_ready(leader), "the restarted member")
+            if members.leader() is second:
+                second.admin("/cluster/transfer", {"to": third.address.id})
+            second.admin("/cluster/drain", {})
+            assert not is_ready(second)
+            proxy.target = third
+            wait_until(lambda: second.status()["drain"] == "drained", "the drain")
+            members.change_membership("remove", lambda _: {"id": second.address.id})
+            second.kill()
+            await_writes(members)
+
+        assert {"python": [], "javascript": []} == {k: each.errors for k, each in results.items()}
+        assert all(each.succeeded for each in results.values())
+        assert sum(each.succeeded for each in results.values()) == documents(third)
+        assert {1, 2, 3} == proxy.busy
+
+
+def test_member_listens_on_ipv6_and_applies_its_settings() -> None:
+    (free,) = free_addresses(1)
+    ports = (free.client_port, free.admin_port, free.peer_port)
+    listen = [
+        f"--{name}-listen=:{port}"
+        for name, port in zip(("api", "admin", "peer"), ports, strict=True)
+    ]
+    settings = ("--log-level=error", "--log-format=json", "--query-timeout=1")
+    caches = ("--query-cache-entries=0", "--change-cache-keys=0", "--snapshot-log-mib=1")
+    with cluster(1, member_addresses=[free], arguments=(*listen, *settings, *caches)) as members:
+        (member,) = members.members
+        for port in ports:
+            socket.create_connection(("::1", port)).close()
+        connection = http.client.HTTPConnection("::1", free.client_port)
+        with contextlib.closing(connection):
+            body = json.dumps({"query": "1 + 1"})
+            connection.request("POST", "/query/1", body, {"authorization": f"Bearer {SECRET}"})
+            assert 2 == json.load(connection.getresponse())["data"]
+
+        slow = "Set.sequence(0, 100000).map(a => Set.sequence(0, 100000).count()).count()"
+        assert "time_out" == member.query(slow).body["error"]["code"]
+        assert '"level": "info"' not in member.log.read_text()

@@ -1,0 +1,25 @@
+// Sends queries with the unmodified official JavaScript driver until a file exists.
+// Arguments: ENDPOINT SECRET QUERY STOP_FILE. Prints the number of successes and the errors.
+const fs = require("node:fs");
+const { Client, fql } = require("fauna");
+
+const [endpoint, secret, text, stopFile] = process.argv.slice(2);
+const client = new Client({ endpoint: new URL(endpoint), secret, query_timeout_ms: 30000 });
+const result = { succeeded: 0, errors: [] };
+
+async function send(pauseMs) {
+  while (!fs.existsSync(stopFile)) {
+    try {
+      await client.query(fql([text]));
+      result.succeeded += 1;
+    } catch (error) {
+      result.errors.push(`${error} (${error.cause})`);
+    }
+    if (pauseMs) await new Promise((resolve) => setTimeout(resolve, pauseMs));
+  }
+}
+
+Promise.all([0, 0, 5, 50].map(send)).then(() => {
+  client.close();
+  console.log(JSON.stringify(result));
+});
