@@ -65,6 +65,7 @@ nav:
           - how-to/backup.md
           - how-to/restore.md
           - how-to/quorum-loss.md
+          - how-to/existing-volumes.md
       - Build applications:
           - how-to/connect.md
           - how-to/schema.md

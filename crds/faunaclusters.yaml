@@ -93,6 +93,14 @@ spec:
             - rule: '!self.metadata.name.matches(''-(read|leader|members)$'')'
               message: the name must not end in -read, -leader or -members, because it could conflict
                 with the Services of another cluster
+            - rule: >-
+                (has(oldSelf.status) && has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped)
+                || (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.restore)
+                ? has(self.spec.bootstrap) && has(self.spec.bootstrap.restore)
+                && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore
+                : !has(self.spec.bootstrap) || !has(self.spec.bootstrap.restore))
+              message: bootstrap.restore cannot be changed until the cluster is bootstrapped; delete
+                the FaunaCluster and create it again to use another source
           properties:
             apiVersion:
               description: The API group and version of this resource.
@@ -106,10 +114,6 @@ spec:
               description: The desired state of the cluster.
               type: object
               required: [storage]
-              x-kubernetes-validations:
-                - rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap)
-                    || self.bootstrap == oldSelf.bootstrap)
-                  message: bootstrap is immutable; create a new cluster to use another source
               properties:
                 replicas:
                   description: >-
@@ -644,10 +648,22 @@ spec:
                       maximum: 3600
                 bootstrap:
                   description: >-
-                    The initial data of the cluster. If omitted, the cluster starts empty. This
-                    field is immutable.
+                    The initial data of the cluster. If omitted, the cluster starts empty. Existing
+                    volumes take precedence and are adopted. Once the cluster is bootstrapped, this
+                    field has no effect and can be removed.
                   type: object
                   properties:
+                    discardVolumes:
+                      description: >-
+                        Existing volumes that must not be adopted, as cluster IDs or PVC UIDs. They
+                        are quarantined, not deleted. The new cluster gets another ID, so its own
+                        volumes never match.
+                      type: array
+                      maxItems: 64
+                      items:
+                        type: string
+                        maxLength: 36
+                        pattern: ^[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}$
                     restore:
                       description: >-
                         Initialize the cluster from a backup. The new cluster gets its own cluster
@@ -1259,16 +1275,29 @@ spec:
                   description: >-
                     The number of times that the operator has tried to initialize the Raft cluster.
                   type: integer
+                appliedRestores:
+                  description: >-
+                    The last 256 FaunaRestores that were applied to this data, as the name and a
+                    hash of the source. A FaunaRestore in this list is never carried out again.
+                  type: array
+                  items:
+                    type: string
+                backupSubpath:
+                  description: >-
+                    The subfolder of the backup storage that holds this cluster's backups and log
+                    archive. It is set only if the cluster started from copied volumes.
+                  type: string
                 restoreOrigin:
                   description: >-
-                    How the current incarnation started, if a FaunaRestore started it.
+                    How the current incarnation started, if a FaunaRestore or a copied volume
+                    started it.
                   type: object
                   properties:
                     restore:
-                      description: The name of the FaunaRestore.
+                      description: The name of the FaunaRestore. It is empty for a copied volume.
                       type: string
                     uid:
-                      description: The UID of the FaunaRestore.
+                      description: The UID of the FaunaRestore, or of the PVC of the copied volume.
                       type: string
                     member:
                       description: The ID of the member that starts the incarnation.

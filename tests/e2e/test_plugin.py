@@ -1,10 +1,6 @@
 """The `kubectl fauna` plugin on a real cluster, including the commands in its guide."""
 
-import os
 import re
-import stat
-import subprocess
-import sys
 from functools import partial
 from pathlib import Path
 
@@ -13,6 +9,7 @@ import pytest
 from devcluster.commands import wait_for
 from devcluster.paths import REPOSITORY
 from support.e2e.members import Members
+from support.e2e.terminal import TIMEOUT_S, Terminal
 
 pytestmark = [pytest.mark.e2e, pytest.mark.extended]
 
@@ -23,50 +20,11 @@ COMMANDS = [
     for line in block.splitlines()
     if line
 ]
-TIMEOUT_S = 200.0
-PLUGIN = """#!/bin/sh
-exec {python} -m fauna_plugin "$@"
-"""
-
-
-class Terminal:
-    """A shell environment with kubectl and the plugin on the PATH."""
-
-    def __init__(self, members: Members, folder: Path) -> None:
-        self.database = members.database
-        cluster = self.database.cluster
-        plugin = folder / "kubectl-fauna"
-        plugin.write_text(PLUGIN.format(python=sys.executable))
-        plugin.chmod(plugin.stat().st_mode | stat.S_IXUSR)
-        (folder / "kubectl").symlink_to(cluster.kubectl_program)
-        self._environment = {
-            **os.environ,
-            "PATH": f"{folder}:{os.environ['PATH']}",
-            "KUBECONFIG": str(cluster.kubeconfig),
-            "PYTHONPATH": str(REPOSITORY / "operator"),
-        }
-
-    def is_leader(self, member: str) -> bool:
-        return bool(self.database.status().get("leader") == member)
-
-    def run(self, line: str) -> tuple[int, str]:
-        """Run a command in the test cluster's namespace and return (exit code, output)."""
-        command = line.replace("-n shop", f"-n {self.database.namespace}")
-        result = subprocess.run(
-            ["sh", "-c", command],
-            env=self._environment,
-            capture_output=True,
-            text=True,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
-        print(f"$ {command}\n{result.stdout}{result.stderr}")
-        return result.returncode, result.stdout + result.stderr
 
 
 @pytest.fixture
 def terminal(members: Members, tmp_path: Path) -> Terminal:
-    return Terminal(members, tmp_path)
+    return Terminal(members.database, tmp_path)
 
 
 @pytest.mark.parametrize(

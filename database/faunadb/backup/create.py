@@ -126,6 +126,7 @@ def backup_result(manifest: Manifest, verified: Verify) -> dict[str, Any]:
         "cluster_id": manifest.cluster_id,
         "incarnation": manifest.incarnation,
         "member": manifest.member,
+        "created": manifest.created,
         "term": manifest.term,
         "index": manifest.index,
         "txn_ts": manifest.last_ts,

@@ -36,6 +36,31 @@ def inspect_directory(data_dir: Path) -> dict[str, Any]:
         files.close()
 
 
+def summarize_directory(data_dir: Path) -> dict[str, Any]:
+    """Return a description that fits into a container's termination message.
+
+    `state` is "member" only if the directory has an intact log to recover from. Otherwise it is
+    "empty" or "corrupt". Raises `DirectoryInUse` or OSError.
+    """
+    try:
+        found = inspect_directory(data_dir)
+    except Corrupt:
+        return {"state": "corrupt"}
+    if found["state"] == "empty":
+        return {"state": "empty"}
+    keys = ("cluster_id", "member_id", "incarnation", "incarnation_salt")
+    identity, log = {key: found[key] for key in keys}, found["log"]
+    if "corrupt" in log:
+        return {"state": "corrupt", **identity}
+    return {
+        "state": "member" if log["last"]["index"] else "empty",
+        **identity,
+        "last_term": log["last"]["term"],
+        "last_index": log["last"]["index"],
+        "highest_member_id": (found["configuration"] or {}).get("highest_member_id", 0),
+    }
+
+
 def _describe(files: Files, identity: Identity) -> dict[str, Any]:
     snapshots, broken = list_snapshots(files, identity)
     newest = snapshots[-1] if snapshots else None

@@ -19,6 +19,7 @@ from faunadb.server.exit_codes import (
     IO_ERROR,
     USAGE,
     fail,
+    finish,
     primary_exception,
 )
 from faunadb.server.log import LEVELS, Logger
@@ -459,14 +460,20 @@ def dev_ca(directory: Path, cluster_id: str, members: tuple[str, ...]) -> None:
 
 @commands.command()
 @click.argument("data_dir", type=click.Path(exists=True, file_okay=False, path_type=Path))
-def inspect(data_dir: Path) -> None:
+@click.option(
+    "--summary",
+    is_flag=True,
+    help="Print only the identity and the last log entry, which are enough to compare directories.",
+)
+def inspect(data_dir: Path, *, summary: bool) -> None:
     """Describe the data directory of a stopped member.
 
     Prints the identity, log range, configuration and snapshots as JSON. DATA_DIR is not modified.
     """
-    from faunadb.cli.inspect_data import inspect_directory  # noqa: PLC0415 - keeps --help fast
+    from faunadb.cli import inspect_data  # noqa: PLC0415 - keeps --help fast
 
-    run_program(lambda: print_json(inspect_directory(data_dir)))
+    describe = inspect_data.summarize_directory if summary else inspect_data.inspect_directory
+    run_program(lambda: (finish if summary else print_json)(describe(data_dir)))
 
 
 @commands.command(hidden=True)

@@ -17,6 +17,13 @@ from fauna_operator.model.observed import ConfigurationId, Manifest
 from fauna_operator.model.restores import RestoreRequest, RestoreStatus
 
 
+class Notice(msgspec.Struct, frozen=True):
+    """The reason and message of an Event to emit when an action has succeeded."""
+
+    reason: str
+    message: str
+
+
 class PersistIdentity(msgspec.Struct, frozen=True, tag=True):
     """Write the cluster identity to the status, if the FaunaCluster is unchanged."""
 
@@ -70,6 +77,8 @@ class Annotate(msgspec.Struct, frozen=True, tag=True):
     annotations: dict[str, str | None] = {}
     labels: dict[str, str | None] = {}
     why: str = ""
+    owner: Manifest | None = None  # if set, becomes the object's only owner reference
+    notice: Notice | None = None
 
     def __str__(self) -> str:
         return f"annotate {self.kind} {self.name} ({self.why})"

@@ -220,6 +220,8 @@ class Bootstrap(msgspec.Struct, frozen=True, rename="camel"):
     """The initial data of a cluster. It has no effect once the cluster is bootstrapped."""
 
     restore: BootstrapRestore = BootstrapRestore()
+    # Cluster IDs and PVC UIDs of existing volumes to quarantine instead of adopting them.
+    discard_volumes: tuple[str, ...] = ()
 
 
 class Spec(msgspec.Struct, frozen=True, rename="camel"):
@@ -266,18 +268,31 @@ class Desired(msgspec.Struct, frozen=True):
     generation: int
     spec: Spec
     deleting: bool = False
+    annotations: Mapping[str, str] = {}
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Desired":
-        """Parse a FaunaCluster. Raises `msgspec.ValidationError` if it violates the CRD schema."""
+        """Parse a FaunaCluster. Raises `msgspec.ValidationError` if it violates the CRD schema.
+
+        `spec.backup.storage` of the result includes `status.backupSubpath`, so that nothing that a
+        copy of a cluster does can reach the original's backups and archive.
+        """
         metadata = resource["metadata"]
+        spec = msgspec.convert(resource.get("spec", {}), Spec, strict=True)
+        subpath = (resource.get("status") or {}).get("backupSubpath", "")
+        if subpath and spec.backup.storage is not None:
+            backup = msgspec.structs.replace(
+                spec.backup, storage=spec.backup.storage.below(subpath)
+            )
+            spec = msgspec.structs.replace(spec, backup=backup)
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
             uid=metadata["uid"],
             generation=int(metadata.get("generation", 1)),
-            spec=msgspec.convert(resource.get("spec", {}), Spec, strict=True),
+            spec=spec,
             deleting="deletionTimestamp" in metadata,
+            annotations=metadata.get("annotations") or {},
         )
 
     def member(self, member_id: int) -> str:

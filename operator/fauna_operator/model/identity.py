@@ -14,6 +14,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+APPLIED_RESTORES_MAX = 256
+
 
 class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
     """The restore that created the current incarnation, and the member that starts it.
@@ -21,8 +23,8 @@ class RestoreOrigin(msgspec.Struct, frozen=True, rename="camel"):
     It is kept after completion because the PVCs of the earlier incarnation still exist.
     """
 
-    restore: str  # name of the FaunaRestore
-    uid: str
+    restore: str  # name of the FaunaRestore; "" if the incarnation started from a copied volume
+    uid: str  # UID of the FaunaRestore, or of the PVC of that volume
     member: int  # ID of the member that starts the incarnation alone
     from_incarnation: int
     from_survivor: bool  # True if the member keeps its data; False if a Job restored a backup
@@ -40,6 +42,15 @@ class ClusterIdentity(msgspec.Struct, frozen=True, rename="camel", omit_defaults
     next_member_id: int = msgspec.field(name="nextMemberID")
     bootstrapped: bool
     restore_origin: RestoreOrigin | None = None
+    # The `RestoreRequest.fingerprint` of the restores that produced this data, oldest first.
+    applied_restores: tuple[str, ...] = ()
+    # The subfolder of the backup storage that a cluster started from copied volumes writes to.
+    backup_subpath: str = ""
+
+    def with_applied_restore(self, fingerprint: str) -> "ClusterIdentity":
+        """Return a copy that records a restore. An empty `fingerprint` records nothing."""
+        applied = (*self.applied_restores, fingerprint) if fingerprint else self.applied_restores
+        return msgspec.structs.replace(self, applied_restores=applied[-APPLIED_RESTORES_MAX:])
 
     @property
     def initial_member_ids(self) -> range:
@@ -98,6 +109,8 @@ def merge(
         next_member_id=max(identity.next_member_id for _, identity in copies),
         bootstrapped=any(identity.bootstrapped for _, identity in copies),
         restore_origin=restore_origin or newest.restore_origin,
+        applied_restores=max((identity.applied_restores for identity in current), key=len),
+        backup_subpath=newest.backup_subpath,
     )
 
 
@@ -109,9 +122,10 @@ def _compatible(newest: ClusterIdentity, other: ClusterIdentity) -> bool:
     ):
         return False
     if other.incarnation != newest.incarnation:
-        return (
-            newest.restore_origin is not None
-            and other.incarnation <= newest.restore_origin.from_incarnation
+        origin = newest.restore_origin
+        # A copied volume can be older than the latest incarnation that is on record.
+        return origin is not None and (
+            other.incarnation <= origin.from_incarnation or not origin.restore
         )
     return _origin_key(newest.restore_origin) == _origin_key(other.restore_origin)
 

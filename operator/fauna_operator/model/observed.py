@@ -44,6 +44,7 @@ class Pod(msgspec.Struct, frozen=True):
     exit_reason: str = ""  # `reason` in the JSON termination message that accompanies exit code 78
     exit_detail: str = ""
     problem: Problem | None = None  # why it is not running
+    orphaned: bool = False  # has no owner, as after `kubectl delete --cascade=orphan`
 
 
 class Pvc(msgspec.Struct, frozen=True):
@@ -53,7 +54,10 @@ class Pvc(msgspec.Struct, frozen=True):
     name: str
     uid: str
     resource_version: str
-    cluster_uid: str = ""  # UID of the FaunaCluster that created it
+    cluster_uid: str = ""  # UID of the FaunaCluster that created or adopted it
+    uid_recorded: bool = True  # False until the operator has annotated the PVC with its UID
+    copied: bool = False  # it is not the PVC that the operator created, so it may hold a copy
+    labelled: bool = True  # False if only its name ties it to the cluster
     identity: ClusterIdentity | None = None
     phase: str = "Bound"
     deleting: bool = False
@@ -215,6 +219,7 @@ class Inventory(msgspec.Struct, frozen=True):
 
     pods: tuple[Pod, ...] = ()
     pvcs: tuple[Pvc, ...] = ()
+    predecessor_pods: tuple[Pod, ...] = ()  # of a deleted FaunaCluster with the same name
     # Services, ConfigMaps and PodDisruptionBudgets by "Kind/name".
     objects: Mapping[str, Manifest] = {}
     certificates: Mapping[int, Certificate] = {}  # by member ID
@@ -300,14 +305,15 @@ class Observed(msgspec.Struct, frozen=True):
             self.config_map_identity,
             *(pvc.identity for pvc in self.inventory.pvcs),
         )
-        current = max(
-            (identity.incarnation for identity in stored if identity and identity.restore_origin),
-            default=0,
-        )
+        restored = [identity for identity in stored if identity and identity.restore_origin]
         stale = {
             member_id: f"it belongs to superseded incarnation {response.incarnation}"
             for member_id, response in self.responses.items()
-            if response.incarnation < current
+            if any(
+                response.cluster_id == identity.cluster_id
+                and response.incarnation < identity.incarnation
+                for identity in restored
+            )
         }
         if not stale:
             return self

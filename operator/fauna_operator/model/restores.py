@@ -6,6 +6,7 @@ Note: the restore controller writes the status up to the phase Accepted. From th
 controller writes it, because only that controller creates and deletes member pods.
 """
 
+import hashlib
 from collections.abc import Mapping
 from typing import Any
 
@@ -159,6 +160,15 @@ class RestoreRequest(msgspec.Struct, frozen=True):
             status=msgspec.convert(resource.get("status") or {}, RestoreStatus),
             resource=resource,
         )
+
+    @property
+    def fingerprint(self) -> str:
+        """Return `name/hash`, which is the same if the restore is created again from its manifest.
+
+        The hash covers only the source, because `confirm` changes with the cluster's UID.
+        """
+        source = msgspec.json.encode(self.resource["spec"]["source"], order="sorted")
+        return f"{self.name}/{hashlib.sha256(source).hexdigest()[:8]}"
 
     @property
     def from_survivor(self) -> bool:

@@ -75,6 +75,21 @@ class BackupStore(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
         fields: dict[str, Any] = msgspec.to_builtins(self)
         return fields
 
+    def below(self, subpath: str) -> "BackupStore":
+        """Return the store for a subfolder, or this one if it already ends with that folder.
+
+        >>> BackupStore(s3=S3Store("b", prefix="a/")).below("c").below("c").location
+        's3://b/a/c'
+        """
+        ((kind, fields),) = self.as_dict.items()
+        key = "subPath" if kind == "pvc" else "prefix"
+        path = fields.get(key, "").strip("/")
+        if not subpath or path.rpartition("/")[2] == subpath:
+            return self
+        return msgspec.convert(
+            {kind: {**fields, key: f"{path}/{subpath}".lstrip("/")}}, BackupStore
+        )
+
     @property
     def location(self) -> str:
         """Return the location as a URL for display.

@@ -28,8 +28,12 @@ CLUSTER_UID = f"{GROUP}/cluster-uid"
 IDENTITY = f"{GROUP}/identity"
 NONCE = f"{GROUP}/nonce"
 REPLACES = f"{GROUP}/replaces"
-RESTORE = f"{GROUP}/restore"  # on a PVC: the UID of the FaunaRestore that writes to it
-PVC_UID = f"{GROUP}/pvc-uid"  # on a restore Job: the UID of its target PVC
+# On a PVC or a safety backup: the UID of the FaunaRestore that it is for. On a FaunaCluster: the
+# fingerprint of the FaunaRestore that created it.
+RESTORE = f"{GROUP}/restore"
+# On a Job: the UID of the PVC that it mounts. On a PVC: its own UID, which a copy does not have.
+PVC_UID = f"{GROUP}/pvc-uid"
+RECORD = f"{GROUP}/record"  # on a finished FaunaBackup: a copy of its status
 RESULT = f"{GROUP}/result"  # on a suspended Job: the termination message of its successful run
 RESIZE_ERROR = f"{GROUP}/resize-error"
 RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
@@ -70,3 +74,8 @@ def owner(desired: Desired, *, controller: bool = False) -> dict[str, Any]:
 def digest(manifest: object) -> str:
     """Return a 12-digit hex hash of a manifest, as a value for `TEMPLATE_HASH`."""
     return hashlib.sha256(msgspec.json.encode(manifest, order="deterministic")).hexdigest()[:12]
+
+
+def inspection_job(desired: Desired, pvc_uid: str) -> str:
+    """Return the name of the Job that inspects a PVC for this FaunaCluster and no earlier one."""
+    return f"{desired.name}-inspect-{digest([desired.uid, pvc_uid])[:8]}"

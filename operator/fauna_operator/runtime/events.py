@@ -28,7 +28,6 @@ from fauna_operator.model import (
     UpdateRestoreStatus,
 )
 from fauna_operator.model.conditions import find_condition, has_quorum
-from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity
 from fauna_operator.model.problems import PERSISTENT_REASONS
 from fauna_operator.render import names
@@ -73,12 +72,8 @@ def event_for_action(desired: Desired, action: Action) -> Event | None:
         case TransferLeadership():
             transfer = f"{desired.member(action.leader)} to {desired.member(action.to)}"
             return Event("LeaderTransferred", f"from {transfer}: {action.why}")
-        case Annotate() if names.DELETE_AFTER in action.annotations:
-            until = iso(float(action.annotations.get(names.DELETE_AFTER) or 0))
-            return Event(
-                "VolumeQuarantined",
-                f"{action.name} is quarantined and will be deleted after {until}",
-            )
+        case Annotate(notice=notice) if notice is not None:
+            return Event(notice.reason, notice.message)
         case Delete(kind="PersistentVolumeClaim"):
             return Event("VolumeDeleted", f"{action.name}: {action.why}")
 

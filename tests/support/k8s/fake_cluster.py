@@ -95,7 +95,7 @@ class ClusterEnvironment(FaultyApiServer):
                 raise Refused("the storageclass must support resize", code="403")
             labels = manifest["metadata"].get("labels", {})
             if labels.get(names.QUARANTINED):
-                member_id = int(live["metadata"]["labels"][names.MEMBER_ID])
+                member_id = int(live["metadata"]["name"].rpartition("-")[2])
                 configured = member_id in self.voters or member_id in self.learners
                 self._check_invariant(
                     not configured, f"volume of configured member {member_id} quarantined"

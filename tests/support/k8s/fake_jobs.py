@@ -62,6 +62,8 @@ class BackupEnvironment(FaultyApiServer):
             raise Stale(f"{key} is gone")
         self._check_preconditions(live, manifest["metadata"])
         live |= {part: manifest[part] for part in ("data", "spec") if part in manifest}
+        if annotations := manifest["metadata"].get("annotations"):
+            live["metadata"].setdefault("annotations", {}).update(annotations)
         if "finalizers" in manifest["metadata"]:
             live["metadata"]["finalizers"] = list(manifest["metadata"]["finalizers"])
         self._bump_version(live)

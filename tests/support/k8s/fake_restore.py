@@ -55,6 +55,8 @@ class Disk:
     incarnation: int = 0  # 0 if the volume is empty
     last: int = 0
     term: int = 0
+    cluster_id: str = ""
+    member_id: int = 0
 
 
 @dataclass
@@ -71,6 +73,7 @@ class RestoreEnvironment(ClusterEnvironment):
     job_fails: bool = False
     unreadable: bool = False  # the store's Secret is missing, so validation Jobs never start
     unschedulable: set[int] = field(default_factory=set)  # members whose node is tainted
+    inspections: dict[str, Object] = field(default_factory=dict)  # the results, by Job name
 
     # -- Kubernetes API ------------------------------------------------------------------------
 
@@ -79,15 +82,14 @@ class RestoreEnvironment(ClusterEnvironment):
             job = self._visible_objects().get(("Job", selector.partition("=")[2]), {})
             if not find_condition(job.get("status", {}), "Complete", "True"):
                 return []
-            text = msgspec.json.encode(
-                {
-                    "index": RESTORED_LAST,
-                    "txn_ts": 1,
-                    "state_hash": "ab",
-                    "from_cluster_id": "ab" * 16,
-                    "backup_id": self.newest_backup,
-                }
-            )
+            restored = {
+                "index": RESTORED_LAST,
+                "txn_ts": 1,
+                "state_hash": "ab",
+                "from_cluster_id": "ab" * 16,
+                "backup_id": self.newest_backup,
+            }
+            text = msgspec.json.encode(self.inspections.get(selector.partition("=")[2], restored))
             state = {"terminated": {"exitCode": 0, "message": text.decode(), "finishedAt": "z"}}
             status = {"containerStatuses": [{"name": "faunadb", "state": state}]}
             return [{"metadata": {"ownerReferences": [job["metadata"]]}, "status": status}]
@@ -123,10 +125,10 @@ class RestoreEnvironment(ClusterEnvironment):
     async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
         if manifest["metadata"].get("labels", {}).get(names.QUARANTINED):
             live = self.objects[manifest["kind"], manifest["metadata"]["name"]]
-            member_id = int(live["metadata"]["labels"][names.MEMBER_ID])
+            member_id = int(live["metadata"]["name"].rpartition("-")[2])
             group = self.groups.get(self.current_incarnation())
             cluster = self.objects[names.KIND, NAME]["metadata"]["uid"]
-            owned = live["metadata"]["annotations"][names.CLUSTER_UID] == cluster
+            owned = live["metadata"].get("annotations", {}).get(names.CLUSTER_UID) == cluster
             configured = (
                 owned and group is not None and member_id in {**group.voters, **group.learners}
             )
@@ -190,11 +192,11 @@ class RestoreEnvironment(ClusterEnvironment):
 
     def alive(self, incarnation: int = 0) -> set[int]:
         """Return the running members of an incarnation (0 for the current one)."""
-        group = self.groups.get(incarnation or self.current_incarnation())
-        found = set()
+        incarnation = incarnation or self.current_incarnation()
+        group, found = self.groups.get(incarnation), set()
         for member_id, nonce in {**group.learners, **group.voters}.items() if group else ():
             disk = self.running(member_id)
-            if disk is not None and disk.nonce == nonce and disk.incarnation:
+            if disk is not None and (disk.nonce, disk.incarnation) == (nonce, incarnation):
                 found.add(member_id)
         return found
 
@@ -257,6 +259,8 @@ class RestoreEnvironment(ClusterEnvironment):
             item["status"] = {"phase": "Pending"}
             return
         disk = self.disks[pvc["metadata"]["uid"]]
+        disk.cluster_id = disk.cluster_id or _arguments(item)["--cluster-id"]
+        disk.member_id = disk.member_id or member_id
         incarnation = self._flag(item, "--incarnation")
         if disk.incarnation and disk.incarnation != incarnation:
             if self._flag(item, "--from-incarnation") != disk.incarnation:
@@ -304,6 +308,9 @@ class RestoreEnvironment(ClusterEnvironment):
         pvc = self.objects.get((PVC, name))
         if pvc is None:
             return
+        if container["containers"][0]["args"][0] == "inspect":
+            self._inspect(job, self.disks[pvc["metadata"]["uid"]])
+            return
         arguments = {"spec": container}
         member_id, incarnation = (
             self._flag(arguments, "--member-id"),
@@ -321,6 +328,17 @@ class RestoreEnvironment(ClusterEnvironment):
             index=RESTORED_LAST,
             last=RESTORED_LAST,
         )
+        job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
+
+    def _inspect(self, job: Object, disk: Disk) -> None:
+        self.inspections[job["metadata"]["name"]] = {
+            "state": "member" if disk.last else "empty",
+            "cluster_id": disk.cluster_id,
+            "member_id": disk.member_id,
+            "incarnation": disk.incarnation,
+            "last_term": disk.term,
+            "last_index": disk.last,
+        }
         job["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
 
     # -- Actions of users ----------------------------------------------------------------------
@@ -411,7 +429,7 @@ class RestoreEnvironment(ClusterEnvironment):
     def _status_in_group(self, member_id: int) -> MemberResponse:
         pod, disk = self.objects.get((POD, f"{NAME}-{member_id}")), self._disk(member_id)
         assert pod is not None
-        arguments = dict(w.split("=", 1) for w in pod["spec"]["containers"][0]["args"] if "=" in w)
+        arguments = _arguments(pod)
         response = MemberResponse(
             "waiting",
             arguments["--cluster-id"],
@@ -459,6 +477,10 @@ class RestoreEnvironment(ClusterEnvironment):
                 for s in sorted(members)
             ),
         )
+
+
+def _arguments(pod: Object) -> dict[str, str]:
+    return dict(w.split("=", 1) for w in pod["spec"]["containers"][0]["args"] if "=" in w)
 
 
 COMPLETED_BACKUP = {

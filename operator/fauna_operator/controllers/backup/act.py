@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import assert_never
 
+import msgspec
+
 from fauna_operator.clients.kube import Kubernetes, Object
 from fauna_operator.controllers.backup.model import (
     COMPLETED,
@@ -17,7 +19,10 @@ from fauna_operator.controllers.backup.model import (
     AddFinalizer,
     Backup,
     PersistRecord,
+    Record,
     RemoveFinalizer,
+    SavedRecord,
+    with_pod_settings,
 )
 from fauna_operator.controllers.backup.status import status
 from fauna_operator.errors import OperatorError
@@ -64,10 +69,16 @@ class Actor:
         """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
         match action:
             case AddFinalizer():
-                await self._set_finalizers([*self.backup.finalizers, FINALIZER])
+                await self._patch_metadata(finalizers=[*self.backup.finalizers, FINALIZER])
             case RemoveFinalizer():
-                await self._set_finalizers([f for f in self.backup.finalizers if f != FINALIZER])
+                others = [each for each in self.backup.finalizers if each != FINALIZER]
+                await self._patch_metadata(finalizers=others)
             case PersistRecord():
+                if action.record.completed_at:
+                    record = with_pod_settings(action.record, Record())
+                    saved = SavedRecord(self.backup.name, self.backup.uid, record)
+                    text = msgspec.json.encode(saved).decode()
+                    await self._patch_metadata(annotations={names.RECORD: text})
                 before = self.resource.get("status") or {}
                 updated = status(self.backup, action.record, None, before=before, now=self.now)
                 self.resource = await self.kube.replace_status({**self.resource, "status": updated})
@@ -92,8 +103,8 @@ class Actor:
         with suppress(OperatorError):
             await self.kube.create(manifest)
 
-    async def _set_finalizers(self, finalizers: list[str]) -> None:
-        """Replace the finalizers, unless the resource has changed since it was read."""
+    async def _patch_metadata(self, **fields: object) -> None:
+        """Set fields of the metadata, unless the resource has changed since it was read."""
         metadata = self.resource["metadata"]
         manifest = {
             "apiVersion": self.resource["apiVersion"],
@@ -103,7 +114,7 @@ class Actor:
                 "namespace": metadata["namespace"],
                 "uid": metadata["uid"],
                 "resourceVersion": metadata["resourceVersion"],
-                "finalizers": finalizers,
+                **fields,
             },
         }
         self.resource = await self.kube.patch(manifest, apply=False)

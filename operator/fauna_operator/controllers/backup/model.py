@@ -2,10 +2,12 @@
 
 The defaults are repeated in `crds/faunabackups.yaml`, and a test checks that the two agree.
 
-Note: the `Record` in the status is the controller's only persistent state. A value is stored there
-before any Job that depends on it is created. The phases `Completed` and `Failed` are final.
+Note: the `Record` in the status is the controller's persistent state. A value is stored there
+before any Job that depends on it is created. The phases `Completed` and `Failed` are final. A final
+record is also kept in an annotation, which survives a restore of the object without its status.
 """
 
+import hashlib
 from collections.abc import Mapping
 from typing import Any, Literal
 
@@ -16,6 +18,7 @@ from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 from fauna_operator.model.problems import Problem
 from fauna_operator.model.stores import BackupStore
+from fauna_operator.render import names
 
 Manifest = dict[str, Any]
 
@@ -94,6 +97,40 @@ class Record(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
         return RUNNING if self.started_at else PENDING
 
 
+class SavedRecord(msgspec.Struct, frozen=True):
+    """The value of the annotation `names.RECORD`: a final record and the resource it is for."""
+
+    name: str
+    uid: str
+    record: Record
+
+    @classmethod
+    def from_metadata(cls, metadata: Mapping[str, Any]) -> "SavedRecord | None":
+        """Parse the annotation. Returns None unless it holds a final record for this name."""
+        text = (metadata.get("annotations") or {}).get(names.RECORD, "")
+        try:
+            saved = msgspec.json.decode(text, type=cls)
+            epoch(saved.record.completed_at)
+        except (msgspec.DecodeError, ValueError):
+            return None
+        return saved if saved.name == metadata["name"] else None
+
+
+def with_pod_settings(record: Record, source: "Record | SourceCluster") -> Record:
+    """Return `record` with the fields that decide what its Jobs run taken from `source`.
+
+    They are never read from the annotation. Otherwise the right to create a FaunaBackup would be
+    the right to run any image with the credentials of the store.
+    """
+    return msgspec.structs.replace(
+        record,
+        image=source.image,
+        image_pull_policy=source.image_pull_policy,
+        image_pull_secrets=source.image_pull_secrets,
+        pod_template=source.pod_template,
+    )
+
+
 class Backup(msgspec.Struct, frozen=True):
     """A parsed FaunaBackup resource."""
 
@@ -108,6 +145,8 @@ class Backup(msgspec.Struct, frozen=True):
     deleted: float | None = None  # the deletionTimestamp as Unix time, if it is set
     finalizers: tuple[str, ...] = ()
     progress: str = PENDING  # the phase, followed by what an unfinished backup is waiting for
+    inherited: bool = False  # the record is that of an earlier resource, which may still exist
+    restore: str = ""  # UID of the FaunaRestore whose safety backup this is
 
     @classmethod
     def from_resource(cls, resource: Mapping[str, Any]) -> "Backup":
@@ -117,6 +156,9 @@ class Backup(msgspec.Struct, frozen=True):
         status = resource.get("status") or {}
         record, ready = msgspec.convert(status, Record), find_condition(status, "Ready", "False")
         is_blocked = ready.get("reason", record.phase) != record.phase
+        saved = SavedRecord.from_metadata(metadata)
+        if saved is not None and not record.completed_at:
+            record = with_pod_settings(saved.record, record)
         return cls(
             name=metadata["name"],
             namespace=metadata["namespace"],
@@ -127,6 +169,8 @@ class Backup(msgspec.Struct, frozen=True):
             spec=msgspec.convert(resource["spec"], BackupSpec, strict=True),
             record=record,
             progress=f"{record.phase}: {ready['message']}" if is_blocked else record.phase,
+            inherited=saved is not None and saved.uid != metadata["uid"],
+            restore=(metadata.get("annotations") or {}).get(names.RESTORE, ""),
             deleted=epoch(deleted_at) if deleted_at else None,
             finalizers=tuple(metadata.get("finalizers", ())),
         )
@@ -138,8 +182,12 @@ class Backup(msgspec.Struct, frozen=True):
 
     @property
     def backup_id(self) -> str:
-        """The ID in the store: the name plus a UID prefix, so that a reused name gets a new ID."""
-        return f"{self.name}-{self.uid.replace('-', '')[:8]}"
+        """The ID in the store. A resource that is created again finds its data under the same ID.
+
+        The ID depends on the deletion policy, so that reusing a name cannot delete retained data.
+        """
+        digest = hashlib.sha256(f"{self.spec.deletion_policy}/{self.restore}".encode()).hexdigest()
+        return f"{self.name}-{digest[:8]}"
 
     @property
     def backup_job_name(self) -> str:
@@ -161,6 +209,7 @@ class SourceCluster(msgspec.Struct, frozen=True):
     available: bool = False
     hosts: tuple[str, ...] = ()  # the members' DNS names
     storage: BackupStore | None = None
+    subpath: str = ""  # the subfolder of any store that this cluster writes to
     image: str = ""
     image_pull_policy: str = ""
     image_pull_secrets: tuple[str, ...] = ()

@@ -107,6 +107,7 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
         available=has_quorum(status),
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
+        subpath=status.get("backupSubpath", ""),
         image=image.reference,
         image_pull_policy=image.pull_policy,
         image_pull_secrets=image.pull_secrets,

@@ -23,6 +23,7 @@ from fauna_operator.controllers.backup.model import (
     Observation,
     PersistRecord,
     RemoveFinalizer,
+    with_pod_settings,
 )
 from fauna_operator.controllers.backup.render import backup_job, delete_job
 from fauna_operator.model.actions import Blocked, Create, Delete
@@ -30,6 +31,7 @@ from fauna_operator.model.dates import epoch, iso
 from fauna_operator.model.desired import seconds
 from fauna_operator.model.stores import BackupStore
 
+CLOCK_SKEW_S_MAX = 5.0  # between the operator and a Job
 DELETE_RETRY_S_MAX = 3_600.0  # once deletion has taken this long, a failed Job is not retried
 
 
@@ -45,7 +47,28 @@ class View:
     def storage(self) -> BackupStore | None:
         """The backup's own storage, or else the cluster's. None if neither is set."""
         cluster = self.observed.cluster
-        return self.backup.spec.storage or (cluster.storage if cluster is not None else None)
+        if cluster is None:
+            return self.backup.spec.storage
+        storage = self.backup.spec.storage or cluster.storage
+        return storage.below(cluster.subpath) if storage is not None else None
+
+    @property
+    def owns_data(self) -> bool:
+        """Whether the data may be deleted with this resource.
+
+        A resource that was restored from elsewhere shares its data with the original. It owns the
+        data only if its cluster is the one that writes to that location.
+        """
+        cluster, record, storage = self.observed.cluster, self.backup.record, self.storage
+        if not self.backup.inherited and record.image:
+            return True
+        return (
+            cluster is not None
+            and storage is not None
+            and record.storage is not None
+            and (record.cluster_id, record.storage.location)
+            == (cluster.cluster_id, storage.location)
+        )
 
     @property
     def remaining_s(self) -> float:
@@ -102,6 +125,7 @@ def remove_finalizer(view: View) -> RuleResult:
         (not backup.record.started_at, RemoveFinalizer("the backup never started")),
         (backup.spec.deletion_policy == "Retain", _retain(view, "deletionPolicy is Retain")),
         (job is not None and job.state == "Complete", RemoveFinalizer("the data was deleted")),
+        (not view.owns_data, _retain(view, "the data belongs to the cluster that was copied")),
         (
             view.deleted_s > DELETE_RETRY_S_MAX and job is not None and job.state == "Failed",
             _retain(view, "deleting the data failed"),
@@ -119,7 +143,12 @@ def delete_data(view: View) -> RuleResult:
     if view.observed.restores:
         return _wait("InUse", f"FaunaRestore {view.observed.restores[0]} is reading this backup")
     if job is None:
-        return (Create(delete_job(view.backup, view.observed.cluster)),)
+        backup, cluster = view.backup, view.observed.cluster
+        if not backup.record.image and cluster is not None:
+            backup = msgspec.structs.replace(
+                backup, record=with_pod_settings(backup.record, cluster)
+            )
+        return (Create(delete_job(backup, cluster)),)
     if job.state == "Failed" and not job.deleting:
         return (_delete(job, f"the Job failed: {job.message or job.reason}"),)
     return _wait_for_job(job, "Deleting", "deleting the data")
@@ -128,6 +157,8 @@ def delete_data(view: View) -> RuleResult:
 def stop_when_finished(view: View) -> RuleResult:
     """Leave a completed or failed backup unchanged."""
     record = view.backup.record
+    if view.backup.inherited and (actions := ensure_finalizer(view)):
+        return actions
     return _wait(record.phase, record.error) if record.phase in TERMINAL_PHASES else None
 
 
@@ -230,10 +261,14 @@ def _check_result(view: View, job: JobState, result: Mapping[str, Any]) -> Persi
     if VERIFY_LEVELS.get(verified, -1) < VERIFY_LEVELS[requested]:
         return _failed(view, f"Job {job.name} verified at level {verified}, not {requested}")
     documents, stored = result.get("documents", 0), int(result.get("stored_bytes", 0))
+    # The data of an earlier resource with this name keeps its time, and never passes as recent.
+    created = epoch(result["created"]) if "created" in result else view.now
+    existed = created < epoch(record.started_at) - CLOCK_SKEW_S_MAX
     finished = msgspec.structs.replace(
         record,
         attempts=job.failed + 1,
-        completed_at=iso(view.now),
+        started_at=iso(created) if existed else record.started_at,
+        completed_at=iso(created if existed else view.now),
         incarnation=int(result.get("incarnation", record.incarnation)),
         member=str(result.get("member", "")),
         snapshot_index=int(result.get("index", 0)),

@@ -183,7 +183,9 @@ class Actor:
         match action:
             case CreateCa():
                 pair = pki.create_ca(self.desired.name, self.now)
-                await self.kube.create(self._secret(action.name, _tls_files(pair)))
+                manifest = self._secret(action.name, _tls_files(pair))
+                del manifest["metadata"]["ownerReferences"]  # clients may have pinned this CA
+                await self.kube.create(manifest)
             case CreateRootSecret():
                 root_secret = secrets.token_urlsafe(ROOT_SECRET_BYTES).encode()
                 manifest = self._secret(action.name, {action.key: root_secret})
@@ -263,6 +265,7 @@ def _metadata_patch(desired: Desired, action: Annotate) -> Object:
             "resourceVersion": action.resource_version,
             "annotations": action.annotations,
             "labels": action.labels,
+            **({"ownerReferences": [action.owner]} if action.owner else {}),
         },
     }
 

@@ -17,7 +17,9 @@ from fauna_operator.model.problems import PERSISTENT_REASONS
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
 # The reason of the Progressing condition for each blocking reason.
 PROGRESS_REASONS = {
+    "Adopting": "Bootstrapping",
     "Bootstrapping": "Bootstrapping",
+    "InconsistentVolumes": "Stalled",
     "CatchingUp": "Scaling",
     "ChangePending": "Scaling",
     "Draining": "Scaling",

@@ -8,6 +8,7 @@ It is never replaced by a guess or by an earlier observation.
 """
 
 import asyncio
+import re
 import secrets
 import time
 
@@ -47,14 +48,18 @@ async def observe(
     inventory, ca, config_map = await _read_inventory(kube, desired)
     status = resource.get("status") or {}
     status_identity = parse.status_identity(status)
+    if status_identity is None:
+        inventory = await _with_unlabelled_pvcs(kube, desired, inventory)
     stored_identity = parse.config_map_identity(config_map)
     # Any copy can supply the cluster ID for the operator's client certificate; members verify it.
-    copies = (status_identity, stored_identity, *(pvc.identity for pvc in inventory.pvcs))
+    in_use = (pvc.identity for pvc in inventory.pvcs if not pvc.quarantined)
+    copies = (status_identity, *in_use, stored_identity)
     identity = next((copy for copy in copies if copy is not None), None)
     if ca is not None and identity is not None:
         members.trust(ca, identity.cluster_id, now)
     requests = await _read_restore_requests(kube, desired, inventory)
     jobs = await _read_restore_jobs(kube, desired, status, requests)
+    jobs += await _read_inspection_jobs(kube, desired, inventory)
     # The members are queried last, because destructive actions require a recent leader status.
     responses, query_errors, queried_at_s = await _query_members(members, desired, inventory)
     owned = (
@@ -145,6 +150,31 @@ async def _read_restore_jobs(
     return tuple(job for job in jobs if job is not None)
 
 
+async def _read_inspection_jobs(
+    kube: Kubernetes, desired: Desired, inventory: Inventory
+) -> tuple[Job, ...]:
+    """Return the Jobs that inspect the volumes, which are needed only if one is a copy."""
+    in_use = [pvc for pvc in inventory.pvcs if not pvc.quarantined]
+    if not any(pvc.copied for pvc in in_use):
+        return ()
+    job_names = [names.inspection_job(desired, pvc.uid) for pvc in in_use]
+    jobs = [await read_job(kube, desired.namespace, name) for name in job_names]
+    return tuple(job for job in jobs if job is not None)
+
+
+async def _with_unlabelled_pvcs(
+    kube: Kubernetes, desired: Desired, inventory: Inventory
+) -> Inventory:
+    """Add the PVCs that only have a member's name, such as those made from volume snapshots."""
+    known, pattern = {pvc.name for pvc in inventory.pvcs}, rf"data-{desired.name}-[1-9][0-9]*"
+    unlabelled = tuple(
+        parse.pvc(item, None)
+        for item in await kube.find("PersistentVolumeClaim", desired.namespace)
+        if re.fullmatch(pattern, item["metadata"]["name"]) and item["metadata"]["name"] not in known
+    )
+    return msgspec.structs.replace(inventory, pvcs=inventory.pvcs + unlabelled)
+
+
 async def _read_inventory(
     kube: Kubernetes, desired: Desired
 ) -> tuple[Inventory, pki.KeyPair | None, Object | None]:
@@ -190,6 +220,11 @@ async def _read_inventory(
     inventory = Inventory(
         pods=pods,
         pvcs=tuple(parse.pvc(item, volume_nodes.get(parse.member_id(item))) for item in pvcs),
+        predecessor_pods=tuple(
+            pod
+            for item in listed["Pod"].result()
+            if parse.belongs_to_predecessor(item, desired) and (pod := parse.pod(item))
+        ),
         objects=objects,
         certificates=parse.certificates(desired, secret_data),
         ca_fingerprint=pki.fingerprint(ca.certificate) if ca else None,

@@ -72,6 +72,7 @@ def pod(item: Object) -> Pod | None:
         exit_code=last_exit.get("exitCode"),
         exit_reason=reason,
         exit_detail=detail,
+        orphaned=not metadata.get("ownerReferences"),
     )
 
 
@@ -110,9 +111,16 @@ def _exit_reason(message: str) -> tuple[str, str]:
 
 def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
     """Parse a member PVC whose volume is pinned to `nodes` (None: not pinned, or unknown)."""
-    metadata = item["metadata"]
+    metadata, recorded_uid = item["metadata"], annotation(item, names.PVC_UID)
+    # The operator's own PVCs lack the recorded UID only until the next reconcile.
+    made_elsewhere = not annotation(item, names.CLUSTER_UID) or any(
+        item["spec"].get(key) for key in ("dataSource", "dataSourceRef")
+    )
     return Pvc(
-        member_id=member_id(item) or 0,
+        member_id=member_id(item) or int(metadata["name"].rpartition("-")[2]),
+        uid_recorded=bool(recorded_uid),
+        copied=recorded_uid != metadata["uid"] if recorded_uid else made_elsewhere,
+        labelled=names.CLUSTER in metadata.get("labels", {}) and bool(member_id(item)),
         restore=annotation(item, names.RESTORE),
         name=metadata["name"],
         uid=metadata["uid"],

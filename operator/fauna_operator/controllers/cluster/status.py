@@ -74,7 +74,7 @@ def _restore_fields(desired: Desired, observed: Observed) -> Status:
         active = observed.restore_requests[0]
         fields["recovery"] = {"restore": active.name, "phase": active.status.phase}
     pvc_uids = {pvc.uid for pvc in observed.inventory.pvcs if pvc.cluster_uid == desired.uid}
-    results = [job.result for job in observed.jobs if job.pvc_uid in pvc_uids and job.result]
+    results = [j.result for j in observed.jobs if j.pvc_uid in pvc_uids and "index" in j.result]
     if results:
         keys = (
             ("index", "index"),

@@ -23,7 +23,7 @@ from fauna_operator.controllers.cluster.plan.fencing import updated_restore_stat
 from fauna_operator.model import Desired, Job
 from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch, iso
-from fauna_operator.model.desired import Bootstrap
+from fauna_operator.model.desired import Bootstrap, BootstrapRestore
 from fauna_operator.model.restores import (
     ACCEPTED,
     CLUSTER_OWNED_PHASES,
@@ -78,6 +78,8 @@ def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
     phase = request.status.phase
     if phase in TERMINAL_PHASES:
         return Step()
+    if phase == PENDING and (repeated := _skip_if_applied(request, observed, now)) is not None:
+        return repeated
     rejection = _rejection(request, observed)
     if rejection:
         return _update_status(request, now, phase=FAILED, message=rejection)
@@ -89,6 +91,27 @@ def plan(request: RestoreRequest, observed: Observation, now: float) -> Step:
         SAFETY_BACKUP: _await_safety_backup,
         CREATING: _create_cluster,
     }[phase](request, observed, now)
+
+
+def _skip_if_applied(request: RestoreRequest, observed: Observation, now: float) -> Step | None:
+    """Complete a restore that was created again from its manifest. Returns None for a new one."""
+    target = observed.target
+    if target is None or request.spec.dry_run:
+        return None
+    if _was_applied(request, target):
+        message = (
+            f"this restore was already applied to FaunaCluster {request.cluster} and was not "
+            "repeated; to restore again, use a different name"
+        )
+        return _update_status(request, now, phase=COMPLETED, message=message)
+    if not target.status.get("clusterID") and _rejection(request, observed):
+        # The cluster may be about to adopt volumes that record this restore.
+        return _wait(request, now, f"FaunaCluster {request.cluster} has no identity yet")
+    return None
+
+
+def _was_applied(request: RestoreRequest, target: TargetCluster) -> bool:
+    return request.fingerprint in target.status.get("appliedRestores", ())
 
 
 def _rejection(request: RestoreRequest, observed: Observation) -> str:
@@ -111,10 +134,12 @@ def _rejection(request: RestoreRequest, observed: Observation) -> str:
 def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> str:
     new_cluster, target = request.spec.target.new_cluster, observed.target
     assert new_cluster is not None, "the CRD requires exactly one target"
-    if "bootstrap" in new_cluster.spec:
-        return "target.newCluster.spec.bootstrap must be omitted because the restore sets it"
+    if "restore" in new_cluster.spec.get("bootstrap", {}):
+        return (
+            "target.newCluster.spec.bootstrap.restore must be omitted because the restore sets it"
+        )
     source = request.status.source
-    if target is None or request.spec.dry_run:
+    if target is None or request.spec.dry_run or _was_applied(request, target):
         return ""
     created_by_request = source is not None and _parse_bootstrap(
         target.spec.get("bootstrap")
@@ -122,9 +147,9 @@ def _new_cluster_rejection(request: RestoreRequest, observed: Observation) -> st
     return "" if created_by_request else f"FaunaCluster {request.cluster} already exists"
 
 
-def _parse_bootstrap(bootstrap: Manifest | None) -> Bootstrap:
+def _parse_bootstrap(bootstrap: Manifest | None) -> BootstrapRestore:
     """Parse spec.bootstrap, so that specs with and without the API server's defaults are equal."""
-    return msgspec.convert(bootstrap or {}, Bootstrap)
+    return msgspec.convert(bootstrap or {}, Bootstrap).restore
 
 
 def _start(request: RestoreRequest, observed: Observation, now: float) -> Step:
@@ -357,6 +382,7 @@ def _safety_backup_manifest(request: RestoreRequest, observed: Observation) -> M
             "name": request.status.safety_backup_name,
             "namespace": request.namespace,
             "labels": {names.CLUSTER: request.cluster, names.MANAGED_BY: "fauna-operator"},
+            "annotations": {names.RESTORE: request.uid},  # never resumes an earlier safety backup
         },
         "spec": spec,
     }
@@ -372,14 +398,25 @@ def _create_cluster(request: RestoreRequest, observed: Observation, now: float) 
     assert source is not None, "the source is stored when the restore leaves Pending"
     assert new_cluster is not None, "only a new cluster is created"
     if target is None:
-        spec = {**new_cluster.spec, "bootstrap": _bootstrap(request, source)}
-        metadata = {"name": new_cluster.name, "namespace": request.namespace}
+        bootstrap = {**new_cluster.spec.get("bootstrap", {}), **_bootstrap(request, source)}
+        spec = {**new_cluster.spec, "bootstrap": bootstrap}
+        metadata = {
+            "name": new_cluster.name,
+            "namespace": request.namespace,
+            "annotations": {names.RESTORE: request.fingerprint},
+        }
         kind = {"apiVersion": names.API_VERSION, "kind": names.KIND}
         return Step(create={**kind, "metadata": metadata, "spec": spec})
     ready = find_condition(target.status, "Ready")
     if ready.get("reason") == "RestoreFailed":
         return _update_status(request, now, phase=FAILED, message=str(ready.get("message", "")))
     restored = target.status.get("restored") or {}
+    if target.status.get("bootstrapped") and not restored and not _was_applied(request, target):
+        message = (
+            f"the backup was not restored, because FaunaCluster {request.cluster} adopted existing "
+            "volumes with data; restore in place to replace that data, or use another cluster name"
+        )
+        return _update_status(request, now, phase=FAILED, message=message)
     changes = {
         "new_cluster_id": str(target.status.get("clusterID", "")),
         "old_cluster_id": source.cluster_id,

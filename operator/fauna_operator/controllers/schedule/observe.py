@@ -1,9 +1,7 @@
 """API reads for a FaunaScheduledBackup: its backups, and the restores that are using them."""
 
-import msgspec
-
 from fauna_operator.clients.kube import Kubernetes, Object
-from fauna_operator.controllers.backup.model import KIND, Record
+from fauna_operator.controllers.backup.model import KIND, Backup
 from fauna_operator.controllers.backup.observe import active_restores
 from fauna_operator.controllers.schedule.cron import MINUTE_S
 from fauna_operator.controllers.schedule.plan import Observation, Schedule
@@ -34,7 +32,7 @@ async def _read_base_backups(kube: Kubernetes, schedule: Schedule) -> tuple[Sche
 
 
 def _parse_backup(item: Object) -> ScheduledBackup:
-    metadata, record = item["metadata"], msgspec.convert(item.get("status") or {}, Record)
+    metadata, record = item["metadata"], Backup.from_resource(item).record
     minute = metadata["name"].rpartition("-")[2]
     created = epoch(metadata["creationTimestamp"])
     return ScheduledBackup(

@@ -17,6 +17,7 @@ from collections.abc import Callable
 import msgspec
 
 from fauna_operator.controllers.cluster.plan import (
+    adoption,
     base_backup,
     identity,
     membership,
@@ -69,6 +70,7 @@ def stop_when_paused(view: View) -> Outcome:
 RULES = (
     Rule("stop_when_deleted", stop_when_deleted, polls=False),
     Rule("stop_when_paused", stop_when_paused, polls=False),
+    Rule("adopt_volumes", adoption.adopt_volumes, polls=False),
     Rule("ensure_identity", identity.ensure_identity, polls=False),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
     Rule("ensure_objects", resources.ensure_objects),

@@ -10,7 +10,6 @@ with the same ID.
 
 import msgspec
 
-from fauna_operator.controllers.cluster.plan.fencing import quarantine
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.model import (
     Annotate,
@@ -22,35 +21,11 @@ from fauna_operator.model import (
     Pvc,
 )
 from fauna_operator.model.identity import IdentityMismatch, merge
-from fauna_operator.render import identity_config_map, pvc_annotations
+from fauna_operator.render import identity_config_map, names, pvc_annotations
 
 
 def ensure_identity(view: View) -> Outcome:
     """Generate or rebuild the identity and persist it, updating one location per reconcile."""
-    orphaned = [
-        pvc
-        for pvc in view.observed.inventory.pvcs
-        if pvc.cluster_uid != view.desired.uid and not pvc.quarantined
-    ]
-    member_ids = {pvc.member_id for pvc in orphaned}
-    alive = [pod.name for pod in view.observed.inventory.pods if pod.member_id in member_ids]
-    if alive and view.desired.spec.bootstrap.restore.requested:
-        return Outcome.stop(
-            "OrphanedVolumes",
-            f"pods {', '.join(alive)} of a deleted FaunaCluster {view.desired.name} are "
-            "still running and may hold writes made after the backup; delete these pods "
-            "(their volumes will be quarantined) or choose another cluster name",
-        )
-    if orphaned and view.desired.spec.bootstrap.restore.requested:
-        return Outcome(tuple(quarantine(pvc, "left by a deleted FaunaCluster") for pvc in orphaned))
-    if orphaned:
-        return Outcome.stop(
-            "OrphanedVolumes",
-            f"PVCs {', '.join(pvc.name for pvc in orphaned)} belong to a deleted FaunaCluster "
-            f"{view.desired.name}; delete them if their data is no longer needed, bootstrap "
-            "from a backup with spec.bootstrap.restore (which quarantines them), or choose "
-            "another cluster name",
-        )
     identity = _merged_identity(view)
     if isinstance(identity, IdentityMismatch):
         return Outcome.stop("IdentityMismatch", identity.message)
@@ -79,7 +54,8 @@ def _persist(view: View, identity: ClusterIdentity) -> Outcome:
     outdated = [
         pvc
         for pvc in observed.inventory.pvcs
-        if pvc.identity != identity and not pvc.quarantined and not _is_superseded(pvc, identity)
+        if pvc.cluster_uid == view.desired.uid and not pvc.quarantined and not pvc.copied
+        if (pvc.identity != identity or not pvc.uid_recorded) and not _is_superseded(pvc, identity)
     ]
     return (
         Outcome(
@@ -89,7 +65,7 @@ def _persist(view: View, identity: ClusterIdentity) -> Outcome:
                     pvc.name,
                     pvc.uid,
                     pvc.resource_version,
-                    annotations=annotations,
+                    annotations={**annotations, names.PVC_UID: pvc.uid},
                     why="identity",
                 )
                 for pvc in outdated
@@ -121,7 +97,7 @@ def _merged_identity(view: View) -> ClusterIdentity | IdentityMismatch | None:
         *(
             (f"PVC {pvc.name}", pvc.identity)
             for pvc in observed.inventory.pvcs
-            if pvc.cluster_uid in ("", view.desired.uid)
+            if pvc.cluster_uid == view.desired.uid and not pvc.copied
         ),
     ]
     identity = merge((source, identity) for source, identity in stored if identity is not None)

@@ -108,11 +108,10 @@ def _precondition_error(view: View, request: RestoreRequest) -> str:
         return "confirm.acceptDataLoss must be true"
     if not view.identity.bootstrapped:
         return "the cluster has not been bootstrapped yet"
-    previous = view.identity.restore_origin
-    if previous is not None and (previous.restore == request.name and previous.uid != request.uid):
+    if any(each.startswith(f"{request.name}/") for each in view.identity.applied_restores):
         return (
-            "an earlier FaunaRestore of this name already created incarnation "
-            f"{view.identity.incarnation}; to restore again, use a different name"
+            "an earlier FaunaRestore of this name was already applied to this cluster; to restore "
+            "again, use a different name"
         )
     if status.old_incarnation and status.old_incarnation != view.identity.incarnation:
         return f"another restore has moved the cluster to incarnation {view.identity.incarnation}"
@@ -259,7 +258,7 @@ def _commit(view: View, request: RestoreRequest) -> PersistIdentity:
     identity = msgspec.structs.replace(
         view.identity, incarnation=status.new_incarnation, restore_origin=restore_origin
     )
-    return PersistIdentity(identity)
+    return PersistIdentity(identity.with_applied_restore(request.fingerprint))
 
 
 def _start_incarnation(
@@ -411,4 +410,5 @@ def restore_bootstrap_volume(view: View) -> Outcome:
         return Outcome.stop("RestoreFailed", why)
     if job.state != "Complete":
         return Outcome.stop("Restoring", job.progress(f"restoring the backup to {pvc.name}"))
+    identity = identity.with_applied_restore(view.desired.annotations.get(RESTORE, ""))
     return Outcome((PersistIdentity(msgspec.structs.replace(identity, bootstrapped=True)),))

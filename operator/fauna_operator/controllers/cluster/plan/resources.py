@@ -8,6 +8,8 @@ Note: a PVC is created only for a member that cannot have held data. If a voter'
 its data is lost and the member must be replaced.
 """
 
+import msgspec
+
 from fauna_operator.controllers.cluster.plan.scheduling import is_new, members_awaiting_node
 from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
 from fauna_operator.controllers.cluster.volumes import in_use, new_volume_size, target_size
@@ -25,6 +27,8 @@ from fauna_operator.model import (
     Pvc,
     ResizePvc,
 )
+from fauna_operator.model.actions import Notice
+from fauna_operator.model.dates import iso
 from fauna_operator.model.desired import quantity, seconds
 from fauna_operator.model.observed import RENEW_BEFORE_S, Manifest
 from fauna_operator.render import (
@@ -213,12 +217,16 @@ def ensure_pods(view: View) -> Outcome:
         else {}
     )
     blockers: list[Blocked] = []
+    predecessors = {pod.member_id for pod in view.observed.inventory.predecessor_pods}
     for member_id in view.member_ids:
         pvc = view.observed.pvc(member_id)
-        usable = pvc is not None and not pvc.deleting and not pvc.quarantined
+        usable = pvc is not None and not (pvc.deleting or pvc.quarantined or pvc.copied)
         deferred = others_waiting and is_new(view, member_id)
         if usable and not deferred and view.observed.pod(member_id) is None:
-            if why := rejections.get(view.desired.member(member_id)):
+            if member_id in predecessors:
+                message = f"pod {view.desired.member(member_id)} of the deleted FaunaCluster"
+                blockers.append(Blocked("Adopting", f"waiting for {message} to terminate"))
+            elif why := rejections.get(view.desired.member(member_id)):
                 blockers.append(Blocked("CreateRefused", why))
             else:
                 actions.append(Create(member_pod(view.effective_desired, view.identity, member_id)))
@@ -315,14 +323,17 @@ def retire_members(view: View) -> Outcome:
     for pvc in inventory.pvcs:
         if pvc.member_id in current or pvc.member_id in with_pod or pvc.deleting:
             continue
-        if pvc.cluster_uid != view.desired.uid:
+        if pvc.cluster_uid != view.desired.uid and not pvc.delete_after:
             continue
         if not pvc.quarantined:
             quarantine_s = seconds(view.desired.spec.storage.volume_policy.quarantine_for)
-            annotations = {DELETE_AFTER: str(int(view.now + quarantine_s))}
+            delete_after = int(view.now + quarantine_s)
+            annotations = {DELETE_AFTER: str(delete_after)}
             labels: dict[str, str | None] = {QUARANTINED: "true"}
+            message = f"{pvc.name} is quarantined and will be deleted after {iso(delete_after)}"
+            action = _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
             actions.append(
-                _annotate(pvc, annotations=annotations, labels=labels, why="quarantined")
+                msgspec.structs.replace(action, notice=Notice("VolumeQuarantined", message))
             )
         elif pvc.delete_after and view.now >= pvc.delete_after:
             actions.append(_delete_pvc(pvc))

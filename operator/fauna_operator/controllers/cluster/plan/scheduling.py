@@ -56,7 +56,7 @@ def members_awaiting_node(view: View) -> list[int]:
 
 def _needs_node(view: View, member_id: int) -> bool:
     pod, pvc = view.observed.pod(member_id), view.observed.pvc(member_id)
-    if is_new(view, member_id) or pvc is None or pvc.deleting or pvc.quarantined:
+    if is_new(view, member_id) or pvc is None or pvc.deleting or pvc.quarantined or pvc.copied:
         return False
     if pod is None:
         return True

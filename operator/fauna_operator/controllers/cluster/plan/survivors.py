@@ -204,7 +204,7 @@ def _best_survivor(view: View, request: RestoreRequest) -> Choice | Wait | Refus
     missing = [
         pvc.member_id
         for pvc in view.observed.inventory.pvcs
-        if not pvc.quarantined and not pvc.deleting and pvc.phase != "Lost"
+        if not (pvc.quarantined or pvc.deleting or pvc.copied) and pvc.phase != "Lost"
         if pvc.member_id not in view.observed.responses and not _cannot_respond(view, pvc.member_id)
     ]
     if source.auto and missing and not _has_selection(request):

@@ -176,6 +176,10 @@ class View:
             return "its PVC no longer exists"
         if pvc.deleting:
             return "its PVC is being deleted"
+        if pvc.quarantined and self.observed.pod(peer.id) is None:
+            return "its PVC is quarantined"
+        if pvc.copied:
+            return "its PVC was replaced by one that may hold an older copy"
         return "its PersistentVolume no longer exists" if pvc.phase == "Lost" else ""
 
     def _directory_loss(self, peer: Peer) -> str:

@@ -5,12 +5,12 @@
 - name: Retain policy starts without a finalizer
   spec: {deletionPolicy: Retain}
   finalizer: false
-  actions: [start one-12345678 at s3://backups/CLUSTER/one-12345678]
+  actions: [start one-c0c8b954 at s3://backups/CLUSTER/one-c0c8b954]
 - name: backup is recorded in status before its Job is created
-  actions: [start one-12345678 at s3://backups/CLUSTER/one-12345678]
+  actions: [start one-c4abb398 at s3://backups/CLUSTER/one-c4abb398]
 - name: backup storage overrides cluster storage
   spec: {storage: {pvc: {claimName: nas, subPath: a}}}
-  actions: [start one-12345678 at pvc://nas/a/CLUSTER/one-12345678]
+  actions: [start one-c4abb398 at pvc://nas/a/CLUSTER/one-c4abb398]
 - name: waits for a missing cluster
   observed: {cluster: null}
   blocked: NoCluster
@@ -26,7 +26,7 @@
 - name: allowUnhealthyCluster starts without a majority
   spec: {allowUnhealthyCluster: true}
   cluster: {available: false}
-  actions: [start one-12345678 at s3://backups/CLUSTER/one-12345678]
+  actions: [start one-c4abb398 at s3://backups/CLUSTER/one-c4abb398]
 - name: waits for missing credentials
   observed: {missing: Secret s3 not found}
   blocked: DependencyMissing
@@ -63,7 +63,7 @@
 - name: completed Job with a result completes the backup
   started_s: 5
   run: {state: Complete, result: {}}
-  actions: [complete one-12345678 at index 812]
+  actions: [complete one-c4abb398 at index 812]
 - name: completed Job without a result is rerun
   started_s: 5
   run: {state: Complete}
@@ -81,7 +81,7 @@
   spec: {verify: None}
   started_s: 5
   run: {state: Complete, result: {verified: checksum}}
-  actions: [complete one-12345678 at index 812]
+  actions: [complete one-c4abb398 at index 812]
 - name: finished backup ignores its Job
   started_s: 5
   finished: true

@@ -64,6 +64,7 @@ def build_backup(case: dict[str, Any]) -> Backup:
     record = Record(
         backup_id=found.backup_id,
         cluster_id=CLUSTER_ID,
+        image="faunadb:1",
         storage=BUCKET,
         uri=BUCKET.location,
         started_at=iso(NOW - case["started_s"]),
@@ -97,7 +98,7 @@ def build_job(name: str, given: dict[str, Any] | None) -> JobState | None:
         return None
     overrides = dict(given)
     if "result" in given:
-        overrides["result"] = {**result(f"one-{UID[:8]}", "checksum"), **given["result"]}
+        overrides["result"] = {**result("one-c4abb398", "checksum"), **given["result"]}
     return msgspec.convert(
         {"name": name, "uid": "j1", "resource_version": "1", **overrides}, JobState
     )

@@ -424,3 +424,55 @@ def test_each_event_is_recorded_once() -> None:
 
     assert ("BackupDataRetained", "two") == events(env)[-1]
     assert 3 == len(events(env))
+
+
+def recreate(env: BackupEnvironment, *, annotations: bool) -> None:
+    """Replace the FaunaBackup by one with a new UID, no status and no finalizer."""
+    old = env.objects.pop(("FaunaBackup", "one"))
+    metadata = {"name": "one", "annotations": old["metadata"]["annotations"] if annotations else {}}
+    env.put({**backup(**old["spec"]), "metadata": metadata})
+    env.step()
+
+
+@pytest.mark.parametrize("annotations", [False, True])
+def test_recreated_backup_is_the_same_backup_and_still_owns_its_data(annotations: bool) -> None:
+    env = with_backup(new_environment())
+    run(env)
+    before = env.status("one")
+
+    recreate(env, annotations=annotations)
+    run(env)
+
+    assert ("Completed", before["uri"]) == (env.status("one")["phase"], env.status("one")["uri"])
+    assert {before["backupID"]: PARTS + 1} == env.store
+    env.remove("FaunaBackup", "one")
+    run(env)
+    assert {} == env.store
+
+
+@pytest.mark.parametrize("cluster", ["a copy", "missing"])
+def test_restored_backup_never_deletes_the_data_of_the_original(cluster: str) -> None:
+    env = with_backup(new_environment())
+    run(env)
+    stored = dict(env.store)
+    env.objects["FaunaCluster", CLUSTER]["status"]["backupSubpath"] = "copy-1"
+    if cluster == "missing":
+        env.remove("FaunaCluster", CLUSTER)
+    recreate(env, annotations=True)
+    run(env)
+    assert ("Completed", "") == (env.status("one")["phase"], env.status("one").get("image", ""))
+
+    env.remove("FaunaBackup", "one")
+    run(env)
+
+    assert ("FaunaBackup", "one") not in env.objects
+    assert stored == env.store
+
+
+def test_backup_of_a_copy_with_its_own_storage_goes_to_the_subfolder() -> None:
+    env = with_backup(new_environment(), storage={"s3": {"bucket": "other"}})
+    env.objects["FaunaCluster", CLUSTER]["status"]["backupSubpath"] = "copy-1"
+
+    run(env)
+
+    assert env.status("one")["uri"].startswith(f"s3://other/copy-1/{CLUSTER_ID}/")

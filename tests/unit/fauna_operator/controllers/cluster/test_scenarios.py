@@ -193,15 +193,16 @@ def test_identity_mismatch_blocks_all_actions() -> None:
     assert f"{NAME}-2" not in env.pods()
 
 
-def test_recreated_resource_does_not_adopt_orphaned_volumes() -> None:
+def test_recreated_resource_adopts_retained_volumes() -> None:
     env = new_environment()
     run(env)
     env.put(env.objects[names.KIND, NAME] | {"status": {}})
+    env.collect_garbage("uid-1")
 
     run(env)
 
-    assert ("False", "OrphanedVolumes") == conditions(env)["Ready"]
-    assert 1 == env.bootstrap_count
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    assert (1, [1, 2, 3]) == (env.bootstrap_count, sorted(env.voters))
 
 
 def test_member_ids_continue_after_those_of_deleted_cluster() -> None:

@@ -98,12 +98,12 @@ VALIDATION_JOB = Job(
         (request(EXTERNAL, IN_PLACE), Observation(), "Pending: FaunaCluster orders not found"),
         (
             request(EXTERNAL, IN_PLACE, confirm={"clusterUID": "u2", "acceptDataLoss": True}),
-            Observation(target()),
+            Observation(target(clusterID=ID)),
             "Failed: confirm.clusterUID does not match the UID of FaunaCluster orders",
         ),
         (
             request(EXTERNAL, IN_PLACE, confirm={"clusterUID": "u1"}),
-            Observation(target()),
+            Observation(target(clusterID=ID)),
             "Failed: confirm.acceptDataLoss must be true for an in-place restore",
         ),
         (
@@ -207,7 +207,7 @@ VALIDATION_JOB = Job(
         (request(EXTERNAL, COPY), Observation(), "Creating: creating the cluster"),
         (
             request(EXTERNAL, COPY),
-            Observation(target("copy")),
+            Observation(target("copy", clusterID=ID)),
             "Failed: FaunaCluster copy already exists",
         ),
         (request(EXTERNAL, COPY, CREATING), Observation(), "FaunaCluster copy"),
@@ -224,10 +224,13 @@ VALIDATION_JOB = Job(
         (
             request(
                 EXTERNAL,
-                {"newCluster": {"name": "copy", "spec": {"bootstrap": {}}}},
+                {"newCluster": {"name": "copy", "spec": {"bootstrap": BOOTSTRAP}}},
             ),
             Observation(),
-            "Failed: target.newCluster.spec.bootstrap must be omitted because the restore sets it",
+            (
+                "Failed: target.newCluster.spec.bootstrap.restore must be omitted because the "
+                "restore sets it"
+            ),
         ),
     ],
 )

@@ -241,10 +241,12 @@ def test_bootstrap_from_backup_survives_operator_crash(writes: int) -> None:
 
 
 def test_restore_rejects_safety_backup_of_earlier_restore_with_same_name() -> None:
-    """That backup lacks everything written since the first restore."""
+    """That backup lacks everything written since the first attempt."""
     env = ready_cluster()
+    env.job_fails = True
     env.request_restore(EXTERNAL, "back")
     run(env)
+    env.job_fails = False
     for kind, name in (("FaunaRestore", "back"), ("Job", "back-restore"), ("Job", "back-validate")):
         del env.objects[kind, name]
     env.objects["FaunaBackup", "back-safety"]["metadata"]["creationTimestamp"] = LONG_AGO
@@ -254,7 +256,7 @@ def test_restore_rejects_safety_backup_of_earlier_restore_with_same_name() -> No
 
     assert {"back": "Failed"} == env.restores()
     assert "back-safety" in restore_status(env, "back")["message"]
-    assert 2 == env.current_incarnation()
+    assert 1 == env.current_incarnation()
 
 
 def test_recovery_waits_for_members_whose_nodes_are_rebooting() -> None:
@@ -284,24 +286,22 @@ def test_recovery_waits_for_members_whose_nodes_are_rebooting() -> None:
     assert ([1, 2, 3], 1) == (voters(env), env.current_incarnation())
 
 
-def test_recreated_resource_does_not_restore_while_orphaned_pods_run() -> None:
+def test_recreated_resource_keeps_orphaned_pods_instead_of_restoring() -> None:
     """The backup in `spec.bootstrap` is older than the data of the running members."""
     bootstrap = {"restore": {**EXTERNAL["external"], "timeout": "1h"}}
     env = new_environment(bootstrap=bootstrap)
     run(env)
     for item in env.objects.values():
         item["metadata"].pop("ownerReferences", None)
-    env.put(resource(bootstrap=bootstrap))
-    run(env)
-    assert ("False", "OrphanedVolumes") == conditions(env)["Ready"]
-    assert [1, 2, 3] == voters(env)
+    pod = env.objects["Pod", "orders-1"]["metadata"]
+    uid = env.put(resource(bootstrap=bootstrap))["metadata"]["uid"]
 
-    for name in env.pods():
-        del env.objects["Pod", name]
     run(env)
 
-    assert ["orders-4", "orders-5", "orders-6"] == env.pods()
-    assert {f"data-orders-{member_id}" for member_id in range(1, 7)} == volumes(env)
+    assert ("True", "AllMembersReady") == conditions(env)["Ready"]
+    assert ([1, 2, 3], 3) == (voters(env), len(volumes(env)))
+    assert pod is env.objects["Pod", "orders-1"]["metadata"]
+    assert [uid] == [owner["uid"] for owner in pod["ownerReferences"]]
 
 
 def test_failed_restore_job_leaves_cluster_unchanged() -> None:
@@ -497,7 +497,8 @@ def test_new_cluster_ignores_pods_and_certificates_of_deleted_one() -> None:
     env = ready_cluster()
     former = env.objects[names.KIND, NAME]
     restore = {**EXTERNAL["external"], "timeout": "1h"}
-    env.put(resource(bootstrap={"restore": restore}))
+    discarded = [former["status"]["clusterID"]]
+    env.put(resource(bootstrap={"restore": restore, "discardVolumes": discarded}))
 
     async def replaced() -> None:
         operator = Operator(env)

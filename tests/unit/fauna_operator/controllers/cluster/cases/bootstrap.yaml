@@ -105,12 +105,12 @@
   voters: [1, 2, 3]
   reported_cluster_id: ffffffffffffffffffffffffffffffff
   blocked: [IdentityMismatch]
-- name: volumes of a former resource block all actions
+- name: volumes of a former resource without an identity block all actions
   identity: none
   map: none
   pvcs: [1, 2]
   pvc_cluster_uid: former
-  blocked: [OrphanedVolumes]
+  blocked: [InconsistentVolumes]
 - name: member ID reserved only in the ConfigMap stays reserved
   identity: {nextMemberID: 4}
   map: {nextMemberID: 5}

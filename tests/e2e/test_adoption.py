@@ -1,0 +1,92 @@
+"""Resources that are deleted and created again while their volumes and backups exist."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from devcluster import deploy
+from devcluster.api import Json
+from devcluster.cluster import Cluster
+from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
+from fauna_client import Client
+from support.e2e.backups import backup_env, storage_spec, take_retained_backup
+from support.e2e.terminal import Terminal
+
+pytestmark = pytest.mark.e2e
+
+PAGE = (REPOSITORY / "docs/how-to/existing-volumes.md").read_text()
+APPLY_AGAIN = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)[0].splitlines()
+
+
+def as_restored(item: Json) -> Json:
+    """Return an object as a namespace restore creates it: with a new UID and no status."""
+    metadata = {k: v for k, v in item["metadata"].items() if k in ("name", "labels", "annotations")}
+    return {**{key: item[key] for key in ("apiVersion", "kind", "spec")}, "metadata": metadata}
+
+
+def recreate_pvc(database: Database, name: str) -> None:
+    """Bind the volume to a new PVC, which the operator cannot tell from a copy."""
+    api, claims = database.cluster.api, f"/api/v1/namespaces/{database.namespace}"
+    claims += "/persistentvolumeclaims"
+    claim = api.get(f"{claims}/{name}")
+    volume = f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}"
+    api.merge(volume, {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    database.cluster.kubectl("delete", "-n", database.namespace, "pvc", name)
+    uid = api.create(claims, as_restored(claim))["metadata"]["uid"]
+    api.merge(volume, {"spec": {"claimRef": {"uid": uid, "resourceVersion": None}}})
+    api.merge(volume, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+
+
+def test_existing_data_wins(kubernetes: Cluster, namespace: str, tmp_path: Path) -> None:
+    with backup_env(kubernetes, namespace, tmp_path, replicas=1) as env:
+        database, terminal = env.database, Terminal(env.database, tmp_path)
+        secret, storage = database.secret(), storage_spec(env.server)
+
+        def query(text: str) -> object:
+            with Client(endpoint=database.endpoint(), secret=secret, query_timeout=60) as client:
+                return client.query(text)
+
+        def apply_again() -> None:
+            for line in APPLY_AGAIN:
+                assert 0 == terminal.run(line.replace("orders.yaml", f"{tmp_path}/orders.json"))[0]
+
+        query('Collection.create({name: "T"})')
+        query("T.create({})")
+        backup = take_retained_backup(env, "first")
+        taken = env.status(backup)
+        query("T.create({})")
+
+        # The user explicitly gives up the volumes for the backup.
+        restore = {"storage": storage, **{key: taken[key] for key in ("clusterID", "backupID")}}
+        bootstrap = {"restore": restore, "discardVolumes": [taken["clusterID"]]}
+        manifest = deploy.manifest(
+            kubernetes, replicas=1, backup={"storage": storage}, bootstrap=bootstrap
+        )
+        (tmp_path / "orders.json").write_text(json.dumps(manifest))
+        apply_again()
+        assert 1 == query("T.all().count()")
+        query("Set.sequence(0, 2).forEach(n => T.create({}))")
+        cluster_id = database.status()["clusterID"]
+
+        # The same manifest now adopts the newer volume, and `bootstrap` can be removed.
+        apply_again()
+        assert (3, cluster_id) == (query("T.all().count()"), database.status()["clusterID"])
+        assert "VolumesAdopted" in kubernetes.kubectl("get", "events", "-n", namespace)
+        kubernetes.api.merge(database.path, {"spec": {"bootstrap": None}})
+
+        # A namespace restore gives every object a new UID.
+        saved_backup = kubernetes.api.get(env.path("faunabackups", backup))
+        kubernetes.kubectl("delete", "-n", namespace, "faunacluster,faunabackup", "--all")
+        recreate_pvc(database, "data-orders-2")
+        kubernetes.api.create(env.path("faunabackups"), as_restored(saved_backup))
+        database.create(manifest)
+        database.await_ready()
+        status = database.status()
+        assert (3, 2) == (query("T.all().count()"), status["incarnation"])
+        restored = env.await_phase(backup, "Completed", "Failed")
+        assert all(taken[key] == restored[key] for key in ("uri", "stateHash", "completedAt"))
+        uri = env.status(take_retained_backup(env, "copy"))["uri"]
+        assert f"/{status['backupSubpath']}/{cluster_id}/" in uri

@@ -1,0 +1,50 @@
+"""A shell for running the `kubectl` and `kubectl fauna` commands of the manual."""
+
+import os
+import stat
+import subprocess
+import sys
+from pathlib import Path
+
+from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
+
+TIMEOUT_S = 200.0
+PLUGIN = """#!/bin/sh
+exec {python} -m fauna_plugin "$@"
+"""
+
+
+class Terminal:
+    """A shell environment with kubectl and the plugin on the PATH."""
+
+    def __init__(self, database: Database, folder: Path) -> None:
+        self.database = database
+        cluster = self.database.cluster
+        plugin = folder / "kubectl-fauna"
+        plugin.write_text(PLUGIN.format(python=sys.executable))
+        plugin.chmod(plugin.stat().st_mode | stat.S_IXUSR)
+        (folder / "kubectl").symlink_to(cluster.kubectl_program)
+        self._environment = {
+            **os.environ,
+            "PATH": f"{folder}:{os.environ['PATH']}",
+            "KUBECONFIG": str(cluster.kubeconfig),
+            "PYTHONPATH": str(REPOSITORY / "operator"),
+        }
+
+    def is_leader(self, member: str) -> bool:
+        return bool(self.database.status().get("leader") == member)
+
+    def run(self, line: str) -> tuple[int, str]:
+        """Run a command in the test cluster's namespace and return (exit code, output)."""
+        command = line.replace("-n shop", f"-n {self.database.namespace}")
+        result = subprocess.run(
+            ["sh", "-c", command],
+            env=self._environment,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+        print(f"$ {command}\n{result.stdout}{result.stderr}")
+        return result.returncode, result.stdout + result.stderr

@@ -1,0 +1,265 @@
+"""Scenario tests of resources that are created again while their volumes exist."""
+
+import asyncio
+import contextlib
+import copy
+from typing import Any
+
+import pytest
+
+from fauna_operator.clients.kube import Object
+from fauna_operator.model import Desired
+from fauna_operator.render import names
+from support.k8s.api_faults import Crash
+from support.k8s.fake_cluster import NAME, NAMESPACE, conditions, resource
+from support.k8s.fake_restore import (
+    EXTERNAL,
+    PVC,
+    RESTORE,
+    Operator,
+    RestoreEnvironment,
+    converge,
+    new_environment,
+    restore_status,
+    voters,
+)
+
+READY = ("True", "AllMembersReady")
+FROM_BACKUP = {"restore": EXTERNAL["external"]}
+
+
+def run(env: RestoreEnvironment) -> None:
+    asyncio.run(converge(env, Operator(env)))
+
+
+def ready_cluster(**spec: Any) -> RestoreEnvironment:
+    env = new_environment(**spec)
+    run(env)
+    return env
+
+
+def status(env: RestoreEnvironment) -> Object:
+    found: Object = env.objects[names.KIND, NAME]["status"]
+    return found
+
+
+def ready_message(env: RestoreEnvironment) -> str:
+    return str(next(c["message"] for c in status(env)["conditions"] if c["type"] == "Ready"))
+
+
+def delete_cluster(env: RestoreEnvironment) -> str:
+    """Delete the FaunaCluster and what it owns, and return its cluster ID."""
+    old = env.objects.pop((names.KIND, NAME))
+    env.collect_garbage(old["metadata"]["uid"])
+    return str(old["status"]["clusterID"])
+
+
+def recreate(env: RestoreEnvironment, key: tuple[str, str]) -> None:
+    """Give an object a new UID and no status. A PVC gets a copy of its data."""
+    old = env.objects[key]
+    uid = env.put({k: v for k, v in old.items() if k != "status"})["metadata"]["uid"]
+    if key[0] == PVC:
+        env.disks[uid] = copy.copy(env.disks[old["metadata"]["uid"]])
+
+
+def restore_namespace(env: RestoreEnvironment) -> None:
+    """Recreate every object except the finished Jobs, which restore tools skip."""
+    env.objects = {key: item for key, item in env.objects.items() if key[0] != "Job"}
+    for key in [key for key in env.objects if key[0] != "Node"]:
+        recreate(env, key)
+
+
+def disk(env: RestoreEnvironment, member_id: int) -> Any:
+    return env.disks[env.objects[PVC, f"data-{NAME}-{member_id}"]["metadata"]["uid"]]
+
+
+def quarantined(env: RestoreEnvironment) -> list[int]:
+    return [int(each["name"].rpartition("-")[2]) for each in status(env)["quarantinedVolumes"]]
+
+
+def adoption_events(env: RestoreEnvironment) -> list[str]:
+    return [note for reason, note in env.events if reason == "VolumesAdopted"]
+
+
+@pytest.mark.parametrize("replicas", [1, 3, 5])
+@pytest.mark.parametrize("bootstrap", [{}, FROM_BACKUP], ids=["empty", "from-backup"])
+def test_recreated_cluster_continues_with_its_data(replicas: int, bootstrap: Object) -> None:
+    env = ready_cluster(bootstrap=bootstrap)
+    secrets = [copy.deepcopy(env.objects["Secret", f"{NAME}-{each}"]) for each in ("root", "ca")]
+    cluster_id, last = delete_cluster(env), env.groups[1].last
+
+    env.put(resource(replicas=replicas, bootstrap=bootstrap))
+    run(env)
+
+    assert READY == conditions(env)["Ready"]
+    assert (cluster_id, 1) == (status(env)["clusterID"], status(env)["incarnation"])
+    assert (replicas, True) == (len(voters(env)), env.groups[1].last > last)
+    assert secrets == [env.objects["Secret", f"{NAME}-{each}"] for each in ("root", "ca")]
+    assert not [name for kind, name in env.objects if kind == "Job"]
+    (event,) = adoption_events(env)
+    assert bool(bootstrap) == ("spec.bootstrap.restore is ignored" in event)
+
+
+def test_pod_of_deleted_cluster_on_dead_node_delays_only_its_own_member() -> None:
+    env = ready_cluster()
+    env.kubelet_down = {3}
+
+    env.put(resource())
+    run(env)
+
+    assert "True" == conditions(env)["Available"][0]
+    assert "orders-3 of the deleted FaunaCluster" in ready_message(env)
+
+
+def test_discarding_applies_only_to_the_cluster_that_it_names() -> None:
+    env = ready_cluster(replicas=1)
+    env.request_restore(EXTERNAL, "back", safetyBackup=False)
+    run(env)
+    spec = resource(replicas=1, bootstrap={"discardVolumes": [delete_cluster(env)]})
+    env.groups.clear()
+    env.latest_writer = 0
+    env.put(spec)
+    run(env)
+    assert (READY, [3], [1, 2]) == (conditions(env)["Ready"], voters(env), quarantined(env))
+
+    cluster_id = delete_cluster(env)
+    env.put(spec)
+    run(env)
+
+    assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
+
+
+@pytest.mark.parametrize("copied", [False, True])
+def test_volumes_of_two_clusters_wait_until_one_is_discarded(copied: bool) -> None:
+    env = ready_cluster()
+    cluster_id, other = delete_cluster(env), "f" * 32
+    annotations = env.objects[PVC, f"data-{NAME}-3"]["metadata"]["annotations"]
+    annotations[names.IDENTITY] = annotations[names.IDENTITY].replace(cluster_id, other)
+    disk(env, 3).cluster_id = other
+    env.put(resource())
+    if copied:
+        restore_namespace(env)
+    run(env)
+    assert (("False", "InconsistentVolumes"), []) == (conditions(env)["Ready"], env.pods())
+    assert all(each in ready_message(env) for each in (other, "spec.bootstrap.discardVolumes"))
+
+    env.objects[names.KIND, NAME]["spec"]["bootstrap"] = {"discardVolumes": [other]}
+    run(env)
+
+    assert (READY, cluster_id) == (conditions(env)["Ready"], status(env)["clusterID"])
+
+
+def copies(what: str) -> RestoreEnvironment:
+    """Return a cluster whose volumes were replaced by copies. That of member 2 is the newest."""
+    spec = {"bootstrap": FROM_BACKUP, "backup": {"storage": {"s3": {"bucket": "b"}}}}
+    env = ready_cluster(**spec)
+    disk(env, 2).last += 10
+    if what == "namespace":
+        restore_namespace(env)
+        return env
+    for key in list(env.objects):
+        if key[0] == PVC:
+            recreate(env, key)
+            if what == "bare snapshots":
+                env.objects[key]["metadata"] |= {"labels": {}, "annotations": {}}
+        elif key[0] == "Pod" or (key[0] != "Node" and what != "under a living cluster"):
+            del env.objects[key]
+    if what != "under a living cluster":
+        env.put(resource(**spec))
+    return env
+
+
+@pytest.mark.parametrize("what", ["namespace", "PVCs", "bare snapshots", "under a living cluster"])
+def test_copies_start_new_incarnation_from_most_complete_one(what: str) -> None:
+    env = copies(what)
+    cluster_id, original = disk(env, 2).cluster_id, copy.deepcopy(env.groups[1])
+
+    run(env)
+
+    assert READY == conditions(env)["Ready"]
+    assert (cluster_id, 2) == (status(env)["clusterID"], status(env)["incarnation"])
+    assert ([2, 4, 5], [1, 3]) == (voters(env), quarantined(env))
+    assert original == env.groups[1], "a member ran in the original's incarnation"
+    storage = Desired.from_resource(env.objects[names.KIND, NAME]).spec.backup.storage
+    assert storage is not None
+    assert storage.location.startswith("s3://b/copy-")
+    assert 1 == len(adoption_events(env))
+
+    delete_cluster(env)
+    env.put(resource())
+    run(env)
+
+    assert (READY, 2) == (conditions(env)["Ready"], status(env)["incarnation"])
+    assert storage.location.endswith(status(env)["backupSubpath"])
+
+
+def test_adoption_of_copies_survives_a_crash_at_any_write() -> None:
+    template = copies("PVCs")
+    for writes in range(18):
+        env = template.copy()
+        env.faults.crash_after = writes
+        with contextlib.suppress(Crash):
+            run(env)
+        run(env)
+        assert (writes, [2, 4, 5], 2) == (writes, voters(env), status(env)["incarnation"])
+
+
+def test_copy_that_cannot_be_read_is_not_assumed_to_be_older() -> None:
+    env = copies("PVCs")
+    env.job_fails = True
+
+    run(env)
+
+    assert (("False", "InconsistentVolumes"), []) == (conditions(env)["Ready"], env.pods())
+
+
+def test_one_copy_in_a_running_cluster_is_replaced_and_never_started() -> None:
+    env = ready_cluster()
+    del env.objects["Pod", f"{NAME}-3"]
+    recreate(env, (PVC, f"data-{NAME}-3"))
+    last = disk(env, 3).last
+
+    run(env)
+
+    assert ([1, 2, 4], 1, last) == (voters(env), status(env)["incarnation"], disk(env, 3).last)
+
+
+@pytest.mark.parametrize("everything", [False, True])
+def test_completed_restores_are_not_repeated(everything: bool) -> None:
+    env = ready_cluster(replicas=1)
+    for name in ("first", "second"):
+        env.request_restore(EXTERNAL, name, safetyBackup=False)
+        run(env)
+
+    if everything:
+        restore_namespace(env)
+    else:
+        recreate(env, (RESTORE, "first"))
+    run(env)
+
+    assert {"first": "Completed", "second": "Completed"} == env.restores()
+    assert "was not repeated" in restore_status(env, "first")["message"]
+    assert ([3], READY) == (voters(env), conditions(env)["Ready"])
+
+
+def request_new_cluster(env: RestoreEnvironment, name: str) -> None:
+    target = {"newCluster": {"name": NAME, "spec": resource(replicas=1)["spec"]}}
+    metadata = {"name": name, "namespace": NAMESPACE}
+    env.put({"kind": RESTORE, "metadata": metadata, "spec": {"source": EXTERNAL, "target": target}})
+
+
+@pytest.mark.parametrize(("name", "phase"), [("first", "Completed"), ("other", "Failed")])
+def test_restore_to_new_cluster_never_replaces_retained_data(name: str, phase: str) -> None:
+    env = new_environment()
+    del env.objects[names.KIND, NAME]
+    request_new_cluster(env, "first")
+    run(env)
+    assert {"first": "Completed"} == env.restores()
+    cluster_id = delete_cluster(env)
+    del env.objects[RESTORE, "first"]
+
+    request_new_cluster(env, name)
+    run(env)
+
+    assert ({name: phase}, cluster_id) == (env.restores(), status(env)["clusterID"])
+    assert [1] == voters(env)
