@@ -76,9 +76,9 @@ def parse_schema_request(
     version = _version(options, writes=method == "POST")
     if staged_action:
         return SchemaRequest(staged_action[2], version=version)
-    style = _style(options)
+    style, details = _style(options), options.get("details", "").lower() == "true"
     if endpoint in _STATUS:
-        return SchemaRequest("status", version=version, diff=style)
+        return SchemaRequest("status", version=version, diff=style, details=details)
     if endpoint not in _POSTS:
         return SchemaRequest("file" if name else "files", name=name, version=version, staged=staged)
     return SchemaRequest(
@@ -88,6 +88,7 @@ def parse_schema_request(
         override=options.get("override", "true").lower() != "false",
         diff=style or "semantic",
         staged=staged,
+        details=details,
     )
 
 

@@ -22,14 +22,24 @@ def destructive_changes(before: Fields, after: Fields) -> Iterator[ConstraintFai
     """Yield a failure for each forbidden change to a collection's definition."""
     if any(layout not in _index_layouts(after) for layout in _index_layouts(before)):
         yield _forbidden("Cannot cause deletion of backing index", ())
-    if _history_days(after) < _history_days(before):
+    if shortens_history(before, after):
         verb = "decrease" if "history_days" in after else "remove"
         yield _forbidden(f"Cannot {verb} `history_days` field", ("history_days",))
-    old, new = before.get("ttl_days"), after.get("ttl_days")
-    if new is not None and (old is None or new < old):
+    if shortens_ttl(before, after):
         # Fauna's message also uses "remove" when `ttl_days` is added.
-        verb = "remove" if old is None else "decrease"
+        verb = "remove" if before.get("ttl_days") is None else "decrease"
         yield _forbidden(f"Cannot {verb} `ttl_days` field", ("ttl_days",))
+
+
+def shortens_history(before: Fields, after: Fields) -> bool:
+    """Return whether a change to a collection's definition lowers `history_days`."""
+    return _history_days(after) < _history_days(before)
+
+
+def shortens_ttl(before: Fields, after: Fields) -> bool:
+    """Return whether a change to a collection's definition adds or lowers `ttl_days`."""
+    old, new = before.get("ttl_days"), after.get("ttl_days")
+    return new is not None and (old is None or new < old)
 
 
 def _forbidden(change: str, path: tuple[str, ...]) -> ConstraintFailure:

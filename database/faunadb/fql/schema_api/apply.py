@@ -6,6 +6,10 @@ Note: a definition whose meaning is unchanged is not written again. Its collecti
 documents, and any change to its stored fields would require migrations.
 """
 
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
+
 from faunadb.errors import QueryError
 from faunadb.fql.catalog import system_collections
 from faunadb.fql.catalog.error_locations import check_files
@@ -26,16 +30,34 @@ from faunadb.fql.migrations.errors import MigrationError
 from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.errors import constraint_error
 from faunadb.fql.runtime.state import Doc, Runtime
-from faunadb.fql.syntax.error_summary import SourceText
+from faunadb.fql.syntax.error_summary import SourceText, full_message
 from faunadb.model.schema import SystemCollection
 from faunadb.model.values import Fields
 
 
-def apply_files(rt: Runtime, files: Files) -> None:
-    """Make the definitions match `files`. Call `store_files` to store the files themselves."""
+def apply_files(rt: Runtime, files: Files, *, locate_errors: bool = False) -> None:
+    """Make the definitions match `files`. Call `store_files` to store the files themselves.
+
+    Fauna reports a rejected definition without a location. `locate_errors` adds the file and line.
+    """
     desired = parse_files(files)
-    _apply(rt, list(diff_definitions(live_definitions(rt), desired.definitions)), desired, files)
+    changes = list(diff_definitions(live_definitions(rt), desired.definitions))
+    _apply(
+        rt, changes, desired, files, partial(_located, desired) if locate_errors else nullcontext
+    )
     check_files(rt, desired, files)
+
+
+@contextmanager
+def _located(desired: ParsedSchema, change: Change) -> Iterator[None]:
+    """Add the location of a definition to an error that writing it raises."""
+    try:
+        yield
+    except (InvalidSchemaFiles, MigrationError):
+        raise
+    except QueryError as error:
+        location = desired.locations[change.key]
+        raise InvalidSchemaFiles(f"error: {full_message(error)}\nat {location}") from None
 
 
 _WRITE_ORDER = (
@@ -46,20 +68,30 @@ _WRITE_ORDER = (
 )
 
 
-def _apply(rt: Runtime, changes: list[Change], desired: ParsedSchema, files: Files) -> None:
+def _apply(
+    rt: Runtime,
+    changes: list[Change],
+    desired: ParsedSchema,
+    files: Files,
+    writing: Callable[[Change], AbstractContextManager[object]],
+) -> None:
     """Delete the removed definitions, write the others, and delete the removed roles last.
 
     A role can be deleted only when nothing refers to it. New collections are first created with
-    only their names, because field types may refer to them in any order.
+    only their names, because field types may refer to them in any order. `writing` wraps each
+    write.
     """
     for change in changes:
         if change.after is None and change.key[0] != SystemCollection.ROLE:
             system_collections.delete(rt, Doc(change.key[0], 0, name=change.key[1]))
     for change in changes:
         if change.before is None and change.key[0] == SystemCollection.COLLECTION:
-            system_collections.create(rt, change.key[0], _name_fields(change))
+            with writing(change):
+                system_collections.create(rt, change.key[0], _name_fields(change))
     try:
-        _write_all(rt, changes)
+        for change in _in_write_order(changes):
+            with writing(change):
+                _write(rt, change)
     except MigrationError as error:
         key = (SystemCollection.COLLECTION, error.name)
         item, location = desired.items[key], desired.locations[key]
@@ -77,11 +109,11 @@ def _name_fields(change: Change) -> Fields:
     return {name: change.after[name] for name in ("name", "alias") if name in change.after}
 
 
-def _write_all(rt: Runtime, changes: list[Change]) -> None:
+def _in_write_order(changes: list[Change]) -> Iterator[Change]:
     for coll in _WRITE_ORDER:
         for change in changes:
             if change.key[0] == coll and change.after is not None:
-                _write(rt, change)
+                yield change
 
 
 def _write(rt: Runtime, change: Change) -> None:

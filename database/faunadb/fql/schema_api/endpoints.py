@@ -29,6 +29,7 @@ from faunadb.fql.runtime.documents import lookup
 from faunadb.fql.runtime.state import Compiler, Context, Doc, Runtime
 from faunadb.fql.runtime.view import View
 from faunadb.fql.schema_api.apply import apply_files, store_files
+from faunadb.fql.schema_api.data_loss import find_data_loss
 from faunadb.fql.schema_api.diff import semantic_diff
 from faunadb.fql.schema_api.diff_text import textual_diff
 from faunadb.fql.schema_api.items import KINDS, get_item, rename_item, with_item, without_item
@@ -36,6 +37,7 @@ from faunadb.fql.schema_api.staging import (
     StagedSchema,
     abandon,
     commit,
+    is_stale,
     stage,
     staged_schema,
     staging_status,
@@ -64,7 +66,8 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     `diff` selects the diff format: "", semantic, summary or textual. `version` is the schema
     version that the client expects, in microseconds, or None to skip that check. `staged` selects
     the staged schema instead of the active one. `override` makes a push delete the files that it
-    omits.
+    omits. `details` is an extension for tools: a diff also lists the data that a push would discard
+    and locates every error, and the status reports whether the staged schema is stale.
     """
 
     action: str
@@ -75,6 +78,7 @@ class SchemaRequest(msgspec.Struct, frozen=True, array_like=True):
     diff: str = ""
     staged: bool = False
     kind: str = ""
+    details: bool = False
 
     @property
     def writes(self) -> bool:
@@ -115,7 +119,8 @@ def handle_schema_request(
         (commit if request.action == "commit" else abandon)(rt, staged)
         return SchemaResponse(200, {}, changed=True)
     if request.action == "status":
-        return SchemaResponse(200, _status(rt, staged, request.diff))
+        details = {"stale": staged is not None and is_stale(rt, staged)} if request.details else {}
+        return SchemaResponse(200, _status(rt, staged, request.diff) | details)
     files = current_files(rt) if staged is None or not request.staged else staged.files
     if request.action == "files":
         return SchemaResponse(200, {"files": [{"filename": name} for name in sorted(files)]})
@@ -200,9 +205,11 @@ def _handle_push(
     check_file_names(after)
     rt.charge(sum(map(len, after.values())) // 4)
     if request.action in ("diff", "validate"):
-        diff = _diff_files(rt, before, after, request.diff)
-        apply_files(rt, after)
-        return SchemaResponse(200, {"diff": diff})
+        body: dict[str, Any] = {"diff": _diff_files(rt, before, after, request.diff)}
+        if request.details:
+            body["data_loss"] = find_data_loss(rt, after)
+        apply_files(rt, after, locate_errors=request.details)
+        return SchemaResponse(200, body)
     if request.staged:
         stage(rt, after)
         return SchemaResponse(200, {}, changed=True)

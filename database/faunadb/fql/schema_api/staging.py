@@ -75,13 +75,18 @@ def staging_status(rt: Runtime, staged: StagedSchema) -> tuple[str, str]:
             statuses.add(index.status)
             mark = "!" if index.status is IndexStatus.FAILED else "~"
             lines.append(f"  {mark} {_index_label(index)}: {index.status}")
-    is_stale = _active_schema_digest(rt) != staged.live
-    if is_stale:
+    stale = is_stale(rt, staged)
+    if stale:
         lines.append(f"! {_STALE_MESSAGE}")
     text = "".join(f"{line}\n" for line in lines)
-    if is_stale or IndexStatus.FAILED in statuses:
+    if stale or IndexStatus.FAILED in statuses:
         return "failed", text
     return "pending" if statuses else "ready", text
+
+
+def is_stale(rt: Runtime, staged: StagedSchema) -> bool:
+    """Return whether the active schema has changed since the files were staged."""
+    return _active_schema_digest(rt) != staged.live
 
 
 def _required_indexes(coll: CollectionDefinition) -> tuple[IndexDefinition, ...]:

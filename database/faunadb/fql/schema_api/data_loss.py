@@ -1,0 +1,56 @@
+"""Detection of the schema changes that discard stored data.
+
+A tool that pushes schemas unattended asks for this list with a diff, and requires a confirmation if
+it is not empty. Removing an index is not listed, because an index can be built again.
+
+Note: a change is listed even if the collection is empty, because documents can be written between
+the diff and the push.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from faunadb.fql.catalog.protection import shortens_history, shortens_ttl
+from faunadb.fql.fsl.files import Files, diff_definitions, live_definitions, parse_files
+from faunadb.fql.fsl.to_definition import Fields, path_text
+from faunadb.fql.migrations.statements import parse_statements, unapplied
+from faunadb.fql.runtime.documents import lookup
+from faunadb.fql.runtime.state import Doc, Runtime
+from faunadb.model.schema import SystemCollection
+
+
+class DataLoss(msgspec.Struct, frozen=True):
+    """One change that discards data. `collection_id` is never reused for another collection."""
+
+    collection_id: int
+    description: str
+
+
+def find_data_loss(rt: Runtime, files: Files) -> list[DataLoss]:
+    """Return the changes that discard data if `files` replace the active schema.
+
+    Raises `InvalidSchemaFiles` if the files cannot be parsed.
+    """
+    losses = []
+    for change in diff_definitions(live_definitions(rt), parse_files(files).definitions):
+        coll, name = change.key
+        if coll != SystemCollection.COLLECTION or change.before is None:
+            continue
+        live = lookup(rt, Doc(coll, 0, name=name))
+        assert live is not None, "the definition was read in this transaction"
+        losses += [DataLoss(live.id, text) for text in _describe(name, change.before, change.after)]
+    return losses
+
+
+def _describe(name: str, before: Fields, after: Fields | None) -> Iterator[str]:
+    if after is None:
+        yield f"delete collection `{name}` and its documents"
+        return
+    for statement in unapplied(parse_statements(after), parse_statements(before)):
+        if statement.kind == "drop":
+            yield f"drop field `{path_text(statement.paths[0])}` from collection `{name}`"
+    if shortens_history(before, after):
+        yield f"shorten the history of collection `{name}`"
+    if shortens_ttl(before, after):
+        yield f"make documents of collection `{name}` expire sooner"
