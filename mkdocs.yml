@@ -67,6 +67,7 @@ nav:
           - how-to/quorum-loss.md
           - how-to/existing-volumes.md
       - Build applications:
+          - how-to/declare-database.md
           - how-to/connect.md
           - how-to/schema.md
           - how-to/access-control.md

@@ -94,7 +94,13 @@ def _object_sections(path: str, schema: Schema) -> Iterator[str]:
 
 def crds() -> Iterator[str]:
     """Yield the blocks of the custom resource reference."""
-    for plural in ("faunaclusters", "faunabackups", "faunascheduledbackups", "faunarestores"):
+    for plural in (
+        "faunaclusters",
+        "faunadatabases",
+        "faunabackups",
+        "faunascheduledbackups",
+        "faunarestores",
+    ):
         spec = yaml.safe_load((ROOT / "crds" / f"{plural}.yaml").read_text())["spec"]
         schema = spec["versions"][0]["schema"]["openAPIV3Schema"]
         yield f"## {spec['names']['kind']}"

@@ -15,6 +15,7 @@ from devcluster.api import Json
 from devcluster.cluster import Cluster
 from devcluster.commands import wait_for
 from devcluster.deploy import Database
+from devcluster.paths import REPOSITORY
 from support.e2e.backups import BackupEnv, backup_env, storage_spec
 from support.e2e.documents import fill
 from support.e2e.releases import NAME, TIMEOUT_S, Release
@@ -38,6 +39,7 @@ def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Pa
     env.archive(enabled=True)
     env.archive(enabled=False)
     exercise_backups(env)
+    declare_and_delete_database(env)
     restore_to_new_cluster(env)
     retry_an_automatic_restore(env)
     release = Release(env.cluster, env.namespace, tmp_path)
@@ -108,6 +110,15 @@ def exercise_backups(env: BackupEnv) -> None:
 def delete(env: BackupEnv, backup: str) -> None:
     env.cluster.kubectl("delete", "faunabackup", backup, "-n", env.namespace, "--wait=false")
     env.await_gone(backup)
+
+
+def declare_and_delete_database(env: BackupEnv) -> None:
+    where, kubectl = ("-n", env.namespace), env.cluster.kubectl
+    kubectl("apply", "-f", str(REPOSITORY / "examples/database.yaml"), *where)
+    env.cluster.api.merge(env.path("faunadatabases", "shop"), {"spec": {"reclaimPolicy": "Delete"}})
+    ready = ("--for=condition=Ready", f"--timeout={TIMEOUT_S:g}s")
+    kubectl("wait", "faunadatabase/shop", *ready, *where, seconds_max=TIMEOUT_S)
+    kubectl("delete", "faunadatabase/shop", *where)
 
 
 def restore_to_new_cluster(env: BackupEnv) -> None:

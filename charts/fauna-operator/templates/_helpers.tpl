@@ -65,8 +65,11 @@ true
 - apiGroups: [fauna.dev]   # schedules create and delete backups; patch manages the finalizer
   resources: [faunabackups]
   verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [fauna.dev]   # patch manages the finalizer
+  resources: [faunadatabases]
+  verbs: [get, list, watch, patch]
 - apiGroups: [fauna.dev]
-  resources: [faunaclusters/status, faunabackups/status, faunascheduledbackups/status, faunarestores/status]
+  resources: [faunaclusters/status, faunadatabases/status, faunabackups/status, faunascheduledbackups/status, faunarestores/status]
   verbs: [update]
 - apiGroups: [batch]   # patch suspends a finished Job that a sidecar keeps running
   resources: [jobs]
@@ -83,9 +86,9 @@ true
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, create, patch]
-- apiGroups: [""]
+- apiGroups: [""]   # delete removes the Secret of a key that a FaunaDatabase no longer declares
   resources: [secrets]
-  verbs: [get, list, create, patch]
+  verbs: [get, list, create, patch, delete]
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, create, patch]

@@ -30,6 +30,9 @@ RESPONSE_BYTES_MAX = 4 * 1024 * 1024  # the status of a 31-member cluster is abo
 # so this allows about 10 MiB. With one unresponsive member in each of 200 clusters, querying all
 # members then takes 8 s.
 CALLS_MAX = 48
+# Client API calls can take much longer. They have their own limit, so that they never delay the
+# status calls on which healing depends.
+DATABASE_CALLS_MAX = 8
 
 
 class Address(msgspec.Struct, frozen=True):
@@ -62,13 +65,14 @@ class AdminApi(Protocol):
 
 
 class AdminSession:
-    """The HTTP session and the concurrency limit that all `AdminClient`s share."""
+    """The HTTP session and the concurrency limits that all clients of members share."""
 
     def __init__(
         self, calls_max: int = CALLS_MAX, fence: Callable[[], None] = lambda: None
     ) -> None:
         self._fence = fence  # called just before each change; it may raise to prevent it
         self.slots = asyncio.Semaphore(calls_max)
+        self.database_slots = asyncio.Semaphore(DATABASE_CALLS_MAX)
 
     async def __aenter__(self) -> Self:
         # Connections are not reused, because a pod's IP may be reassigned to another pod.
@@ -144,7 +148,7 @@ class AdminClient:
                 asyncio.timeout(timeout_s),  # starts only after a slot is free
                 self._session.http.request(
                     method,
-                    f"https://{_bracketed(address.ip)}:{address.port}{path}",
+                    f"https://{bracketed(address.ip)}:{address.port}{path}",
                     data=msgspec.json.encode(body) if body is not None else None,
                     headers={"Content-Type": "application/json"},
                     ssl=self._context,
@@ -182,5 +186,6 @@ def _to_operator_error(status: int, text: bytes) -> OperatorError:
     return Refused(detail.message, code=detail.code)
 
 
-def _bracketed(ip: str) -> str:
+def bracketed(ip: str) -> str:
+    """Return an IP address as the host part of a URL."""
     return f"[{ip}]" if ":" in ip else ip

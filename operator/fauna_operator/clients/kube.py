@@ -42,6 +42,7 @@ PATHS = {
     "Event": ("/apis/events.k8s.io/v1", "events"),
     "FaunaBackup": ("/apis/fauna.dev/v1alpha1", "faunabackups"),
     "FaunaCluster": ("/apis/fauna.dev/v1alpha1", "faunaclusters"),
+    "FaunaDatabase": ("/apis/fauna.dev/v1alpha1", "faunadatabases"),
     "FaunaRestore": ("/apis/fauna.dev/v1alpha1", "faunarestores"),
     "FaunaScheduledBackup": ("/apis/fauna.dev/v1alpha1", "faunascheduledbackups"),
     "Job": ("/apis/batch/v1", "jobs"),

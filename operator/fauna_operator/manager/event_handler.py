@@ -16,7 +16,13 @@ from fauna_operator.runtime.change_tracker import ChangeTracker, ObjectRef
 from fauna_operator.runtime.reconciler import Key
 from fauna_operator.runtime.workqueue import WorkQueue
 
-CUSTOM_KINDS = ("FaunaCluster", "FaunaRestore", "FaunaBackup", "FaunaScheduledBackup")
+CUSTOM_KINDS = (
+    "FaunaCluster",
+    "FaunaRestore",
+    "FaunaBackup",
+    "FaunaScheduledBackup",
+    "FaunaDatabase",
+)
 WATCHED_CHILD_KINDS = ("Pod", "PersistentVolumeClaim", "Job")
 WATCHED_KINDS = (*CUSTOM_KINDS, *WATCHED_CHILD_KINDS)  # one watch per kind and namespace
 # The resync lists all of these, including the kinds that are not watched.

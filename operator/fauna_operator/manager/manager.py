@@ -11,15 +11,17 @@ import logging
 import signal
 
 from fauna_operator.clients.admin_api import AdminClient, AdminSession
+from fauna_operator.clients.database_api import DatabaseClient
 from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
-from fauna_operator.controllers.backup.finalizers import remove_finalizers_in_terminating_namespaces
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
 from fauna_operator.controllers.job.reconciler import JobReconciler
+from fauna_operator.controllers.database.reconciler import DatabaseReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.manager.event_handler import ARCHIVE, EventHandler
+from fauna_operator.manager.finalizers import remove_finalizers_in_terminating_namespaces
 from fauna_operator.manager.health import run_watchdog, serve_health
 from fauna_operator.manager.leader_election import Lease, LeaseLost
 from fauna_operator.manager.resync import run_resync
@@ -116,6 +118,9 @@ def _work_queue(
             "FaunaRestore": lambda key: RestoreReconciler(kube, key, queue.wake),
             "FaunaScheduledBackup": lambda key: ScheduleReconciler(kube, key),
             "Job": lambda key: JobReconciler(kube, key),
+            "FaunaDatabase": lambda key: DatabaseReconciler(
+                kube, DatabaseClient(admin_session), key
+            ),
             ARCHIVE: lambda key: ArchiveReconciler(kube, key, changes=changes),
         },
     )

@@ -20,6 +20,7 @@ BACKUP = f"{GROUP}/backup"
 SCHEDULE = f"{GROUP}/schedule"
 AUTO_RESTORE = "auto-restore"  # the component of a FaunaRestore that the operator created
 BASE_BACKUP = "base-backup"  # the component of the FaunaBackup that follows a restore
+DATABASE = f"{GROUP}/database"
 MANAGED_BY = "app.kubernetes.io/managed-by"
 OPERATOR = "fauna-operator"  # the value of MANAGED_BY
 JOB_NAME = "batch.kubernetes.io/job-name"  # set by Kubernetes on the pods of a Job

@@ -17,6 +17,7 @@ from typing import Any
 from prometheus_client import CollectorRegistry, Histogram, ProcessCollector, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from fauna_operator.model.conditions import find_condition
 from fauna_operator.model.dates import epoch
 
 Key = tuple[str, str]  # namespace, name
@@ -115,6 +116,7 @@ class Metrics:
         yield from self._clusters()
         yield from self._backups()
         yield self._schedules()
+        yield self._databases()
 
     def _watches(self) -> Iterator[Metric]:
         relist = "Unix time of the last successful list in the periodic resync."
@@ -208,6 +210,17 @@ class Metrics:
                 if entry["type"] == "Ready" and entry["reason"] != "Scheduled":
                     blocked.add_metric((*key, entry["reason"]), 1)
         return blocked
+
+    def _databases(self) -> Metric:
+        ready = _family(
+            "database_ready",
+            "1 while a FaunaDatabase matches its spec, otherwise 0.",
+            (*RESOURCE_LABELS, "reason"),
+        )
+        for key, item in self._resources.get("FaunaDatabase", {}).items():
+            if entry := find_condition(item.get("status") or {}, "Ready"):
+                ready.add_metric((*key, entry["reason"]), float(entry["status"] == "True"))
+        return ready
 
 
 def _key(resource: Object) -> Key:

@@ -50,7 +50,7 @@ INTERVENTION_REASONS = PERSISTENT_REASONS | {
     "CASecretMissing",
     "DiskFull",
     "IdentityMismatch",
-    "OrphanedVolumes",
+    "InconsistentVolumes",
     "RemoveBlocked",
     "ReplaceBlocked",
     "RestoreFailed",

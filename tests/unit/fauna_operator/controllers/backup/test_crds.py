@@ -1,4 +1,4 @@
-"""Tests that the backup CRDs and the operator's model of them agree."""
+"""Tests that the backup and database CRDs and the operator's model of them agree."""
 
 from pathlib import Path
 from typing import Any
@@ -8,12 +8,17 @@ import pytest
 import yaml
 
 from fauna_operator.controllers.backup.model import BackupSpec, Record
+from fauna_operator.controllers.database.model import DatabaseSpec
 from fauna_operator.controllers.schedule.plan import ScheduleRecord, ScheduleSpec
 
 ROOT = Path(__file__).parents[5]
 MINIMAL = {"clusterRef": {"name": "orders"}}
 MODELS: dict[str, tuple[Any, dict[str, Any]]] = {
     "faunabackups": (BackupSpec, MINIMAL),
+    "faunadatabases": (
+        DatabaseSpec,
+        {**MINIMAL, "name": "shop", "keys": [{"name": "a", "role": "server"}]},
+    ),
     "faunascheduledbackups": (
         ScheduleSpec,
         {"schedule": "@daily", "template": {"spec": MINIMAL}},
@@ -29,6 +34,8 @@ def schema(plural: str) -> dict[str, Any]:
 
 def with_defaults(node: dict[str, Any], value: Any) -> Any:
     """Apply schema defaults as the API server does, from the outermost object inward."""
+    if node.get("type") == "array":
+        return [with_defaults(node["items"], item) for item in value]
     if node.get("type") != "object" or "properties" not in node:
         return value
     filled = dict(value)

@@ -1,0 +1,146 @@
+"""The writes of the FaunaDatabase controller, to Kubernetes and to the database.
+
+Note: a key's secret is returned only when the key is created. If the operator stops before it has
+written the Secret, the key is unusable. The next reconcile issues another key and revokes that one.
+"""
+
+from base64 import b64encode
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, assert_never
+
+from fauna_operator.clients.database_api import Connection, DatabaseClient
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.database.model import (
+    CA_ENTRY,
+    FINALIZER,
+    KEY_ID,
+    KEY_REVISION,
+    KIND,
+    MANAGER,
+    SECRET_ENTRY,
+    Action,
+    CommitSchema,
+    Database,
+    DeleteDatabase,
+    DeleteSecret,
+    IssueKey,
+    KeySecret,
+    RevokeKey,
+    SetFinalizer,
+    SetKeyRole,
+    StageSchema,
+    UpdateSecret,
+    WriteDatabase,
+)
+from fauna_operator.errors import Refused, Stale
+from fauna_operator.render import names
+
+CREATE_DATABASE = "Database.create(Object.assign({ name: name }, settings)).name"
+UPDATE_DATABASE = "Database.byName(name)!.update(settings).name"
+DELETE_DATABASE = "Database.byName(name)?.delete(); null"
+CREATE_KEY = """
+let key = Key.create({ role: role, data: { managedBy: manager, name: name } })
+{ id: key.id.toString(), secret: key.secret }
+"""
+SET_KEY_ROLE = "Key.byId(id)?.update({ role: role }); null"
+EXPIRE_KEY = 'Key.byId(id)?.update({ ttl: Time.now().add(after_s, "seconds") }); null'
+DELETE_KEY = "Key.byId(id)?.delete(); null"
+
+
+@dataclass
+class Actor:
+    """Performs the actions of one reconcile. `address` is `Observation.address`."""
+
+    kube: Kubernetes
+    client: DatabaseClient
+    connection: Connection | None  # None if the cluster is unavailable
+    resource: Object
+    database: Database
+    address: Mapping[str, str]
+
+    async def perform(self, action: Action) -> None:  # noqa: C901 - one case for each action
+        """Perform one action. Raises `Stale`, `Refused` or `Unreachable`."""
+        spec = self.database.spec
+        match action:
+            case SetFinalizer():
+                await self._set_finalizer(present=action.present)
+            case WriteDatabase():
+                fql = CREATE_DATABASE if action.create else UPDATE_DATABASE
+                await self._query("", fql, name=spec.name, settings=spec.settings)
+            case DeleteDatabase():
+                await self._query("", DELETE_DATABASE, name=spec.name)
+            case StageSchema():
+                await self._post(f"update?staged=true&version={action.version}", action.files)
+            case CommitSchema():
+                await self._post(f"staged/commit?version={action.version}", {})
+            case IssueKey():
+                await self._issue_key(action)
+            case SetKeyRole():
+                await self._query(spec.name, SET_KEY_ROLE, id=action.key.id, role=action.role)
+            case RevokeKey():
+                fql = EXPIRE_KEY if action.after_s else DELETE_KEY
+                await self._query(spec.name, fql, id=action.key.id, after_s=action.after_s)
+            case UpdateSecret():
+                await self._write_secret(action.secret.name, action.secret, {}, {})
+            case DeleteSecret(secret=secret):
+                preconditions = {"uid": secret.uid, "resourceVersion": secret.resource_version}
+                await self.kube.delete(
+                    "Secret", self.database.namespace, secret.name, preconditions
+                )
+            case _:
+                assert_never(action)
+
+    async def _query(self, database: str, fql: str, **arguments: object) -> Any:
+        assert self.connection is not None, "planned without an available cluster"
+        return (await self.client.query(self.connection, database, fql, **arguments))["data"]
+
+    async def _post(self, path: str, files: Mapping[str, str]) -> None:
+        assert self.connection is not None, "planned without an available cluster"
+        await self.client.post_schema(self.connection, self.database.spec.name, path, files)
+
+    async def _set_finalizer(self, *, present: bool) -> None:
+        metadata = self.resource["metadata"]
+        others = [each for each in metadata.get("finalizers", ()) if each != FINALIZER]
+        patch = {key: metadata[key] for key in ("name", "namespace", "uid", "resourceVersion")}
+        patch["finalizers"] = [*others, FINALIZER] if present else others
+        manifest = {"apiVersion": names.API_VERSION, "kind": KIND, "metadata": patch}
+        await self.kube.patch(manifest, apply=False)
+
+    async def _issue_key(self, action: IssueKey) -> None:
+        key, database = action.key, self.database.spec.name
+        created = await self._query(
+            database, CREATE_KEY, role=key.role, manager=MANAGER, name=key.name
+        )
+        name, entries = self.database.secret_name(key), {SECRET_ENTRY: created["secret"]}
+        annotations = {KEY_ID: created["id"], KEY_REVISION: str(key.revision)}
+        try:
+            await self._write_secret(name, action.existing, entries, annotations)
+        except (Refused, Stale):  # not written, so each retry would otherwise leave a key behind
+            await self._query(database, DELETE_KEY, id=created["id"])
+            raise
+
+    async def _write_secret(
+        self,
+        name: str,
+        existing: KeySecret | None,
+        entries: Mapping[str, str],
+        annotations: Mapping[str, str],
+    ) -> None:
+        """Create or patch a Secret. It has no owner reference, so it outlives the FaunaDatabase."""
+        data = {
+            entry: b64encode(value.encode()).decode()
+            for entry, value in {**self.address, **entries}.items()
+        }
+        metadata: Object = {
+            "name": name,
+            "namespace": self.database.namespace,
+            "labels": {names.DATABASE: self.database.name, names.MANAGED_BY: MANAGER},
+            "annotations": dict(annotations),
+        }
+        manifest: Object = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
+        if existing is None:
+            await self.kube.create({**manifest, "data": data})
+        else:
+            metadata |= {"uid": existing.uid, "resourceVersion": existing.resource_version}
+            await self.kube.patch({**manifest, "data": {CA_ENTRY: None, **data}}, apply=False)

@@ -1,0 +1,285 @@
+"""The desired state, the observed state and the actions of the FaunaDatabase controller.
+
+The controller keeps no state of its own. A key that it created is marked in the key's `data`, and
+the key's Secret records which key it holds. A FaunaDatabase that is re-created without its status
+therefore continues with the same database, keys and Secrets.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from fauna_operator.model import Blocked
+from fauna_operator.render import names
+
+KIND = "FaunaDatabase"
+FINALIZER = f"{names.GROUP}/delete-database"
+KEY_ID = f"{names.GROUP}/key-id"  # on a Secret: the ID of the key that it holds
+KEY_REVISION = f"{names.GROUP}/key-revision"  # on a Secret: the `revision` that it was issued for
+MANAGER = "fauna-operator"  # the value of `data.managedBy` in the keys that the operator creates
+SECRET_ENTRY, ENDPOINT_ENTRY, CA_ENTRY = "FAUNA_SECRET", "FAUNA_ENDPOINT", "ca.crt"
+
+# ---------------------------------------------------------------- desired state
+
+
+class Reference(msgspec.Struct, frozen=True):
+    """The name of an object in the same namespace."""
+
+    name: str
+
+
+class SchemaSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The source of the FSL files, and the confirmation code of one destructive change."""
+
+    config_map_ref: Reference
+    confirm_data_loss: str = ""
+
+
+class KeySpec(msgspec.Struct, frozen=True, rename="camel"):
+    """A key. A change of `revision` rotates it, and the old key stays valid for `overlap`."""
+
+    name: str
+    role: str
+    secret_name: str = ""
+    revision: int = 1
+    overlap: str = "1h"
+
+
+class DatabaseSpec(msgspec.Struct, frozen=True, rename="camel"):
+    """The spec of a FaunaDatabase. A setting of None is left as it is in the database."""
+
+    cluster_ref: Reference
+    name: str
+    typechecked: bool | None = None
+    protected: bool | None = None
+    schema: SchemaSpec | None = None
+    keys: tuple[KeySpec, ...] = ()
+    endpoint: str = ""
+    reclaim_policy: str = "Retain"
+
+    @property
+    def settings(self) -> dict[str, bool]:
+        """Return the fields of the `Database` document that the spec sets."""
+        fields = {"typechecked": self.typechecked, "protected": self.protected}
+        return {name: value for name, value in fields.items() if value is not None}
+
+
+class Database(msgspec.Struct, frozen=True):
+    """The metadata and spec of one FaunaDatabase."""
+
+    name: str
+    namespace: str
+    generation: int
+    spec: DatabaseSpec
+    has_finalizer: bool = False
+    deleting: bool = False
+
+    @classmethod
+    def from_resource(cls, resource: Mapping[str, Any]) -> "Database":
+        """Parse a FaunaDatabase. Raises `msgspec.ValidationError` if it violates the CRD schema."""
+        metadata = resource["metadata"]
+        return cls(
+            name=metadata["name"],
+            namespace=metadata["namespace"],
+            generation=int(metadata.get("generation", 1)),
+            spec=msgspec.convert(resource["spec"], DatabaseSpec),
+            has_finalizer=FINALIZER in metadata.get("finalizers", ()),
+            deleting="deletionTimestamp" in metadata,
+        )
+
+    def secret_name(self, key: KeySpec) -> str:
+        """Return the name of the Secret that holds a key."""
+        return key.secret_name or f"{self.name}-{key.name}"
+
+
+# ---------------------------------------------------------------- observed state
+
+
+class KeySecret(msgspec.Struct, frozen=True):
+    """A Secret of this FaunaDatabase. `key_id` is "" if the Secret holds no key secret.
+
+    `address` holds the entries other than the key secret: the endpoint and the CA certificate.
+    """
+
+    name: str
+    uid: str
+    resource_version: str
+    key_id: str
+    revision: str
+    address: dict[str, str]
+
+
+class Key(msgspec.Struct, frozen=True):
+    """A key that the operator created. `expires_in_s` is None unless the key was superseded."""
+
+    id: str
+    name: str
+    role: str
+    expires_in_s: int | None = None
+
+
+class DataLoss(msgspec.Struct, frozen=True):
+    """A schema change that discards data, as the member describes it."""
+
+    collection_id: int
+    description: str
+
+
+class SchemaDiff(msgspec.Struct, frozen=True):
+    """The difference between the files and the active schema at `version`.
+
+    `summary` is "" if they are equivalent. `staging` is "none" unless exactly these files are
+    staged and can still be committed, and is then "pending", "ready" or "failed".
+    """
+
+    files: dict[str, str]
+    version: int
+    summary: str = ""
+    data_loss: tuple[DataLoss, ...] = ()
+    staging: str = "none"
+    staging_summary: str = ""
+
+
+class Contents(msgspec.Struct, frozen=True):
+    """The state of the child database. `schema` is None if the spec declares no schema."""
+
+    settings: dict[str, Any]
+    roles: frozenset[str]
+    keys: tuple[Key, ...]
+    schema: SchemaDiff | Blocked | None = None
+
+
+class Observation(msgspec.Struct, frozen=True):
+    """The observed state for one FaunaDatabase.
+
+    `unavailable` is the reason that the database could not be read. Otherwise `contents` is None if
+    the database does not exist. `is_managed` is false if no database can belong to this resource,
+    because the cluster is gone or an older FaunaDatabase declares the same database.
+    """
+
+    secrets: dict[str, KeySecret] = {}
+    foreign_secrets: frozenset[str] = frozenset()  # declared names that other Secrets have taken
+    unavailable: Blocked | None = None
+    is_managed: bool = True
+    timeline: str = ""  # the cluster's ID and incarnation
+    address: dict[str, str] = {}  # the value that every `KeySecret.address` should have
+    contents: Contents | None = None
+
+
+# ---------------------------------------------------------------- actions
+
+
+class SetFinalizer(msgspec.Struct, frozen=True):
+    """Add or remove the finalizer."""
+
+    present: bool
+
+    def __str__(self) -> str:
+        return "add the finalizer" if self.present else "remove the finalizer"
+
+
+class WriteDatabase(msgspec.Struct, frozen=True):
+    """Create the database, or update the settings of the existing one."""
+
+    create: bool
+
+    def __str__(self) -> str:
+        return "create the database" if self.create else "update the database's settings"
+
+
+class DeleteDatabase(msgspec.Struct, frozen=True):
+    """Delete the database with its documents and keys."""
+
+    def __str__(self) -> str:
+        return "delete the database"
+
+
+class StageSchema(msgspec.Struct, frozen=True):
+    """Stage the files and start their index builds, if the schema still has `version`."""
+
+    files: dict[str, str]
+    version: int
+
+    def __str__(self) -> str:
+        return f"stage {', '.join(self.files)}"
+
+
+class CommitSchema(msgspec.Struct, frozen=True):
+    """Activate the staged schema, if the schema still has `version`."""
+
+    version: int
+    summary: str
+
+    def __str__(self) -> str:
+        return f"apply the schema:\n{self.summary.rstrip()}"
+
+
+class IssueKey(msgspec.Struct, frozen=True):
+    """Create a key and store it in a new Secret, or in `existing`."""
+
+    key: KeySpec
+    existing: KeySecret | None
+
+    def __str__(self) -> str:
+        return f"issue revision {self.key.revision} of key {self.key.name}"
+
+
+class SetKeyRole(msgspec.Struct, frozen=True):
+    """Change the role of a key without changing its secret."""
+
+    key: Key
+    role: str
+
+    def __str__(self) -> str:
+        return f"change the role of key {self.key.name} from {self.key.role} to {self.role}"
+
+
+class RevokeKey(msgspec.Struct, frozen=True):
+    """Make a key expire in `after_s` seconds, or delete it if that is 0."""
+
+    key: Key
+    after_s: int
+
+    def __str__(self) -> str:
+        when = f"in {self.after_s} s" if self.after_s else "now"
+        return f"revoke key {self.key.name} (ID {self.key.id}) {when}"
+
+
+class UpdateSecret(msgspec.Struct, frozen=True):
+    """Write the current endpoint and CA certificate to a Secret."""
+
+    secret: KeySecret
+
+    def __str__(self) -> str:
+        return f"update the endpoint and CA certificate in Secret {self.secret.name}"
+
+
+class DeleteSecret(msgspec.Struct, frozen=True):
+    """Delete a Secret that is no longer declared."""
+
+    secret: KeySecret
+
+    def __str__(self) -> str:
+        return f"delete Secret {self.secret.name}"
+
+
+Action = (
+    SetFinalizer
+    | WriteDatabase
+    | DeleteDatabase
+    | StageSchema
+    | CommitSchema
+    | IssueKey
+    | SetKeyRole
+    | RevokeKey
+    | UpdateSecret
+    | DeleteSecret
+)
+
+
+class Plan(msgspec.Struct, frozen=True):
+    """The actions to perform in order, and the reasons that the spec cannot be reached yet."""
+
+    actions: tuple[Action, ...] = ()
+    blockers: tuple[Blocked, ...] = ()

@@ -1,0 +1,231 @@
+"""The reads of the FaunaDatabase controller: Kubernetes objects, then the database itself."""
+
+from base64 import b64decode
+from http import HTTPStatus
+
+import msgspec
+
+from fauna_operator.clients.database_api import Connection, DatabaseClient
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.cluster.parse import is_ready, secret_data
+from fauna_operator.controllers.database.model import (
+    CA_ENTRY,
+    ENDPOINT_ENTRY,
+    KEY_ID,
+    KEY_REVISION,
+    KIND,
+    MANAGER,
+    SECRET_ENTRY,
+    Contents,
+    Database,
+    DataLoss,
+    Key,
+    KeySecret,
+    Observation,
+    SchemaDiff,
+)
+from fauna_operator.errors import Refused
+from fauna_operator.model import Blocked, Desired
+from fauna_operator.render import names
+
+SETTINGS_QUERY = """
+let database = Database.byName(name)
+if (database.exists()) database { typechecked, protected } else null
+"""
+CONTENTS_QUERY = """{
+  roles: Role.all().map(.name).toArray(),
+  keys: Key.all().where(key => key.data?.managedBy == manager).map(key => {
+    id: key.id.toString(),
+    name: key.data.name,
+    role: key.role,
+    expires_in_s: key.ttl?.difference(Time.now(), "seconds")
+  }).toArray()
+}"""
+
+
+class Observer:
+    """Observes one FaunaDatabase. `connection` is the one that the last observation used."""
+
+    def __init__(self, kube: Kubernetes, client: DatabaseClient) -> None:
+        self._kube, self._client = kube, client
+        self.connection: Connection | None = None
+        self._last_in_sync: tuple[str, SchemaDiff] | None = None  # with its timeline
+
+    async def observe(self, database: Database) -> Observation:
+        """Read the current state. Raises `OperatorError` if a request fails."""
+        self.connection = None
+        observed = await self._secrets(database)
+        name = database.spec.cluster_ref.name
+        resource = await self._kube.get(names.KIND, database.namespace, name)
+        if resource is None or "deletionTimestamp" in resource["metadata"]:
+            missing = Blocked("ClusterNotFound", f"FaunaCluster {name} does not exist")
+            return msgspec.structs.replace(observed, unavailable=missing, is_managed=False)
+        if duplicate := await self._duplicate(database):
+            return msgspec.structs.replace(observed, unavailable=duplicate, is_managed=False)
+        cluster, status = Desired.from_resource(resource), resource.get("status") or {}
+        connected = await self._connect(cluster)
+        if isinstance(connected, Blocked):
+            return msgspec.structs.replace(observed, unavailable=connected)
+        self.connection, ca_pem = connected
+        scheme = "https" if self.connection.trusted_pem else "http"
+        endpoint = f"{scheme}://{_service_host(cluster)}:{names.CLIENT_PORT}"
+        address = {ENDPOINT_ENTRY: database.spec.endpoint or endpoint, CA_ENTRY: ca_pem}
+        timeline = f"{status.get('clusterID')}/{status.get('incarnation')}"
+        return msgspec.structs.replace(
+            observed,
+            timeline=timeline,
+            address={entry: value for entry, value in address.items() if value},
+            contents=await self._contents(self.connection, database, timeline),
+        )
+
+    async def _secrets(self, database: Database) -> Observation:
+        selector = f"{names.DATABASE}={database.name}"
+        items = await self._kube.find("Secret", database.namespace, selector)
+        secrets = {item["metadata"]["name"]: _parse_secret(item) for item in items}
+        foreign = [
+            name
+            for name in map(database.secret_name, database.spec.keys)
+            if name not in secrets and await self._kube.get("Secret", database.namespace, name)
+        ]
+        return Observation(secrets, frozenset(foreign))
+
+    async def _duplicate(self, database: Database) -> Blocked | None:
+        """Return a blocker if an older FaunaDatabase declares the same database."""
+        spec = database.spec
+        claims = [
+            (item["metadata"]["creationTimestamp"], item["metadata"]["name"])
+            for item in await self._kube.find(KIND, database.namespace)
+            if (item["spec"]["clusterRef"]["name"], item["spec"]["name"])
+            == (spec.cluster_ref.name, spec.name)
+        ]
+        _, oldest = min(claims, default=("", database.name))
+        if oldest == database.name:
+            return None
+        message = (
+            f"FaunaDatabase {oldest} already declares database {spec.name}; delete one of them"
+        )
+        return Blocked("DuplicateDatabase", message)
+
+    async def _connect(self, cluster: Desired) -> tuple[Connection, str] | Blocked:
+        """Return a connection to a ready member, and the CA certificate for clients or ""."""
+        pods = await self._kube.find("Pod", cluster.namespace, f"{names.CLUSTER}={cluster.name}")
+        leaders = [
+            pod["status"]["podIP"]
+            for pod in pods
+            if pod["metadata"]["labels"].get(names.ROLE) == "leader" and is_ready(pod)
+        ]
+        root = await self._secret_entries(cluster, cluster.root_secret)
+        root_secret = root.get(cluster.spec.auth.root_secret.key, "").strip()
+        if not leaders or not root_secret:
+            message = f"FaunaCluster {cluster.name} is not available; see its conditions"
+            return Blocked("ClusterUnavailable", message)
+        tls, ip = cluster.spec.tls, leaders[0]
+        if tls.mode == "SelfSigned":
+            ca_pem = (await self._secret_entries(cluster, f"{cluster.name}-ca")).get("tls.crt", "")
+            connected = Connection(ip, root_secret, ca_pem, _service_host(cluster)), ca_pem
+        elif tls.mode == "Secret":
+            server = await self._secret_entries(cluster, tls.secret.server_secret_name)
+            pinned = server.get("tls.crt", "")
+            connected = Connection(ip, root_secret, pinned), server.get(CA_ENTRY, "")
+        else:
+            return Connection(ip, root_secret), ""
+        if not connected[0].trusted_pem:  # never fall back to sending the root secret unencrypted
+            message = (
+                f"the TLS Secret of FaunaCluster {cluster.name} is missing; see its conditions"
+            )
+            return Blocked("ClusterUnavailable", message)
+        return connected
+
+    async def _secret_entries(self, cluster: Desired, name: str) -> dict[str, str]:
+        secret = await self._kube.get("Secret", cluster.namespace, name)
+        return {key: _text(value) for key, value in secret_data(secret or {}).items()}
+
+    async def _contents(
+        self, connection: Connection, database: Database, timeline: str
+    ) -> Contents | None:
+        name = database.spec.name
+        settings = (await self._client.query(connection, "", SETTINGS_QUERY, name=name))["data"]
+        if settings is None:
+            return None
+        response = await self._client.query(connection, name, CONTENTS_QUERY, manager=MANAGER)
+        return Contents(
+            settings=settings,
+            roles=frozenset(response["data"]["roles"]),
+            keys=msgspec.convert(response["data"]["keys"], tuple[Key, ...]),
+            schema=await self._schema(connection, database, timeline, response["schema_version"]),
+        )
+
+    async def _schema(
+        self, connection: Connection, database: Database, timeline: str, version: int
+    ) -> SchemaDiff | Blocked | None:
+        """Compare the files with the schema, unless they matched and neither has changed since."""
+        if database.spec.schema is None or database.deleting:
+            return None
+        files = await self._files(database.namespace, database.spec.schema.config_map_ref.name)
+        if isinstance(files, Blocked):
+            return files
+        if self._last_in_sync == (timeline, SchemaDiff(files, version)):
+            return SchemaDiff(files, version)
+        try:
+            diff = await self._diff(connection, database.spec.name, files)
+        except Refused as refused:
+            if refused.code != str(HTTPStatus.BAD_REQUEST.value):
+                raise
+            return Blocked("InvalidSchema", str(refused))
+        if not diff.summary:
+            self._last_in_sync = timeline, diff
+        return diff
+
+    async def _files(self, namespace: str, name: str) -> dict[str, str] | Blocked:
+        config_map = await self._kube.get("ConfigMap", namespace, name)
+        if config_map is None:
+            return Blocked("SchemaNotFound", f"ConfigMap {name} does not exist")
+        entries = sorted((config_map.get("data") or {}).items())
+        if files := {key: text for key, text in entries if key.endswith(".fsl")}:
+            return files
+        return Blocked("SchemaNotFound", f"ConfigMap {name} has no key that ends in .fsl")
+
+    async def _diff(self, connection: Connection, name: str, files: dict[str, str]) -> SchemaDiff:
+        post = self._client.post_schema
+        active = await post(connection, name, "diff?diff=summary&details=true", files)
+        version = active["version"]
+        data_loss = msgspec.convert(active["data_loss"], tuple[DataLoss, ...])
+        diff = SchemaDiff(files, version, active["diff"], data_loss)
+        if not diff.summary:
+            return diff
+        # Naming the version makes all three responses describe the same state.
+        path = f"staged/status?diff=summary&details=true&version={version}"
+        staged = await self._client.get_schema(connection, name, path)
+        if staged["status"] == "none" or staged["stale"]:
+            return diff
+        path = f"diff?diff=summary&staged=true&version={version}"
+        if (await post(connection, name, path, files))["diff"]:  # other files are staged
+            return diff
+        return msgspec.structs.replace(
+            diff, staging=staged["status"], staging_summary=staged["pending_summary"]
+        )
+
+
+def _service_host(cluster: Desired) -> str:
+    return f"{cluster.name}.{cluster.namespace}.svc"
+
+
+def _text(value: bytes) -> str:
+    return value.decode(errors="replace")
+
+
+def _parse_secret(item: Object) -> KeySecret:
+    metadata, data = item["metadata"], item.get("data") or {}
+    annotations = metadata.get("annotations", {})
+    return KeySecret(
+        name=metadata["name"],
+        uid=metadata["uid"],
+        resource_version=metadata["resourceVersion"],
+        key_id=annotations.get(KEY_ID, "") if data.get(SECRET_ENTRY) else "",
+        revision=annotations.get(KEY_REVISION, ""),
+        address={
+            entry: _text(b64decode(data[entry]))
+            for entry in (ENDPOINT_ENTRY, CA_ENTRY)
+            if data.get(entry)
+        },
+    )

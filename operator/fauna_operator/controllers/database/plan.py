@@ -1,0 +1,180 @@
+"""The planner of the FaunaDatabase controller. It performs no I/O.
+
+Keys and the schema are planned independently, so that a schema error never prevents the rotation of
+a leaked key. Key actions come first, because a role can be removed only when no key uses it.
+
+Invariants:
+- A schema change that discards data is applied only with the confirmation code of that change.
+- The database is deleted only when its FaunaDatabase is deleted with `reclaimPolicy: Delete`.
+- Keys and Secrets that the operator did not create are never changed.
+"""
+
+import hashlib
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from fauna_operator.controllers.database.model import (
+    Action,
+    CommitSchema,
+    Contents,
+    Database,
+    DeleteDatabase,
+    DeleteSecret,
+    IssueKey,
+    Key,
+    KeySpec,
+    Observation,
+    Plan,
+    RevokeKey,
+    SchemaDiff,
+    SetFinalizer,
+    SetKeyRole,
+    StageSchema,
+    UpdateSecret,
+    WriteDatabase,
+)
+from fauna_operator.model import Blocked
+from fauna_operator.model.desired import seconds
+
+BUILT_IN_ROLES = frozenset({"admin", "server", "server-readonly", "client"})
+Steps = Iterator[Action | Blocked]
+
+
+def plan(database: Database, observed: Observation) -> Plan:
+    """Return the next actions for a FaunaDatabase, and what blocks it."""
+    steps = list(_steps(database, observed))
+    return Plan(
+        tuple(step for step in steps if not isinstance(step, Blocked)),
+        tuple(step for step in steps if isinstance(step, Blocked)),
+    )
+
+
+def _steps(database: Database, observed: Observation) -> Steps:
+    spec, contents = database.spec, observed.contents
+    if database.deleting:
+        yield from _deletion(database, observed)
+    elif database.has_finalizer != (spec.reclaim_policy == "Delete"):
+        yield SetFinalizer(not database.has_finalizer)
+    elif observed.unavailable is not None:
+        yield observed.unavailable
+    elif contents is None or not spec.settings.items() <= contents.settings.items():
+        yield WriteDatabase(create=contents is None)
+    else:
+        key_steps = list(_keys(database, observed, contents))
+        yield from (step for step in key_steps if not isinstance(step, Blocked))
+        yield from _schema(database, observed, contents)
+        # A schema problem is reported first, because it is the usual cause of a missing role.
+        yield from (step for step in key_steps if isinstance(step, Blocked))
+
+
+def _deletion(database: Database, observed: Observation) -> Steps:
+    if not database.has_finalizer:
+        return
+    if database.spec.reclaim_policy == "Delete" and observed.is_managed:
+        if observed.unavailable is not None:
+            advice = "; to keep the database instead, set spec.reclaimPolicy to Retain"
+            yield Blocked(observed.unavailable.reason, observed.unavailable.message + advice)
+            return
+        if observed.contents is not None:
+            yield DeleteDatabase()
+        yield from map(DeleteSecret, observed.secrets.values())
+    yield SetFinalizer(present=False)
+
+
+# ---------------------------------------------------------------- keys
+
+
+def _keys(database: Database, observed: Observation, contents: Contents) -> Steps:
+    declared = {key.name: key for key in database.spec.keys}
+    yield from (RevokeKey(key, 0) for key in contents.keys if key.name not in declared)
+    for spec in declared.values():
+        keys = [key for key in contents.keys if key.name == spec.name]
+        yield from _key(database, observed, spec, keys, contents.roles)
+    in_use = {database.secret_name(spec) for spec in declared.values()}
+    yield from (DeleteSecret(each) for name, each in observed.secrets.items() if name not in in_use)
+
+
+def _key(
+    database: Database,
+    observed: Observation,
+    spec: KeySpec,
+    keys: Iterable[Key],
+    roles: frozenset[str],
+) -> Steps:
+    """Plan one declared key. `keys` are the keys of that name: the current one and older ones."""
+    name = database.secret_name(spec)
+    secret = observed.secrets.get(name)
+    if name in observed.foreign_secrets:
+        message = (
+            f"key {spec.name}: Secret {name} exists and does not belong to this FaunaDatabase; "
+            "delete that Secret or set a different secretName"
+        )
+        yield Blocked("SecretConflict", message)
+        return
+    if sum(database.secret_name(each) == name for each in database.spec.keys) > 1:
+        message = f"several keys use Secret {name}; give each key its own secretName"
+        yield Blocked("SecretConflict", message)
+        return
+    if spec.role not in roles | BUILT_IN_ROLES:
+        message = f"key {spec.name}: role {spec.role} does not exist; define it in the schema"
+        yield Blocked("RoleNotFound", message)
+        return
+    current = next((key for key in keys if secret is not None and key.id == secret.key_id), None)
+    if (
+        secret is None
+        or current is None  # for example, the cluster was restored to an earlier time
+        or current.expires_in_s is not None
+        or secret.revision != str(spec.revision)
+    ):
+        # Older keys are revoked by the next reconcile, once the Secret holds their replacement.
+        yield IssueKey(spec, secret)
+        return
+    if secret.address != observed.address:
+        yield UpdateSecret(secret)
+    overlap_s = int(seconds(spec.overlap))
+    for key in keys:
+        if key is not current and (key.expires_in_s is None or key.expires_in_s > overlap_s):
+            yield RevokeKey(key, overlap_s)
+        elif key.role != spec.role:
+            yield SetKeyRole(key, spec.role)
+
+
+# ---------------------------------------------------------------- schema
+
+
+def _schema(database: Database, observed: Observation, contents: Contents) -> Steps:
+    diff, spec = contents.schema, database.spec.schema
+    if isinstance(diff, Blocked):
+        yield diff
+    elif spec is None or diff is None or not diff.summary:
+        return
+    elif diff.data_loss and spec.confirm_data_loss != confirmation_code(observed.timeline, diff):
+        losses = ", ".join(loss.description for loss in diff.data_loss)
+        message = (
+            "the schema was not applied, because it discards data. To confirm, set "
+            f"spec.schema.confirmDataLoss to {confirmation_code(observed.timeline, diff)}. "
+            f"It would {losses}"
+        )
+        yield Blocked("DataLossNotConfirmed", message)
+    elif diff.staging == "none":
+        yield StageSchema(diff.files, diff.version)
+    elif diff.staging == "ready":
+        yield CommitSchema(diff.version, diff.summary)
+    elif diff.staging == "pending":
+        message = "the new schema is staged and becomes active when its indexes are built"
+        yield Blocked("BuildingIndexes", f"{message}:\n{diff.staging_summary}")
+    else:
+        message = "an index of the new schema could not be built; change or remove it"
+        yield Blocked("IndexBuildFailed", f"{message}:\n{diff.staging_summary}")
+
+
+def confirmation_code(timeline: str, diff: SchemaDiff) -> str:
+    """Return the code that confirms exactly these losses, from these files, on this timeline.
+
+    A code that stays in the spec confirms nothing else. It does not cover a new collection with the
+    same name, or the same collection after a restore. It starts with a letter, so that YAML never
+    reads it as a number.
+    """
+    subject = msgspec.json.encode((timeline, sorted(diff.files.items()), diff.data_loss))
+    return f"confirm-{hashlib.sha256(subject).hexdigest()[:10]}"

@@ -1,0 +1,89 @@
+"""The reconcile loop of a FaunaDatabase: observe, plan, write the status, act."""
+
+import logging
+import time
+from contextlib import suppress
+
+from fauna_operator.clients.database_api import DatabaseClient
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.database.act import Actor
+from fauna_operator.controllers.database.model import KIND, Database, Observation, Plan
+from fauna_operator.controllers.database.observe import Observer
+from fauna_operator.controllers.database.plan import plan
+from fauna_operator.controllers.database.status import EVENT_REASONS, STALLED_REASONS, status
+from fauna_operator.errors import OperatorError, Refused, Unreachable
+from fauna_operator.model import Blocked
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.render import names
+from fauna_operator.runtime.events import Event, event_manifest
+from fauna_operator.runtime.reconciler import Key, Reconciler
+
+log = logging.getLogger(__name__)
+
+# The ConfigMap, the Secrets and the database are not watched, so they are polled.
+IDLE_S = 15.0
+WAITING_S = 3.0
+
+
+class DatabaseReconciler(Reconciler):
+    """Reconciles one FaunaDatabase."""
+
+    def __init__(self, kube: Kubernetes, client: DatabaseClient, key: Key) -> None:
+        super().__init__(kube, key)
+        self._client = client
+        self._observer = Observer(kube, client)
+
+    async def reconcile(self) -> float | None:
+        """Move the database towards its spec, and return the seconds until the next reconcile.
+
+        Returns None if the FaunaDatabase is gone, or is being deleted and needs no cleanup.
+        """
+        resource = await self._kube.get(KIND, self._namespace, self._name)
+        if resource is None:
+            return None
+        database = Database.from_resource(resource)
+        if database.deleting and not database.has_finalizer:
+            return None
+        try:
+            observed = await self._observer.observe(database)
+        except (Refused, Unreachable) as error:
+            observed = Observation(unavailable=Blocked("ReconcileFailed", str(error)))
+        planned = plan(database, observed)
+        resource = await self._update_status(resource, database, observed, planned)
+        connection = self._observer.connection
+        actor = Actor(self._kube, self._client, connection, resource, database, observed.address)
+        for action in planned.actions:
+            log.info("%s %s/%s: %s", KIND, *self._key, action)
+            await actor.perform(action)
+            if reason := EVENT_REASONS.get(type(action)):
+                await self._emit(resource, Event(reason, str(action)))
+        self._last_error = None
+        delay_s = self._repeat_backoff_s(planned.actions)
+        if planned.actions:
+            return delay_s
+        is_waiting = planned.blockers and planned.blockers[0].reason not in STALLED_REASONS
+        return WAITING_S if is_waiting else IDLE_S
+
+    async def _update_status(
+        self, resource: Object, database: Database, observed: Observation, planned: Plan
+    ) -> Object:
+        """Write the status if it has changed, and return the current resource."""
+        before = resource.get("status") or {}
+        after = status(
+            database, observed, planned, self._last_error, before=before, now=time.time()
+        )
+        if after == before:
+            return resource
+        updated = await self._kube.replace_status({**resource, "status": after})
+        stalled = find_condition(after, "Stalled")
+        if stalled and stalled["message"] != find_condition(before, "Stalled").get("message"):
+            await self._emit(resource, Event(stalled["reason"], stalled["message"], warning=True))
+        return updated
+
+    async def _emit(self, resource: Object, event: Event) -> None:
+        regarding = {"kind": KIND, "name": self._name, "uid": resource["metadata"]["uid"]}
+        labels = {names.DATABASE: self._name}
+        with suppress(OperatorError):  # Events are best effort
+            await self._kube.create(
+                event_manifest(regarding, self._namespace, labels, event, time.time())
+            )

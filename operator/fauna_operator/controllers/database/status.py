@@ -1,0 +1,84 @@
+"""The status and the Events of a FaunaDatabase, as pure functions of a reconcile's results."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from fauna_operator.controllers.database.model import (
+    Action,
+    CommitSchema,
+    Database,
+    DeleteDatabase,
+    IssueKey,
+    Observation,
+    Plan,
+    RevokeKey,
+    SchemaDiff,
+    SetKeyRole,
+    WriteDatabase,
+)
+from fauna_operator.controllers.database.plan import confirmation_code
+from fauna_operator.model import Blocked
+from fauna_operator.model.conditions import ConditionState, conditions, readiness
+
+# The reasons that persist until the user changes something.
+STALLED_REASONS = frozenset(
+    {
+        "DataLossNotConfirmed",
+        "DuplicateDatabase",
+        "IndexBuildFailed",
+        "InvalidSchema",
+        "SecretConflict",
+    }
+)
+EVENT_REASONS: dict[type[Action], str] = {
+    WriteDatabase: "DatabaseApplied",
+    DeleteDatabase: "DatabaseDeleted",
+    CommitSchema: "SchemaApplied",
+    IssueKey: "KeyIssued",
+    SetKeyRole: "KeyRoleChanged",
+    RevokeKey: "KeyRevoked",
+}
+
+
+def status(
+    database: Database,
+    observed: Observation,
+    planned: Plan,
+    error: Blocked | None,
+    *,
+    before: Mapping[str, Any],
+    now: float,
+) -> dict[str, Any]:
+    """Return the complete status. `error` is that of the previous reconcile, if it failed."""
+    ready = _ready(planned, error)
+    states = readiness(ready, stalled=ready[1] in STALLED_REASONS)
+    result: dict[str, Any] = {
+        "observedGeneration": database.generation,
+        "conditions": conditions(states, before.get("conditions", ()), database.generation, now),
+    }
+    keys = [
+        {"name": key.name, "secretName": secret.name, "revision": int(secret.revision)}
+        for key in database.spec.keys
+        if (secret := observed.secrets.get(database.secret_name(key)))
+        and secret.revision.isdecimal()
+    ]
+    if keys:
+        result["keys"] = keys
+    diff = observed.contents.schema if observed.contents else None
+    if isinstance(diff, SchemaDiff) and diff.data_loss:
+        result["pendingDataLoss"] = {
+            "changes": [loss.description for loss in diff.data_loss],
+            "confirmationCode": confirmation_code(observed.timeline, diff),
+        }
+    return result
+
+
+def _ready(planned: Plan, error: Blocked | None) -> ConditionState:
+    has_work = planned.actions or planned.blockers
+    if error is not None and has_work:
+        return "False", error.reason, error.message
+    if planned.actions:
+        return "False", "Applying", f"next step: {planned.actions[0]}"
+    if planned.blockers:
+        return "False", planned.blockers[0].reason, planned.blockers[0].message
+    return "True", "Applied", "the database, its schema and its keys match the spec"

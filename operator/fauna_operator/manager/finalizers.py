@@ -1,0 +1,66 @@
+"""Finalizer cleanup at operator shutdown.
+
+Deleting a namespace stops its pods first. If the operator is one of them, the finalizers on the
+namespace's FaunaBackups and FaunaDatabases would block the deletion forever, so the operator
+removes them before it exits. A terminating namespace accepts no new Jobs, so the backup data stays
+in the store.
+"""
+
+import logging
+
+from fauna_operator.clients.kube import Kubernetes, Object
+from fauna_operator.controllers.backup import model as backup
+from fauna_operator.controllers.database import model as database
+from fauna_operator.errors import OperatorError
+
+log = logging.getLogger(__name__)
+
+FINALIZERS = {backup.KIND: backup.FINALIZER, database.KIND: database.FINALIZER}
+
+
+async def remove_finalizers_in_terminating_namespaces(
+    kube: Kubernetes, namespaces: tuple[str, ...]
+) -> None:
+    """Remove the operator's finalizers from every resource whose namespace is being deleted.
+
+    `namespaces` are the watched namespaces, where "" means all. Errors are logged, not raised.
+    """
+    try:
+        for namespace in namespaces:
+            items = [
+                item
+                for kind, finalizer in FINALIZERS.items()
+                for item in await kube.find(kind, namespace)
+                if finalizer in item["metadata"].get("finalizers", ())
+            ]
+            for name in {item["metadata"]["namespace"] for item in items}:
+                found = await kube.get("Namespace", "", name)
+                if found is not None and "deletionTimestamp" in found["metadata"]:
+                    for item in items:
+                        if item["metadata"]["namespace"] == name:
+                            await _remove_finalizer(kube, item)
+    except OperatorError as error:
+        log.warning("cannot remove finalizers at shutdown: %s", error)
+
+
+async def _remove_finalizer(kube: Kubernetes, item: Object) -> None:
+    kind, metadata = item["kind"], item["metadata"]
+    log.warning(
+        "%s %s/%s: namespace is terminating; removing the finalizer and retaining the data",
+        kind,
+        metadata["namespace"],
+        metadata["name"],
+    )
+    await kube.patch(
+        {
+            "apiVersion": item["apiVersion"],
+            "kind": kind,
+            "metadata": {
+                "name": metadata["name"],
+                "namespace": metadata["namespace"],
+                "uid": metadata["uid"],
+                "finalizers": [each for each in metadata["finalizers"] if each != FINALIZERS[kind]],
+            },
+        },
+        apply=False,
+    )

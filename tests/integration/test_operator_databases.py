@@ -1,0 +1,405 @@
+"""The FaunaDatabase controller against a real member and a fake Kubernetes."""
+
+import asyncio
+import copy
+import itertools
+from base64 import b64decode, b64encode
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+import msgspec
+import pytest
+
+from fauna_operator.clients.admin_api import AdminSession
+from fauna_operator.clients.database_api import Connection, DatabaseClient
+from fauna_operator.clients.kube import Object
+from fauna_operator.controllers.database.reconciler import DatabaseReconciler
+from fauna_operator.errors import Refused, Stale
+from fauna_operator.model.conditions import find_condition
+from fauna_operator.render import names
+from support.k8s.api_faults import Crash
+from support.k8s.fake_jobs import NAMESPACE, BackupEnvironment
+from support.process.cluster import SECRET, MemberProcess, Response, cluster
+
+pytestmark = pytest.mark.process
+
+SCHEMA = """collection Product {
+  name: String
+  note: String?
+  history_days 3
+}
+role clerk { privileges Product { read } }
+"""
+RECONCILES_MAX = 300
+DATABASE_NUMBERS = itertools.count()
+
+
+class PortClient(DatabaseClient):
+    """A client for a member that does not listen on the standard port."""
+
+    port = 0
+
+    async def _call(self, connection: Connection, *arguments: Any) -> dict[str, Any]:
+        return await super()._call(msgspec.structs.replace(connection, port=self.port), *arguments)
+
+
+@dataclass
+class Kubernetes(BackupEnvironment):
+    """The fake API server, with merge patches of Secrets and a list of Events."""
+
+    events: list[str] = field(default_factory=list)
+
+    async def create(self, manifest: Object) -> Object:
+        if manifest["kind"] != "Event":
+            return await super().create(manifest)
+        self.events.append(manifest["reason"])
+        return manifest
+
+    async def patch(self, manifest: Object, *, apply: bool, status: bool = False) -> Object:
+        if manifest["kind"] != "Secret":
+            return await super().patch(manifest, apply=apply, status=status)
+        live = self.objects["Secret", manifest["metadata"]["name"]]
+        data = {key: value for key, value in (live["data"] | manifest["data"]).items() if value}
+        await super().patch({**manifest, "data": data}, apply=apply)
+        live["metadata"]["annotations"] |= manifest["metadata"]["annotations"]
+        return copy.deepcopy(live)
+
+
+class Scenario:
+    """A FaunaDatabase named `shop` for a child database that no other test uses."""
+
+    def __init__(self, member: MemberProcess) -> None:
+        self.member, self.kube = member, Kubernetes()
+        self.database = f"shop{next(DATABASE_NUMBERS)}"
+        status = {"clusterID": "ab", "incarnation": 1}
+        self.put("FaunaCluster", "orders", spec={"storage": {"size": "1Gi"}}, status=status)
+        self.put("Secret", "orders-root", data={"secret": b64encode(SECRET.encode()).decode()})
+        ready = {"podIP": member.address.host, "conditions": [{"type": "Ready", "status": "True"}]}
+        pod = self.put("Pod", "orders-1", status=ready)
+        pod["metadata"]["labels"] = {names.CLUSTER: "orders", names.ROLE: "leader"}
+        self.set_schema(SCHEMA)
+        self.spec: Object = self.declare("shop")["spec"]
+
+    def put(self, kind: str, name: str, **fields: Any) -> Object:
+        self.kube.now += 1
+        self.kube.put({"kind": kind, "metadata": {"name": name}, **fields})
+        return self.kube.objects[kind, name]
+
+    def declare(self, name: str) -> Object:
+        spec = {
+            "clusterRef": {"name": "orders"},
+            "name": self.database,
+            "schema": {"configMapRef": {"name": "schema"}},
+            "keys": [{"name": "app", "role": "clerk"}],
+        }
+        return self.put("FaunaDatabase", name, spec=spec)
+
+    def set_schema(self, text: str) -> None:
+        self.put("ConfigMap", "schema", data={"main.fsl": text, "README": "not FSL"})
+
+    def converge(self, name: str = "shop") -> Mapping[str, Any]:
+        """Reconcile until nothing is in progress. Return the Ready condition, or {} if gone."""
+        return asyncio.run(self._converge(name))
+
+    async def _converge(self, name: str) -> Mapping[str, Any]:
+        async with AdminSession() as session:
+            client = PortClient(session)
+            client.port = self.member.address.client_port
+            reconciler = DatabaseReconciler(self.kube, client, (NAMESPACE, name))
+            for _ in range(RECONCILES_MAX):
+                try:
+                    if await reconciler.reconcile() is None:
+                        return {}
+                except Stale:
+                    continue
+                ready = find_condition(self.status(name), "Ready")
+                if ready and ready["reason"] not in ("Applying", "BuildingIndexes"):
+                    return ready
+                await asyncio.sleep(0.2 if ready.get("reason") == "BuildingIndexes" else 0)
+        raise AssertionError(f"the controller did not converge: {self.status(name)}")
+
+    def status(self, name: str = "shop") -> Object:
+        return dict(self.kube.objects.get(("FaunaDatabase", name), {}).get("status", {}))
+
+    def secret(self) -> str:
+        return b64decode(self.kube.objects["Secret", "shop-app"]["data"]["FAUNA_SECRET"]).decode()
+
+    def query(self, fql: str, secret: str = "") -> Response:
+        secret = secret or f"{SECRET}:{self.database}:admin"
+        return self.member.query(fql, headers={"authorization": f"Bearer {secret}"})
+
+    def confirm(self) -> None:
+        self.spec["schema"]["confirmDataLoss"] = self.status()["pendingDataLoss"][
+            "confirmationCode"
+        ]
+
+    def database_exists(self) -> bool:
+        return bool(self.query(f'Database.byName("{self.database}").exists()', SECRET).data)
+
+
+@pytest.fixture(scope="module")
+def member() -> Iterator[MemberProcess]:
+    with cluster(1) as members:
+        yield members.leader()
+
+
+@pytest.fixture
+def new(member: MemberProcess) -> Scenario:
+    """A FaunaDatabase that has not been reconciled."""
+    return Scenario(member)
+
+
+@pytest.fixture
+def shop(new: Scenario) -> Scenario:
+    """A FaunaDatabase that is ready and has one document."""
+    assert "True" == new.converge()["status"]
+    new.query('Product.create({ name: "tea", note: "green" })')
+    return new
+
+
+def test_secret_holds_a_key_with_the_declared_role(shop: Scenario) -> None:
+    data = shop.kube.objects["Secret", "shop-app"]["data"]
+
+    assert b"http://orders.default.svc:8443" == b64decode(data["FAUNA_ENDPOINT"])
+    assert 1 == shop.query("Product.all().count()", shop.secret()).data
+    denied = shop.query('Product.create({ name: "x" })', shop.secret())
+    assert "permission_denied" == denied.body["error"]["code"]
+    assert ["DatabaseApplied", "SchemaApplied", "KeyIssued"] == shop.kube.events
+
+
+def test_idle_reconcile_writes_nothing(shop: Scenario) -> None:
+    writes, version = len(shop.kube.log), shop.query("null").body["schema_version"]
+
+    shop.converge()
+
+    assert (writes, version) == (len(shop.kube.log), shop.query("null").body["schema_version"])
+
+
+def test_settings_and_endpoint_are_updated(shop: Scenario) -> None:
+    secret = shop.secret()
+    shop.spec |= {"protected": True, "endpoint": "https://db.example"}
+
+    assert "True" == shop.converge()["status"]
+
+    data = shop.kube.objects["Secret", "shop-app"]["data"]
+    assert (b"https://db.example", secret) == (b64decode(data["FAUNA_ENDPOINT"]), shop.secret())
+    assert shop.query(f'Database.byName("{shop.database}")!.protected', SECRET).data is True
+
+
+@pytest.mark.parametrize(
+    "addition",
+    [
+        "collection Bad { name String }",
+        "collection Bad { owner: Ref<Missing> }",
+        "collection Time { }",
+        "role bad { privileges Missing { read } }",
+        "@role(missing) function bad() { 1 }",
+    ],
+)
+def test_schema_error_names_file_and_line(shop: Scenario, addition: str) -> None:
+    shop.set_schema(SCHEMA + addition)
+
+    ready = shop.converge()
+
+    assert "InvalidSchema" == ready["reason"]
+    assert "main.fsl:7:" in ready["message"]
+    assert "True" == find_condition(shop.status(), "Stalled")["status"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new_text", "change"),
+    [
+        ("Product", "Item", "delete collection `Product` and its documents"),
+        (
+            "note: String?",
+            "migrations { drop .note }",
+            "drop field `.note` from collection `Product`",
+        ),
+        ("history_days 3", "history_days 1", "shorten the history of collection `Product`"),
+        (
+            "history_days 3",
+            "history_days 3\nttl_days 9",
+            "make documents of collection `Product` expire sooner",
+        ),
+    ],
+)
+def test_data_loss_needs_confirmation(shop: Scenario, old: str, new_text: str, change: str) -> None:
+    shop.set_schema(SCHEMA.replace(old, new_text))
+    shop.spec["schema"]["confirmDataLoss"] = "yes"
+
+    assert "DataLossNotConfirmed" == shop.converge()["reason"]
+    assert [change] == shop.status()["pendingDataLoss"]["changes"]
+    assert "green" == shop.query("Product.all().first()!.note").data
+
+    shop.confirm()
+    assert "True" == shop.converge()["status"]
+    assert "pendingDataLoss" not in shop.status()
+
+
+def test_old_confirmation_does_not_cover_a_new_collection(shop: Scenario) -> None:
+    shop.query('Collection.create({ name: "Manual" })')
+    shop.converge()
+    shop.confirm()
+    assert "True" == shop.converge()["status"]
+
+    shop.query('Collection.create({ name: "Manual" })')
+
+    assert "DataLossNotConfirmed" == shop.converge()["reason"]
+
+
+def test_old_confirmation_does_not_survive_a_restore(shop: Scenario) -> None:
+    shop.set_schema(SCHEMA.replace("Product", "Item"))
+    shop.converge()
+    shop.confirm()
+
+    shop.kube.objects["FaunaCluster", "orders"]["status"]["incarnation"] = 2
+
+    assert "DataLossNotConfirmed" == shop.converge()["reason"]
+
+
+def test_new_index_is_built_before_the_schema_is_active(shop: Scenario) -> None:
+    shop.query('Set.sequence(0, 400).forEach(n => Product.create({ name: "p#{n}" }))')
+    shop.set_schema(
+        SCHEMA.replace("history_days 3", "history_days 3\nindex byName { terms [.name] }")
+    )
+
+    assert "True" == shop.converge()["status"]
+    assert 1 == shop.query('Product.byName("p399").count()').data
+
+
+def test_rotation_keeps_the_old_key_for_the_overlap(shop: Scenario) -> None:
+    old = shop.secret()
+    shop.spec["keys"][0]["revision"] = 2
+
+    shop.converge()
+
+    assert old != shop.secret()
+    assert [200, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+    assert 1 == shop.query("Key.all().where(.ttl != null).count()").data
+
+    shop.spec["keys"][0]["overlap"] = "0s"
+    shop.converge()
+    assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+
+
+def test_key_is_rotated_while_the_schema_is_invalid(shop: Scenario) -> None:
+    old = shop.secret()
+    shop.set_schema("not FSL")
+    shop.spec["keys"][0] |= {"revision": 2, "overlap": "0s"}
+
+    assert "InvalidSchema" == shop.converge()["reason"]
+    assert [401, 200] == [shop.query("1", each).status for each in (old, shop.secret())]
+
+
+def test_role_change_keeps_the_secret(shop: Scenario) -> None:
+    secret = shop.secret()
+    shop.spec["keys"][0]["role"] = "server"
+
+    shop.converge()
+
+    assert secret == shop.secret()
+    assert 200 == shop.query('Product.create({ name: "x" })', secret).status
+
+
+def test_removed_key_is_revoked_and_other_keys_are_untouched(shop: Scenario) -> None:
+    managed, manual = shop.secret(), shop.query('Key.create({ role: "server" }).secret').data
+    shop.spec["keys"] = []
+
+    shop.converge()
+
+    assert [401, 200] == [shop.query("1", each).status for each in (managed, manual)]
+    assert ("Secret", "shop-app") not in shop.kube.objects
+
+
+def test_key_that_no_longer_exists_is_issued_again(shop: Scenario) -> None:
+    shop.query("Key.all().forEach(.delete())")
+
+    shop.converge()
+
+    assert 200 == shop.query("1", shop.secret()).status
+
+
+def test_foreign_secret_is_not_overwritten(new: Scenario) -> None:
+    before = copy.deepcopy(new.put("Secret", "shop-app", data={"password": "cGFzcw=="}))
+
+    assert "SecretConflict" == new.converge()["reason"]
+    assert before == new.kube.objects["Secret", "shop-app"]
+
+
+def test_keys_cannot_share_a_secret(shop: Scenario) -> None:
+    secret = shop.secret()
+    shop.spec["keys"].append({"name": "other", "role": "admin", "secretName": "shop-app"})
+
+    assert "SecretConflict" == shop.converge()["reason"]
+    assert secret == shop.secret()
+
+
+def test_refused_secret_leaves_no_key_behind(new: Scenario) -> None:
+    new.kube.terminating = True
+
+    with pytest.raises(Refused):
+        new.converge()
+
+    assert 0 == new.query("Key.all().count()").data
+
+
+def test_operator_crash_before_any_write_leaves_one_permanent_key(member: MemberProcess) -> None:
+    for writes in itertools.count():
+        scenario = Scenario(member)
+        scenario.kube.faults.crash_after = writes
+        try:
+            scenario.converge()
+        except Crash:
+            assert "True" == scenario.converge()["status"]
+        else:
+            break
+        assert 200 == scenario.query("Product.all().count()", scenario.secret()).status
+        assert 1 == scenario.query("Key.all().where(.ttl == null).count()").data
+    assert writes > 3
+
+
+def test_recreated_resource_keeps_data_and_keys(shop: Scenario) -> None:
+    secret = shop.secret()
+    shop.kube.remove("FaunaDatabase", "shop")
+    assert {} == shop.converge()
+    shop.declare("shop")
+
+    assert "True" == shop.converge()["status"]
+
+    assert secret == shop.secret()
+    assert 1 == shop.query("Product.all().count()", secret).data
+
+
+def test_delete_policy_removes_database_and_secrets(shop: Scenario) -> None:
+    shop.spec["reclaimPolicy"] = "Delete"
+    shop.converge()
+    shop.kube.remove("FaunaDatabase", "shop")
+
+    assert {} == shop.converge()
+
+    assert not shop.database_exists()
+    assert ("Secret", "shop-app") not in shop.kube.objects
+
+
+def test_deletion_waits_for_the_cluster_unless_it_is_gone(shop: Scenario) -> None:
+    shop.spec["reclaimPolicy"] = "Delete"
+    shop.converge()
+    shop.kube.remove("Pod", "orders-1")
+    shop.kube.remove("FaunaDatabase", "shop")
+    assert "ClusterUnavailable" == shop.converge()["reason"]
+
+    shop.kube.remove("FaunaCluster", "orders")
+
+    assert {} == shop.converge()
+    assert shop.database_exists()
+
+
+def test_duplicate_resource_neither_changes_nor_deletes_the_database(shop: Scenario) -> None:
+    shop.declare("another")["spec"]["reclaimPolicy"] = "Delete"
+
+    assert "DuplicateDatabase" == shop.converge("another")["reason"]
+
+    shop.kube.remove("FaunaDatabase", "another")
+    assert {} == shop.converge("another")
+    assert 1 == shop.query("Product.all().count()", shop.secret()).data
