@@ -73,6 +73,7 @@ nav:
           - how-to/access-control.md
           - how-to/databases.md
           - how-to/streams.md
+          - how-to/bulk-changes.md
       - Without Kubernetes:
           - how-to/backup-without-kubernetes.md
           - how-to/point-in-time-without-kubernetes.md

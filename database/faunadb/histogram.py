@@ -5,7 +5,9 @@ concurrent observation.
 """
 
 from bisect import bisect_left
+from collections import deque
 
+RECENT_S = 300.0  # longer than any usual scrape interval
 BUCKET_BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
@@ -27,3 +29,24 @@ class Histogram:
         """Return the maximum duration since the previous call, and reset it."""
         max_s, self._max_s = self._max_s, 0.0
         return max_s
+
+
+class RecentMaximum:
+    """The largest value that was added within `RECENT_S` before the latest one."""
+
+    def __init__(self) -> None:
+        self._candidates: deque[tuple[float, float]] = deque()  # (time, value), values descending
+
+    @property
+    def value(self) -> float:
+        """The maximum, or 0 if nothing has been added. Reading it does not reset it."""
+        return self._candidates[0][1] if self._candidates else 0.0
+
+    def add(self, now_s: float, value: float) -> None:
+        """Record `value` at the monotonic time `now_s`."""
+        candidates = self._candidates
+        while candidates and candidates[-1][1] <= value:
+            candidates.pop()
+        candidates.append((now_s, value))
+        while candidates[0][0] < now_s - RECENT_S:
+            candidates.popleft()

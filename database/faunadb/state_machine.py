@@ -13,7 +13,7 @@ Note: members split the log into different batches, so no result may depend on b
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import Protocol, assert_never
 
 import msgspec
@@ -47,6 +47,7 @@ from faunadb.store.metadata import StateMetadata, lease_worker, metadata_pair, r
 from faunadb.store.mvcc_gc import removed_pairs
 
 NOOP, DATA, CONFIGURATION = 0, 1, 2  # The values of `raft.entries.EntryKind`.
+STEP_PAIRS_MAX = 32  # Pairs written in one step. Each may need a page that is not in memory.
 _HASH_MODULUS = 2**128
 _VERSIONED = b"dis"
 _pack_length = struct.Struct(">H").pack
@@ -176,17 +177,38 @@ class StateMachine:
         Raises `Malformed` for an invalid entry, and `Corrupt` if the batch raises the feature level
         beyond the supported one. In both cases nothing is applied and the caller must crash.
         """
+        steps = self.apply_in_steps(entries)
+        try:
+            while True:
+                next(steps)
+        except StopIteration as end:
+            outcomes: tuple[Outcome, ...] = end.value
+            return outcomes
+
+    def apply_in_steps(
+        self, entries: Sequence[LogEntry]
+    ) -> Generator[None, None, tuple[Outcome, ...]]:
+        """Do the work of `apply`, and yield after each short step so that the caller can pause.
+
+        The write transaction stays open between steps. Readers see nothing until the last one.
+        """
         if not entries:
             return ()
+        outcomes = []
         with self._kv.write() as writer:
             batch = _Batch(writer, self._record, self._oldest_request)
-            outcomes = tuple([batch.apply(entry) for entry in entries])
+            for entry in entries:
+                outcome = batch.apply(entry)
+                outcomes.append(outcome)
+                if isinstance(outcome, Applied):
+                    yield from batch.write(outcome.transaction)
+                yield
             check_feature_level(batch.record().feature_level, self._supported_level)
             batch.finish()
         if end := self._verified_end:
             self._verified_hash += sum([change for key, change in batch.changes if key < end])
         self._record, self._oldest_request = batch.record(), batch.oldest_request
-        return outcomes
+        return tuple(outcomes)
 
     def verify_hash(self, start: bytes, end: bytes | None) -> bool:
         """Add a range of keys to a recomputation of the state hash, which begins at `b""`.
@@ -288,6 +310,7 @@ class _Batch:
         self._writer.put_many([metadata_pair(self.record())])
 
     def apply(self, entry: LogEntry) -> Outcome:
+        """Apply an entry. For a transaction, the caller must then run `write`."""
         term, index = self._applied
         assert entry.index == index + 1, "entries must be applied in order"
         assert entry.term >= term, "the term must not decrease"
@@ -307,7 +330,6 @@ class _Batch:
     def _apply_data(self, entry: LogEntry) -> Outcome:
         index, payload = entry.index, decode_payload(entry.payload)
         if isinstance(payload, Transaction):
-            self._apply_transaction(payload)
             return Applied(index, payload)
         match payload:
             case RaiseCeiling(ceiling):
@@ -340,7 +362,8 @@ class _Batch:
         self._record = msgspec.structs.replace(self._record, open_for_clients=enabled)
         return WritesEnabled(index) if enabled else WritesDisabled(index)
 
-    def _apply_transaction(self, transaction: Transaction) -> None:
+    def write(self, transaction: Transaction) -> Iterator[None]:
+        """Write the pairs of a transaction, and yield after each `STEP_PAIRS_MAX` of them."""
         assert transaction.ts > self._last_ts, "timestamps must increase in log order"
         self._last_ts = transaction.ts
         self._ceiling = max(self._ceiling, transaction.ceiling, transaction.ts)
@@ -352,6 +375,9 @@ class _Batch:
             if key[-keys.SUFFIX_BYTES :] != suffix or key[0] not in _VERSIONED:
                 raise Malformed("a written key is not a version with the transaction's timestamp")
             self._puts.append((key, raw))
+            if len(self._puts) >= STEP_PAIRS_MAX:
+                self._flush()
+                yield
         if transaction.request is not None:
             self._record_request(transaction.request, transaction)
         oldest = self.oldest_request

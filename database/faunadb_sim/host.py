@@ -49,6 +49,7 @@ from faunadb.raft.events import EMPTY, Event, Role, Tick, Token, Update, Write
 from faunadb.raft.messages import Message
 from faunadb.raft.state import CoreConfig
 from faunadb.server.bootstrap import describe
+from faunadb.state_machine import Outcome
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.disk import PowerLoss, SimDisk, SimEngines
 from faunadb_sim.durability_model import DurabilityModel
@@ -109,13 +110,10 @@ class ObservedState(AppliedState):
         self.on_apply(self.applied, entries)
         super().apply(entries)
 
-    def flush(self) -> None:
-        if not self._unflushed:
-            return
-        before = self._machine.record
-        AppliedState.flush(self)
-        if self._machine.record is not before:
-            self.on_flush(self.applied, self._machine.record.state_hash)
+    def _on_stored(self, outcomes: Sequence[Outcome]) -> None:
+        super()._on_stored(outcomes)
+        record = self._machine.record
+        self.on_flush(record.applied[1], record.state_hash)
 
     @property
     def state_hash(self) -> bytes:
@@ -560,6 +558,8 @@ class Host:
         assert self.process is not None
         self._is_batch_open = False
         self.process.member.flush_batch()
+        if self.process.member.has_backlog:
+            self._open_batch()
 
     def _tick(self) -> None:
         assert self.process is not None

@@ -189,3 +189,11 @@ def test_streams_guide(tmp_path: Path) -> None:
     assert 2 == output.count('"type":"add"')
     assert 2 == output.count('"type":"remove"')
     assert '{"type":"status"' in output
+
+
+def test_bulk_changes_guide(tmp_path: Path) -> None:
+    """Five batches update every document, and five more delete all but ten."""
+    output = run_page("how-to/bulk-changes.md", tmp_path)
+
+    assert str(["archived"] * 10) in output
+    assert 10 == output.count("next ID:")

@@ -5,6 +5,7 @@ from mutation.model import Mutation
 TESTS = "tests/unit/faunadb/node"
 JUMPS = f"{TESTS}/cluster/test_clock_jumps.py"
 TIME_KEEPER = "tests/unit/faunadb/server/test_time_keeper.py"
+BOUNDED = f"{TESTS}/test_bounded_work.py"
 
 MUTATIONS = (
     Mutation(
@@ -18,7 +19,7 @@ MUTATIONS = (
     Mutation(
         name="new leader's timestamps ignore earlier timestamps",
         file="node/member.py",
-        old="counter=TimestampCounter(self.state.highest_us(tail)),",
+        old="counter=TimestampCounter(highest_us),",
         new="counter=TimestampCounter(0),",
         test=f"{TESTS}/cluster/test_clock.py::test_new_leader_starts_above_all_issued_timestamps",
         # `unbound_variable` occurs when a query's timestamp precedes an acknowledged schema change.
@@ -143,9 +144,44 @@ MUTATIONS = (
     Mutation(
         name="read misses applied entries that are not flushed",
         file="node/applied_state.py",
-        old="Outcome | NotReadOnly:\n        self.flush()\n",
-        new="Outcome | NotReadOnly:\n",
+        old="self.when_stored(lambda: self.run_queue.run(evaluate))",
+        new="self.run_queue.run(evaluate)",
         test=f"{TESTS}/test_member.py::test_read_sees_applied_writes_before_next_tick",
+    ),
+    Mutation(
+        name="keys that a scan skips are not counted",
+        file="node/query/metered_reader.py",
+        old="            self._charge(pair[1])\n",
+        new="",
+        test=f"{BOUNDED}::test_scan_over_dead_keys_moves_to_worker",
+    ),
+    Mutation(
+        name="write into a dead range stays hidden",
+        file="store/overlay.py",
+        old="        self.dead_ranges.written(prefixes)\n",
+        new="",
+        test=f"{BOUNDED}::test_document_written_into_dead_range_is_found",
+    ),
+    Mutation(
+        name="dead range from a worker ignores concurrent writes",
+        file="store/overlay.py",
+        old="            self.dead_ranges.written(self.window.written_after(base))\n",
+        new="",
+        test=f"{BOUNDED}::test_document_written_during_worker_scan_is_found",
+    ),
+    Mutation(
+        name="unproven read runs in a worker that discards its writes",
+        file="node/applied_state.py",
+        old="if self._is_read_only_at(query, ts):",
+        new="if True:",
+        test=f"{BOUNDED}::test_large_schema_is_loaded_in_bounded_steps",
+    ),
+    Mutation(
+        name="new leader ignores entries that are applied but not stored",
+        file="node/applied_state.py",
+        old="        tail = (*self._unflushed, *tail)\n",
+        new="",
+        test=f"{BOUNDED}::test_new_leader_sees_entries_that_it_has_not_stored_yet",
     ),
     Mutation(
         name="follower reads before it has applied the read point",

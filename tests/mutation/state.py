@@ -81,8 +81,8 @@ MUTATIONS = (
     Mutation(
         name="MVCC snapshot misses writes at its own timestamp",
         file="store/keyspace/mvcc.py",
-        old="        if tail < first:\n",
-        new="        if tail <= first:\n",
+        old="if tail >= first and prefix != done:",
+        new="if tail > first and prefix != done:",
         test=f"{STORE}/keyspace/test_mvcc.py::test_snapshot_reads_match_model",
     ),
     Mutation(

@@ -11,10 +11,12 @@ from functools import lru_cache, partial
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower import lambda_code, lower
 from faunadb.fql.compiler.scope import THIS, Scope, placeholder_name
-from faunadb.fql.runtime.program import Program, is_read_only, walk_nodes
+from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.runtime.compile_budget import check_compilable
+from faunadb.fql.runtime.program import Program, Uses, is_read_only, uses_of, walk_nodes
 from faunadb.fql.runtime.state import Compiler, LambdaCode
 from faunadb.fql.stdlib import STANDARD_LIBRARY
-from faunadb.fql.syntax.nodes import Block, Expr, Lambda, Parameter, Placeholder, ShortLambda
+from faunadb.fql.syntax.nodes import Block, Lambda, Parameter, Placeholder, ShortLambda
 from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_query
 from faunadb.model.schema import Schema
 
@@ -24,18 +26,27 @@ assert STANDARD_LIBRARY
 STORED_CODES_MAX = 4096
 
 
-def compile_query(text: str, schema: Schema, arguments: tuple[str, ...] = ()) -> Program:
+def compile_query(
+    text: str, schema: Schema, arguments: tuple[str, ...] = (), budget: Budget | None = None
+) -> Program:
     """Compile a query whose request binds the variables `arguments`, in that order.
 
     Raises `InvalidQuery` for a syntax error and `QueryError` if the query is nested too deeply.
+    Raises `OverBudget` if `budget` does not allow parsing the functions that the query may call.
     """
+
+    def uses_of_function(body: str) -> Uses:
+        if budget is not None:
+            check_compilable(body, budget)
+        return _stored_uses(schema.scope, body)
+
     placeholders = text.count("\0") // 2
     try:
         tree = parse_query(text, placeholders=placeholders)
         names = [placeholder_name(number) for number in range(placeholders)]
         scope = Scope([*names, *arguments], "*query*")
         body = lower(tree, scope)
-        read_only = is_read_only(tree, schema, _parse_body)
+        read_only = is_read_only(tree, schema, uses_of_function)
     except RecursionError:
         raise _nesting_error() from None
     return Program(
@@ -66,8 +77,9 @@ def _nesting_error() -> QueryError:
     )
 
 
-def _parse_body(text: str) -> Expr:
-    return parse_lambda(text)
+@lru_cache(STORED_CODES_MAX)
+def _stored_uses(database: int, text: str) -> Uses:
+    return uses_of(parse_lambda(text))
 
 
 def _function(node: Lambda | ShortLambda, captures: tuple[str, ...], text: str,

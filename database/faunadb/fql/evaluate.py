@@ -18,6 +18,7 @@ from faunadb.fql.executor.hints import Hints
 from faunadb.fql.executor.materialize import materialize
 from faunadb.fql.executor.member_access import global_value
 from faunadb.fql.runtime.budget import FRAMES_MAX, Budget, OverBudget
+from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import MODULES, SYSTEM_BY_NAME, find_definition
 from faunadb.fql.runtime.program import Program
 from faunadb.fql.runtime.registry import parse_decimal
@@ -81,7 +82,8 @@ def run(
     `InvalidRequest` if a variable refers to a module or definition that does not exist, and
     `OverBudget` if the budget runs out.
     """
-    rt = Runtime(view, context, program.compiler, steps_left=budget.steps_max)
+    compiler = within_budget(program.compiler, budget)
+    rt = Runtime(view, context, compiler, steps_left=budget.steps_max)
     if program.read_only:
         rt.effect_limit, rt.effect_scope = READ, "a query that is proven to be read-only"
     if context.hints:

@@ -4,19 +4,25 @@
 the tip for a new leader.
 
 Applied entries are already durable in the log, so writing them to the store can be deferred.
-`flush` writes them in one transaction, on every tick and before a query reads the applied state. A
-write's response therefore does not wait for a store commit, and many writes share one.
+A flush starts on every tick and before a query reads the applied state. A write's response
+therefore does not wait for a store commit, and many writes share one.
+
+A flush that needs more than one time slice, because an entry is large or its pages are not in
+memory, continues in later batches (safety rule 29 in `docs/internals/safety.md`). Until it ends,
+reads wait, and properties such as `last_ts` describe the store and lag behind `applied`.
 
 Note: installing a snapshot replaces the store. `reopen` must then rebuild everything derived from
 the old one, such as the state machine and the schema caches.
 """
 
-from collections.abc import Callable
+import math
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from faunadb.errors import DeadlineExceeded, InvalidRequest, Unauthorized
 from faunadb.fql.auth.database_scope import select_database
-from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.fql.runtime.budget import Budget, OverBudget
 from faunadb.fql.wire.request_body import check_nesting
 from faunadb.model.codec import (
     FEATURE_LEVEL,
@@ -30,10 +36,12 @@ from faunadb.model.schema import ROOT, Schema
 from faunadb.node.leader import Tip
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_ERRORS
+from faunadb.node.query.metered_reader import MeteredReader, TimeLimit
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query
 from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.query.subscriptions import Subscriptions
+from faunadb.node.run_queue import SLICE_S, RunQueue, Work
 from faunadb.node.tip import LeaderTip, Workers
 from faunadb.ports import Clock
 from faunadb.raft.entries import (
@@ -45,6 +53,7 @@ from faunadb.raft.entries import (
     decode_configuration,
 )
 from faunadb.state_machine import Applied, Hashed, StateMachine
+from faunadb.state_machine import Outcome as EntryOutcome
 from faunadb.store.change_cache import KEYS_MAX, ChangeCache
 from faunadb.store.changes import Change, EventPosition, KeyRange
 from faunadb.store.effects import changes_schema
@@ -56,7 +65,12 @@ from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
 HASHES_KEPT_MAX = 64
-UNFLUSHED_ENTRIES_MAX = 256  # flushing this many blocks the event loop for about 5 ms
+# The limits of one store transaction. A larger entry gets a transaction of its own.
+FLUSH_ENTRIES_MAX = 256
+FLUSH_BYTES_MAX = 1024 * 1024
+# With this much waiting behind the open store transaction, no further entries are applied.
+BACKLOG_ENTRIES_MAX = 1024
+BACKLOG_BYTES_MAX = 1024 * 1024
 
 
 class AppliedState:
@@ -80,6 +94,10 @@ class AppliedState:
         self._new_hashes: list[tuple[Index, bytes]] = []
         self._ids: IdSource | None = None
         self._unflushed: list[Entry] = []
+        self._waiting_bytes = 0  # the size of the unflushed entries outside the open transaction
+        self._flush_steps: Iterator[None] | None = None  # a flush that has run out of time
+        self._waiting_for_store: deque[tuple[Index, Work]] = deque()
+        self.run_queue = RunQueue(clock.monotonic_s)
         self.subscriptions = Subscriptions()
         self._change_cache = ChangeCache(change_cache_keys)
         self.reopen(kv)
@@ -116,23 +134,77 @@ class AppliedState:
         return self._metadata.ceiling
 
     @property
+    def is_flushing(self) -> bool:
+        return self._flush_steps is not None
+
+    @property
+    def is_backlogged(self) -> bool:
+        return self.is_flushing and (
+            len(self._unflushed) >= BACKLOG_ENTRIES_MAX or self._waiting_bytes >= BACKLOG_BYTES_MAX
+        )
+
+    @property
     def _metadata(self) -> StateMetadata:
-        """The state's metadata as of `applied`. Reading it flushes."""
-        self.flush()
+        """The store's metadata. Reading it starts a flush, so do not read it with a reader open."""
+        self.start_flush()
         return self._machine.record
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
         self._unflushed.extend(entries)
         self._applied = entries[-1].index
-        if len(self._unflushed) >= UNFLUSHED_ENTRIES_MAX or self.subscriptions:
-            self.flush()
+        self._waiting_bytes += sum(len(entry.raw) for entry in entries)
+        is_full = (
+            len(self._unflushed) >= FLUSH_ENTRIES_MAX or self._waiting_bytes >= FLUSH_BYTES_MAX
+        )
+        if is_full or self.subscriptions:
+            self.start_flush()
 
     def flush(self) -> None:
-        if not self._unflushed:
-            return
-        # A failure here is fatal, and leaves all the entries unflushed.
-        outcomes = self._machine.apply(self._unflushed)
-        self._unflushed = []
+        self._flush_for(math.inf)
+
+    def start_flush(self) -> None:
+        if self._unflushed and not self.is_flushing:
+            self._flush_for(SLICE_S)
+
+    def continue_flush(self) -> None:
+        if self.is_flushing:
+            self._flush_for(SLICE_S)
+
+    def when_stored(self, work: Work) -> None:
+        """Run `work` once every entry applied so far is in the store."""
+        self.start_flush()
+        if self._unflushed:
+            self._waiting_for_store.append((self._applied, work))
+        else:
+            work()
+
+    def _flush_for(self, seconds: float) -> None:
+        """Flush for about `seconds`. A failure is fatal, and leaves the entries unflushed."""
+        now_s = self._clock.monotonic_s
+        until_s = now_s() + seconds
+        steps, self._flush_steps = self._flush_steps or self._store_entries(), None
+        for _ in steps:
+            if now_s() >= until_s:
+                self._flush_steps = steps
+                return
+
+    def _store_entries(self) -> Iterator[None]:
+        """Write the unflushed entries to the store, and yield wherever the flush can pause."""
+        while self._unflushed:
+            count = size = 0
+            for entry in self._unflushed[:FLUSH_ENTRIES_MAX]:
+                if count and size + len(entry.raw) > FLUSH_BYTES_MAX:
+                    break
+                count, size = count + 1, size + len(entry.raw)
+            self._waiting_bytes -= size
+            outcomes = yield from self._machine.apply_in_steps(self._unflushed[:count])
+            del self._unflushed[:count]
+            self._on_stored(outcomes)
+
+    def _on_stored(self, outcomes: Sequence[EntryOutcome]) -> None:
+        waiting, stored = self._waiting_for_store, self._machine.record.applied[1]
+        while waiting and waiting[0][0] <= stored:
+            self.run_queue.defer(waiting.popleft()[1])
         for outcome in outcomes:
             if isinstance(outcome, Applied):
                 ts, writes = outcome.transaction.ts, outcome.transaction.writes
@@ -148,6 +220,7 @@ class AppliedState:
 
     def tip(self, term: Term, tail: tuple[Entry, ...]) -> Tip:
         overlay = Overlay(self._metadata)
+        tail = (*self._unflushed, *tail)
         overlay.load([((entry.term, entry.index), _payload(entry)) for entry in tail])
         return LeaderTip(
             term=term,
@@ -156,14 +229,14 @@ class AppliedState:
             engine=self._engine,
             workers=self._workers,
             clock=self._clock,
-            flush=self.flush,
+            when_stored=self.when_stored,
             generate_id=self._generate_id,
         )
 
     def highest_us(self, tail: tuple[Entry, ...]) -> int:
         record = self._metadata
         highest = max(record.last_ts, record.ceiling)
-        for entry in tail:
+        for entry in (*self._unflushed, *tail):
             match _payload(entry):
                 case Transaction(ts=ts, ceiling=ceiling):
                     highest = max(highest, ts, ceiling)
@@ -187,10 +260,16 @@ class AppliedState:
         return lease.worker if lease is not None else 0
 
     def is_read_only(self, query: Query) -> bool:
-        schema = self._schema_for(query.caller)
+        try:
+            schema = self._schema_for(query.caller)
+        except OverBudget:
+            return True  # `read_at` reroutes the query unless it can prove that
         if schema is None:
             # Do not compile for an invalid secret. `read_at` makes the authoritative check.
             return True
+        return self._is_read_only_in(schema, query)
+
+    def _is_read_only_in(self, schema: Schema, query: Query) -> bool:
         if query.feed is not None:
             return True
         if query.schema is not None:
@@ -198,13 +277,24 @@ class AppliedState:
         if is_large(query):
             check_nesting(query.body)
             return False
+        budget = Budget(check_time=TimeLimit(self._clock.monotonic_s).check)
         try:
-            prepared = self._engine.programs.prepare(query, schema)
+            prepared = self._engine.programs.prepare(query, schema, budget)
         except OverBudget:
             return False  # too long to compile here, so the leader passes it to a worker
         return isinstance(prepared, QueryResponse) or prepared.program.read_only
 
     def read_at(
+        self,
+        query: Query,
+        ts: int,
+        deadline_s: float,
+        done: Callable[[Outcome | NotReadOnly], None],
+    ) -> None:
+        evaluate = partial(self._read_or_delegate, query, ts, deadline_s, done)
+        self.when_stored(lambda: self.run_queue.run(evaluate))
+
+    def _read_or_delegate(
         self,
         query: Query,
         ts: int,
@@ -217,7 +307,10 @@ class AppliedState:
         try:
             outcome = self._read(query, ts)
         except OverBudget:
-            self._workers.read(query, ts, deadline_s, done)
+            if self._is_read_only_at(query, ts):
+                self._workers.read(query, ts, deadline_s, done)
+            else:
+                done(NotReadOnly())
         except InvalidRequest as error:
             done(error)
         else:
@@ -244,26 +337,38 @@ class AppliedState:
         return hashes
 
     def hash_at(self, index: Index) -> bytes | None:
-        self.flush()
+        self.start_flush()
         return self._hashes.get(index)
 
+    def _is_read_only_at(self, query: Query, ts: int) -> bool:
+        """Return whether a query that ran out of budget is proven not to write at `ts`.
+
+        It may have run out before it was compiled, and a worker discards the writes of a read.
+        """
+        if query.feed is not None:
+            return True
+        try:
+            schema = self._schema_at(query.caller, ts)
+            return schema is not None and self._is_read_only_in(schema, query)
+        except (OverBudget, InvalidRequest):
+            return False
+
     def _read(self, query: Query, ts: int) -> Outcome | NotReadOnly:
-        self.flush()
-        with self._kv.read() as reader:
+        with self._kv.read() as stored:
+            reader = MeteredReader(stored, self._clock.monotonic_s)
             schema_of = partial(self._schema, reader, ts)
             if query.feed is not None:
                 params = EvaluationParams(
                     ts,
-                    Budget(STEPS_ON_LOOP),
+                    reader.budget,
                     _never_late,
                     _defer_id_to_worker,
                     self._cached_changes,
                 )
                 return self._engine.feed(query, schema_of, reader, params)
             try:
-                response = self._execute_read(
-                    query, self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
-                )
+                root = self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
+                response = self._execute_read(query, root, reader.budget)
             except NotReadOnly as not_read_only:
                 return not_read_only
             except INTERNAL_ERRORS as error:
@@ -271,8 +376,9 @@ class AppliedState:
                 return fill_txn_time(INTERNAL_ERROR_RESPONSE, ts)
             return fill_txn_time(response, ts) if isinstance(response, QueryResponse) else response
 
-    def _execute_read(self, query: Query, root: QueryView) -> QueryResponse | NotReadOnly:
-        budget = Budget(STEPS_ON_LOOP)
+    def _execute_read(
+        self, query: Query, root: QueryView, budget: Budget
+    ) -> QueryResponse | NotReadOnly:
         entered = self._engine.enter(query, root, budget)
         if isinstance(entered, QueryResponse):
             return entered
@@ -282,7 +388,7 @@ class AppliedState:
         if query.schema is not None:
             return self._engine.schema(query.schema, view, budget, context)
         prepared = self._engine.programs.prepare(
-            query, view.schema, typechecked=context.typechecked
+            query, view.schema, budget, typechecked=context.typechecked
         )
         if isinstance(prepared, QueryResponse):
             return prepared
@@ -297,16 +403,24 @@ class AppliedState:
         through_ts: int,
         spend: Callable[[int], None],
     ) -> tuple[list[Change], bool] | None:
-        return self._change_cache.changes(key_range, after, self.last_ts, through_ts, spend)
+        stored_ts = self._machine.record.last_ts
+        return self._change_cache.changes(key_range, after, stored_ts, through_ts, spend)
 
     def _schema_for(self, caller: Caller) -> Schema | None:
-        """Return the schema of the caller's database, or None if the caller cannot access it."""
+        """Return the latest schema of the caller's database, as `_schema_at` does."""
         if caller.claim is None and not caller.path and ROOT in self._latest_schemas:
             return self._latest_schemas[ROOT]
-        self.flush()
-        with self._kv.read() as reader:
-            schema_of = partial(self._schema, reader, self.last_ts)
-            root = self._engine.view(reader, schema_of, self.last_ts, _defer_id_to_leader)
+        return self._schema_at(caller, self.last_ts)
+
+    def _schema_at(self, caller: Caller, ts: int) -> Schema | None:
+        """Return the schema of the caller's database, or None if the caller cannot access it.
+
+        Raises `OverBudget`.
+        """
+        with self._kv.read() as stored:
+            reader = MeteredReader(stored, self._clock.monotonic_s)
+            schema_of = partial(self._schema, reader, ts)
+            root = self._engine.view(reader, schema_of, ts, _defer_id_to_leader)
             try:
                 return select_database(root, caller.claim, caller.path)[0].schema
             except Unauthorized:
@@ -323,7 +437,8 @@ class AppliedState:
         if schema is None:
             if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
                 self._latest_schemas.clear()
-            schema = self._latest_schemas[scope] = self._schemas.at(reader, scope, self.last_ts)
+            stored_ts = self._machine.record.last_ts
+            schema = self._latest_schemas[scope] = self._schemas.at(reader, scope, stored_ts)
         return schema if schema.version <= ts else self._schemas.at(reader, scope, ts)
 
     def _lease(self, process: bytes) -> Lease | None:
@@ -341,7 +456,7 @@ class AppliedState:
 
 
 def _never_late() -> bool:
-    """Report no timeout. On the event loop, the step budget already limits the time."""
+    """Report no timeout. On the event loop, the budget already limits the time."""
     return False
 
 

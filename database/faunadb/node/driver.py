@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeVarTuple
 
 from faunadb.errors import TooManyPending
-from faunadb.histogram import Histogram
+from faunadb.histogram import Histogram, RecentMaximum
 from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.request import Query, Reply
 from faunadb.ports import Clock
@@ -22,17 +22,27 @@ from faunadb.raft.messages import Message
 
 Arguments = TypeVarTuple("Arguments")
 
-CATCH_UP_TICKS_MAX = 5  # the most ticks delivered at once after the event loop was blocked
+# The most ticks delivered at once after the event loop was blocked. It equals the heartbeat
+# interval, so a leader that has missed a heartbeat sends it immediately.
+CATCH_UP_TICKS_MAX = 10
 
 _STOPPED_MESSAGE = "This member has left the cluster. Send the query to another member."
 
 
 class MemberDriver:
-    """Runs `member` on the current event loop. `fatal` must terminate the process."""
+    """Runs `member` on the current event loop. `fatal` must terminate the process.
+
+    `cpu_time_s` returns the CPU time that the calling thread has used.
+    """
 
     def __init__(
-        self, member: Member, clock: Clock, fatal: Callable[[BaseException], None]
+        self,
+        member: Member,
+        clock: Clock,
+        fatal: Callable[[BaseException], None],
+        cpu_time_s: Callable[[], float] = lambda: 0.0,
     ) -> None:
+        self._cpu_time_s = cpu_time_s
         self.member = member
         self._clock, self._fatal = clock, fatal
         self._loop = asyncio.get_running_loop()
@@ -40,6 +50,8 @@ class MemberDriver:
         self._stopped = False
         self.heartbeat_s = clock.monotonic_s()  # time of the last tick, for the liveness probe
         self.delays = Histogram()  # how late each tick was, in seconds
+        self.longest_delay = RecentMaximum()
+        self.longest_cpu_time = RecentMaximum()  # used by the event loop between two ticks
 
     # ------------------------------------------------------------ events
 
@@ -77,18 +89,21 @@ class MemberDriver:
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
             return
-        if not self._flush_scheduled:
-            self._flush_scheduled = True
-            self._loop.call_soon(self._flush_batch)
+        self._schedule_flush()
 
     # ------------------------------------------------------------ time
 
     async def run_ticker(self) -> None:
         """Tick the member every `TICK_S` until the driver stops."""
         due_s = self.heartbeat_s = self._clock.monotonic_s()
+        cpu_s = self._cpu_time_s()
         while not self._stopped:
             now_s = self._clock.monotonic_s()
-            self.delays.add(max(0.0, now_s - self.heartbeat_s - TICK_S))
+            delay_s = max(0.0, now_s - self.heartbeat_s - TICK_S)
+            cpu_before_s, cpu_s = cpu_s, self._cpu_time_s()
+            self.delays.add(delay_s)
+            self.longest_delay.add(now_s, delay_s)
+            self.longest_cpu_time.add(now_s, cpu_s - cpu_before_s)
             ticks = min(int((now_s - due_s) / TICK_S), CATCH_UP_TICKS_MAX)
             for _ in range(ticks):
                 self.act(self.member.tick)
@@ -100,6 +115,13 @@ class MemberDriver:
         """Stop accepting events, and fail all pending queries."""
         self._stopped = True
         self.member.router.close()
+        if self.member.state.is_flushing:
+            self.member.state.flush()  # ends the open write transaction
+
+    def _schedule_flush(self) -> None:
+        if not self._flush_scheduled:
+            self._flush_scheduled = True
+            self._loop.call_soon(self._flush_batch)
 
     def _flush_batch(self) -> None:
         self._flush_scheduled = False
@@ -109,6 +131,9 @@ class MemberDriver:
             self.member.flush_batch()
         except Exception as error:  # noqa: BLE001 - every exception is fatal
             self._crash(error)
+            return
+        if self.member.has_backlog:
+            self._schedule_flush()
 
     def _crash(self, error: BaseException) -> None:
         self._stopped = True

@@ -47,6 +47,7 @@ from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.node.query.request import Query
 from faunadb.node.routing.router import Done, NotLeader
+from faunadb.node.run_queue import Work
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects
@@ -68,6 +69,7 @@ NO_SPACE_LEFT = (
 BACKLOG_FULL = (
     f"The leader has more than {BACKLOG_BYTES_MAX >> 20} MiB of uncommitted writes. Retry later."
 )
+_CONTENDED = "Transaction was aborted due to detection of concurrent modification."
 _TOO_MANY_WRITES = f"The leader has {PROPOSALS_PENDING_MAX} writes in flight. Retry later."
 _WRITES_NOT_ENABLED = "The cluster is not open for writes yet. Retry when all voters have joined."
 _RESPONSE_TOO_LARGE = (
@@ -122,7 +124,7 @@ class Tip(Protocol):
     """The applied state plus every later log entry (safety rule 2). Implemented in `tip.py`."""
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
-        """Evaluate a query on the event loop. Raises `OverBudget` if it takes too many steps."""
+        """Evaluate a query on the event loop. Raises `OverBudget` if that takes too long."""
         ...
 
     def evaluate_in_worker(
@@ -195,6 +197,7 @@ class Leader:
 
     `log_last` returns the last index of the Raft log, and `backlog_bytes` the size of its
     uncommitted entries. `ceiling_us` is the highest timestamp or ceiling that the leader inherited.
+    `run` runs work now or in a later batch.
     """
 
     def __init__(
@@ -209,7 +212,9 @@ class Leader:
         clock: Clock,
         cluster_clock: ClusterClock,
         admission: DiskAdmission,
+        run: Callable[[Work], None] = lambda work: work(),
     ) -> None:
+        self._run = run
         self.term = term
         self.read_index = ReadIndexBatcher()
         self._counter, self._tip, self._clock = counter, tip, clock
@@ -237,7 +242,7 @@ class Leader:
         elif not self._has_lease:
             self._waiting_for_lease.append(lambda: self.write(query, deadline_s, done))
         elif not self._handle_retry(query, deadline_s, done):
-            self._evaluate(query, deadline_s, done)
+            self._evaluate(query, deadline_s, done, query.attempts_max)
 
     def read_point(
         self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
@@ -276,7 +281,7 @@ class Leader:
         self._has_lease = True
         waiting, self._waiting_for_lease = self._waiting_for_lease, []
         for resume in waiting:
-            resume()
+            self._run(resume)
 
     def run_background_step(self) -> None:
         """Propose one step of an index build or of history removal, if one is due."""
@@ -410,7 +415,12 @@ class Leader:
             self._reply_when_confirmed(known.response, done)
         return True
 
-    def _evaluate(self, query: Query, deadline_s: float, done: Done) -> None:
+    def _evaluate(self, query: Query, deadline_s: float, done: Done, attempts_left: int) -> None:
+        """Make one attempt, at the tip if possible.
+
+        An attempt after a conflict also starts here. The worker may have loaded the pages or found
+        the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
+        """
         try:
             if not self._advance_past(query.last_txn_ts):
                 done(NotLeader())
@@ -420,16 +430,15 @@ class Leader:
         except InvalidRequest as error:
             done(error)
         except OverBudget:
-            self._evaluate_in_worker(query, deadline_s, done, query.attempts_max)
+            self._evaluate_in_worker(query, deadline_s, done, attempts_left)
         else:
+            evaluated = _with_retry_count(evaluated, query.attempts_max - attempts_left)
             self._finish_write(query, evaluated, ts, deadline_s, done)
 
     def _evaluate_in_worker(
         self, query: Query, deadline_s: float, done: Done, attempts_left: int
     ) -> None:
-        if not attempts_left:
-            done(Contended("Transaction was aborted due to detection of concurrent modification."))
-            return
+
         ts = self._counter.issue(self._cluster_clock.now_us())
 
         def on_result(outcome: Evaluated | FaunaError) -> None:
@@ -453,8 +462,10 @@ class Leader:
                     self._finish_write(
                         query, _with_retry_count(outcome, retries), now, deadline_s, done
                     )
+                elif attempts_left > 1:
+                    self._evaluate(query, deadline_s, done, attempts_left - 1)
                 else:
-                    self._evaluate_in_worker(query, deadline_s, done, attempts_left - 1)
+                    done(Contended(_CONTENDED))
 
         self._tip.evaluate_in_worker(query, ts, deadline_s, on_result)
 

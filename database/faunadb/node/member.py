@@ -46,10 +46,12 @@ from faunadb.node.routing.messages import (
 )
 from faunadb.node.routing.reply_queue import ReplyQueue
 from faunadb.node.routing.router import Done, NotLeader, ReadDone, Router
+from faunadb.node.run_queue import RunQueue
 from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import (
+    ApplyPaused,
     ChangeRequested,
     ChangeResult,
     DiskState,
@@ -86,6 +88,21 @@ class State(Protocol):
     def applied(self) -> Index: ...
 
     @property
+    def run_queue(self) -> RunQueue:
+        """The queue through which all compilation and evaluation on the event loop passes."""
+        ...
+
+    @property
+    def is_flushing(self) -> bool:
+        """Whether a flush has run out of time, so that `continue_flush` must be called."""
+        ...
+
+    @property
+    def is_backlogged(self) -> bool:
+        """Whether so many entries wait for the store that no more should be applied."""
+        ...
+
+    @property
     def is_open(self) -> bool:
         """Whether client writes are enabled (safety rule 26)."""
         ...
@@ -115,7 +132,15 @@ class State(Protocol):
         ...
 
     def flush(self) -> None:
-        """Write all applied entries to the store in one transaction."""
+        """Write all applied entries to the store, however long that takes."""
+        ...
+
+    def start_flush(self) -> None:
+        """Write applied entries to the store for one time slice, unless `is_flushing`."""
+        ...
+
+    def continue_flush(self) -> None:
+        """Write applied entries to the store for one time slice if `is_flushing`."""
         ...
 
     def tip(self, term: Term, tail: tuple[Entry, ...]) -> Tip:
@@ -193,7 +218,7 @@ class Member:
     ) -> None:
         self.identity, self.core, self.state = identity, core, state
         self.own_id = identity.member_id
-        self.router = Router(self, clock, random)
+        self.router = Router(self, clock, random, state.run_queue.run)
         self.leadership: Leader | None = None
         self._log, self._peers, self._snapshots = log, peers, snapshots
         self._stored_log = stored_log
@@ -209,6 +234,7 @@ class Member:
         self._changes: dict[int, Callable[[ChangeResult], None]] = {}
         self._ticks = 0
         self._stall_ticks = 0
+        self._is_apply_paused = False
         self._replies = ReplyQueue(self.send, clock.monotonic_s)
         self.diverged: set[MemberId] = set()  # members whose state hash differed from ours
         peers.set_peers(core.configuration[1])
@@ -341,7 +367,16 @@ class Member:
             self.leadership.propose(EnableWrites())
 
     def flush_batch(self) -> None:
-        """End the current batch: propose its entries and start its ReadIndex round."""
+        """End the current batch: propose its entries and start its ReadIndex round.
+
+        Work that earlier batches left over first gets one time slice. Call this again soon while
+        `has_backlog` is true.
+        """
+        if self.state.is_flushing:
+            self.state.continue_flush()
+            self._check_lease()
+        self._pace_apply()
+        self.state.run_queue.next_slice()
         self.router.flush_batch()
         self._effects.flush()
         leadership = self.leadership
@@ -351,6 +386,11 @@ class Member:
             self._effects.step(ReadRequested(self._read_tokens))
         if leadership is not None:
             leadership.end_view()
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether work is waiting for the next `flush_batch`."""
+        return self.state.is_flushing or bool(self.state.run_queue)
 
     @property
     def pending_read_count(self) -> int:
@@ -371,6 +411,9 @@ class Member:
         return self.state.is_read_only(query)
 
     def write(self, query: Query, deadline_s: float, done: Done) -> None:
+        self.state.run_queue.run(partial(self._write, query, deadline_s, done))
+
+    def _write(self, query: Query, deadline_s: float, done: Done) -> None:
         if self.leadership is None or self.core.transferring_to:
             done(NotLeader())
         else:
@@ -410,13 +453,13 @@ class Member:
         leadership = self.leadership
         if leadership is not None:
             leadership.end_view()
-            if not leadership.has_lease and self.state.has_lease(self._process):
-                leadership.lease_granted()
+            self._check_lease()
             for entry in entries:
                 leadership.committed(entry.index, entry.term)
             leadership.read_index.applied(entries[-1].index)
         if self._pending_reads:
             self._resume_pending_reads()
+        self._pace_apply()
 
     def read_ready(self, ready: ReadReady) -> None:
         if self.leadership is None:
@@ -526,26 +569,39 @@ class Member:
 
     # ------------------------------------------------------------ helpers
 
+    def _check_lease(self) -> None:
+        leadership = self.leadership
+        if leadership and not leadership.has_lease and self.state.has_lease(self._process):
+            leadership.lease_granted()
+
+    def _pace_apply(self) -> None:
+        """Pause or resume the delivery of committed entries, to match the speed of the store."""
+        if self.state.is_backlogged != self._is_apply_paused:
+            self._is_apply_paused = not self._is_apply_paused
+            self._effects.step(ApplyPaused(self._is_apply_paused))
+
     def _flush_state(self) -> None:
         """Flush the applied entries, and send any new state hashes to the leader."""
-        self.state.flush()
+        self.state.start_flush()
         for index, state_hash in self.state.take_hashes():
             if self.core.leader not in {NO_MEMBER, self.own_id}:
                 self.send(self.core.leader, HashReport(index, state_hash))
 
     def _become_leader(self) -> None:
         tail = self.core.entries_after(self.state.applied)
+        highest_us = self.state.highest_us(tail)
         self._feature_levels.reset()
         self.leadership = Leader(
             term=self.core.term,
             log_last=lambda: self.core.last.index,
             backlog_bytes=lambda: self.core.uncommitted_bytes,
-            counter=TimestampCounter(self.state.highest_us(tail)),
-            ceiling_us=self.state.highest_us(tail),
+            counter=TimestampCounter(highest_us),
+            ceiling_us=highest_us,
             tip=self.state.tip(self.core.term, tail),
             clock=self._clock,
             cluster_clock=self._cluster_clock,
             admission=self.admission,
+            run=self.state.run_queue.run,
         )
         if self.state.has_lease(self._process):
             self.leadership.lease_granted()

@@ -14,15 +14,17 @@ from functools import partial
 from typing import Protocol
 
 from faunadb.errors import FaunaError
-from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Payload, QueryResponse, RemoveVersions, Transaction
 from faunadb.model.schema import Schema
 from faunadb.node.leader import Evaluated, KnownRequest
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
+from faunadb.node.query.metered_reader import MeteredReader
 from faunadb.node.query.program_cache import is_large
 from faunadb.node.query.request import Query
 from faunadb.node.query.responses import fill_txn_time
+from faunadb.node.run_queue import Work
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import changes_schema, seal
@@ -33,9 +35,10 @@ from faunadb.store.overlay import Overlay
 from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
 from faunadb.store.transaction import QueryView
 
-# Time limit for one scan for expired history. It blocks the event loop, and each page may need a
-# disk read.
+# Time limits for one scan for expired history and one step of an index build. They block the event
+# loop, and each page may need a disk read.
 SWEEP_S_MAX = 0.005
+BUILD_STEP_S_MAX = 0.02
 EMPTY_RESPONSE = QueryResponse(200, b"null", "", 0, 0)
 EvaluationDone = Callable[[Evaluated | FaunaError], None]
 
@@ -63,8 +66,8 @@ class Workers(Protocol):
 class LeaderTip:
     """The implementation of `leader.Tip` for one term.
 
-    `flush` writes the applied entries to the store. `generate_id` returns a new document ID for a
-    time in microseconds.
+    `when_stored` runs work once the applied entries are in the store. `generate_id` returns a new
+    document ID for a time in microseconds.
     """
 
     def __init__(
@@ -76,49 +79,66 @@ class LeaderTip:
         engine: QueryEngine,
         workers: Workers,
         clock: Clock,
-        flush: Callable[[], None],
+        when_stored: Callable[[Work], None],
         generate_id: Callable[[int], int],
     ) -> None:
         self._term, self._kv, self._overlay = term, kv, overlay
         self._engine, self._workers, self._generate_id = engine, workers, generate_id
         self._clock = clock
-        self._flush = flush  # workers see only what is in the store
+        self._when_stored = when_stored  # workers see only what is in the store
         self._schemas = SchemaCache()
         self._latest_schemas: dict[
             int, Schema
             # Keyed by database. Only `append` changes the tip, so only `append` invalidates this.
         ] = {}
-        self._removals = RemovalPlanner(self._schemas.at)
+        self._removals = RemovalPlanner(
+            lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
+        )
         self._open_view: _TipView | None = None
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
         if is_large(query):
             raise OverBudget
-        root, budget = self._root(ts), Budget(STEPS_ON_LOOP)
-        base = self._overlay.last
-        return Evaluated(*self._engine.execute_with_effects(query, root, budget, base, self._term))
+        reader = self._metered(self._view().tip)
+        response, effects = self._engine.execute_with_effects(
+            query, self._root(reader, reader, ts), reader.budget, self._overlay.last, self._term
+        )
+        self._overlay.add_dead_ranges(effects)
+        return Evaluated(response, effects)
 
     def background_step(
         self, ts: int, *, may_grow: bool, may_remove: bool
     ) -> Evaluated | RemoveVersions | None:
         try:
-            view = self._root(ts).catalog.advance_index_build() if may_grow else None
+            built = self._build_index(ts) if may_grow else None
+            if built is not None or not may_remove:
+                return built
+            return self._removals.next(self._view().tip, ts, self._is_late(SWEEP_S_MAX))
+        except OverBudget:
+            return None  # A large schema is being loaded. The next step continues that.
+
+    def _build_index(self, ts: int) -> Evaluated | None:
+        """Run one step of an index build. The step limits its own reads."""
+        tip = self._view().tip
+        try:
+            root = self._root(tip, self._metered(tip), ts)
+            view = root.catalog.advance_index_build(self._is_late(BUILD_STEP_S_MAX))
             if view is not None:
                 return Evaluated(EMPTY_RESPONSE, view.effects(self._overlay.last, self._term))
         except INTERNAL_ERRORS as error:
             # Index builds evaluate computed fields. A bug there must not crash every new leader.
             self._engine.on_internal_error(error)
-        if not may_remove:
-            return None
-        now_s = self._clock.monotonic_s
-        until_s = now_s() + SWEEP_S_MAX
-        return self._removals.next(self._view().tip, ts, lambda: now_s() >= until_s)
+        return None
 
     def evaluate_in_worker(
         self, query: Query, ts: int, deadline_s: float, done: EvaluationDone
     ) -> None:
-        self._flush()
-        self._workers.write(query, ts, self._term, deadline_s, done)
+        def on_result(outcome: Evaluated | FaunaError) -> None:
+            if isinstance(outcome, Evaluated):
+                self._overlay.add_dead_ranges(outcome.effects)
+            done(outcome)
+
+        self._when_stored(lambda: self._workers.write(query, ts, self._term, deadline_s, on_result))
 
     def still_valid(self, evaluated: Evaluated, term: Term) -> bool:
         effects = evaluated.effects
@@ -165,11 +185,20 @@ class LeaderTip:
         self.end_view()
         self._engine.programs.clear()
 
-    def _root(self, ts: int) -> QueryView:
-        """Return a view of the tip, in the root database."""
-        reader = self._view().tip
-        schema_of = partial(self._schema, reader, ts)
-        return self._engine.view(reader, schema_of, ts, self._generate_id)
+    def _root(self, reader: Reader, schema_reader: Reader, ts: int) -> QueryView:
+        """Return a view of the tip, in the root database. Both readers must read the tip."""
+        schema_of = partial(self._schema, schema_reader, ts)
+        known_dead = self._overlay.dead_ranges
+        return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
+
+    def _metered(self, reader: Reader) -> MeteredReader:
+        return MeteredReader(reader, self._clock.monotonic_s)
+
+    def _is_late(self, seconds: float) -> Callable[[], bool]:
+        """Return a function that reports whether `seconds` have passed since this call."""
+        now_s = self._clock.monotonic_s
+        until_s = now_s() + seconds
+        return lambda: now_s() >= until_s
 
     def _view(self) -> "_TipView":
         if self._open_view is None:

@@ -39,6 +39,7 @@ from faunadb.raft.entries import (
 )
 from faunadb.raft.events import (
     Applied,
+    ApplyPaused,
     ChangeRequested,
     DiskState,
     Event,
@@ -137,6 +138,8 @@ class Core:
                 _on_proposed(s, event)
             case Applied():
                 s.applied = event.index
+            case ApplyPaused():
+                s.set_apply_paused(paused=event.paused)
             case LogCompacted():
                 s.log.compact(min(event.index, s.applied))
             case ReadRequested():

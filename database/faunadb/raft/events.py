@@ -94,6 +94,12 @@ class Applied(msgspec.Struct, frozen=True, gc=False):
     index: Index
 
 
+class ApplyPaused(msgspec.Struct, frozen=True, gc=False):
+    """Flow control for the state machine. No committed entries are returned while `paused`."""
+
+    paused: bool
+
+
 class LogCompacted(msgspec.Struct, frozen=True, gc=False):
     """Entries up to `index` may be dropped from memory. Later reads of them go to the WAL."""
 
@@ -189,6 +195,7 @@ Event = (
     | SnapshotPersisted
     | SnapshotSent
     | Applied
+    | ApplyPaused
     | LogCompacted
     | LogRead
     | ReadRequested

@@ -44,6 +44,7 @@ class RaftLog:
     - `commit` is the highest index that is known to be committed.
     - `synced` is the highest index that is durable on the local disk.
     - `emitted` is the highest index that has been passed to the state machine.
+    - `is_paused` is True while the state machine accepts no further entries.
     """
 
     def __init__(self, base: EntryId, entries: Sequence[Entry], *, commit: Index) -> None:
@@ -55,6 +56,7 @@ class RaftLog:
         # Recovery has synced every entry that it read (safety rule 14).
         self.synced = self.last.index
         self.emitted = base.index
+        self.is_paused = False
         self._entries = list(entries)
         self._replayed: tuple[Entry, ...] = ()  # Read from the WAL and not yet emitted.
         # Pending writes, oldest first, as [sequence, last index covered].
@@ -174,6 +176,11 @@ class RaftLog:
         behind = min(self.commit, self.synced) - self.emitted
         return self.needs_replay or behind > READY_ENTRIES_MAX
 
+    @property
+    def replayed_through(self) -> Index | None:
+        """The last index of the replayed batch that waits to be emitted, or None."""
+        return self._replayed[-1].index if self._replayed else None
+
     def replay(self, entries: tuple[Entry, ...]) -> None:
         """Queue committed entries that were read from the WAL for the state machine.
 
@@ -186,7 +193,7 @@ class RaftLog:
 
     def take_ready(self) -> Sequence[Entry]:
         """Return the next batch of entries to apply. Each entry is returned only once."""
-        if self.emitted == self.commit:  # The common case.
+        if self.emitted == self.commit or self.is_paused:
             return ()
         through = min(self.commit, self.synced)
         if through <= self.emitted:

@@ -360,7 +360,13 @@ class State:
         if self.installing is None and self.log.needs_replay and read.after == self.log.emitted:
             assert read.entries, "an entry that recovery found is missing from the WAL"
             self.log.replay(read.entries)
-            self._request_replay(read.entries[-1].index)
+            self.set_apply_paused(paused=self.log.is_paused)
+
+    def set_apply_paused(self, *, paused: bool) -> None:
+        """Pause or resume applying. While it is paused, the replay reads no further batch."""
+        self.log.is_paused = paused
+        if not paused and self.log.replayed_through is not None:
+            self._request_replay(self.log.replayed_through)
 
     def _request_replay(self, after: Index | None = None) -> None:
         """Request the next entries from the WAL if the state machine is behind the in-memory

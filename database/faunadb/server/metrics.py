@@ -119,6 +119,16 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _histogram(
         "event_loop_delay", "Delay of Raft ticks past their scheduled time.", running.node.delays
     )
+    yield _gauge(
+        "event_loop_delay_max_seconds",
+        "Longest delay of a Raft tick in the last 5 minutes.",
+        running.node.longest_delay.value,
+    )
+    yield _gauge(
+        "event_loop_cpu_max_seconds",
+        "Most CPU time that the event loop used between two Raft ticks in the last 5 minutes.",
+        running.node.longest_cpu_time.value,
+    )
 
 
 def _histogram(name: str, help_text: str, histogram: Histogram) -> Metric:

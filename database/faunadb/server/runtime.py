@@ -15,6 +15,7 @@ import hashlib
 import math
 import os
 import sys
+import time
 import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -136,7 +137,7 @@ class RunningMember:
             process=process,
             saved_time=self._time_keeper.load(),
         )
-        self.node = MemberDriver(member, clock, self.fatal)
+        self.node = MemberDriver(member, clock, self.fatal, time.thread_time)
 
     async def run(self) -> None:
         """Run the Raft ticker, the worker pool and the snapshot manager until cancelled."""

@@ -60,6 +60,7 @@ class OutgoingSnapshot:
             data = await self.chunk(position)
             yield data[skip:]
             position, skip = position + len(data), 0
+            await asyncio.sleep(0)  # neither a completed read nor a fast client suspends this task
 
     def close(self) -> None:
         """Close the file after any pending reads, which would otherwise report it as corrupt."""

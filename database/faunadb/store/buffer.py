@@ -16,6 +16,7 @@ from itertools import chain
 from sortedcontainers import SortedList
 
 from faunadb.errors import QueryError
+from faunadb.store.dead_ranges import DeadRanges, Range
 from faunadb.store.effects import ReadSet
 from faunadb.store.index_entries import Entry
 from faunadb.store.keyspace import keys, mvcc
@@ -24,6 +25,8 @@ from faunadb.store.keyspace.ports import Reader
 
 TRANSACTION_BYTES_MAX = 16 * 1024 * 1024
 PAIR_BYTES = 17  # Log overhead per key-value pair: the timestamp and three length fields.
+DEAD_RUN_KEYS_MIN = 32  # A shorter run of dead versions is not worth remembering.
+DEAD_RUNS_MAX = 64  # Per query.
 
 
 class _Span:
@@ -39,11 +42,21 @@ ReadState = tuple[set[bytes], list[_Span], int | None]  # Points, ranges and the
 
 
 class Buffer:
-    """One query's reads and writes in the database `scope`, at the snapshot `ts` (microseconds)."""
+    """One query's reads and writes in the database `scope`, at the snapshot `ts` (microseconds).
+
+    Scans skip the ranges in `known_dead`, and add the long dead runs they visit to `found_dead`.
+    """
 
     def __init__(
-        self, reader: Reader, scope: int, ts: int, read_state: ReadState | None = None
+        self,
+        reader: Reader,
+        scope: int,
+        ts: int,
+        read_state: ReadState | None = None,
+        known_dead: DeadRanges | None = None,
     ) -> None:
+        self._known_dead = known_dead
+        self.found_dead: list[Range] = []
         self.reader = reader
         self.scope = scope
         self.ts = ts
@@ -63,7 +76,8 @@ class Buffer:
         """
         assert not self.own, "a query can write to only one database"
         self._points.discard(keys.schema_prefix(self.scope))
-        return Buffer(self.reader, scope, self.ts, (self._points, self._spans, self.valid_before))
+        read_state = self._points, self._spans, self.valid_before
+        return Buffer(self.reader, scope, self.ts, read_state, self._known_dead)
 
     def current(self, prefix: bytes) -> Version | None:
         """Return the latest version of `prefix`, even if it is a deletion or has expired."""
@@ -150,7 +164,7 @@ class Buffer:
         return own is not None and own.deferred is not None
 
     def _merged(self, start: bytes, end: bytes, *, reverse: bool) -> Iterator[Version]:
-        stored = mvcc.scan_newest(self.reader, start, end, self.ts, reverse=reverse)
+        stored = self._stored_live(start, end, reverse=reverse)
         own = self._own_between(start, end)
         if not own:
             return stored
@@ -158,6 +172,32 @@ class Buffer:
             own.reverse()
         own_versions = [Version(prefix, None, self.own[prefix].raw) for prefix in own]
         return _merge(stored, own_versions, reverse=reverse)
+
+    def _stored_live(self, start: bytes, end: bytes, *, reverse: bool) -> Iterator[Version]:
+        """Yield the stored versions in [start, end) that are live in the snapshot."""
+        ts, known = self.ts, self._known_dead
+        gaps = known.gaps(start, end) if known else [(start, end)]
+        last_live, last_dead, dead_count = b"", b"", 0
+
+        def end_run() -> None:
+            if dead_count < DEAD_RUN_KEYS_MIN or len(self.found_dead) >= DEAD_RUNS_MAX:
+                return
+            if reverse:
+                self.found_dead.append((last_dead, last_live or end))
+            else:
+                low = keys.after(last_live) if last_live else start
+                self.found_dead.append((low, keys.after(last_dead)))
+
+        for low, high in reversed(gaps) if reverse else gaps:
+            for found in mvcc.scan_newest(self.reader, low, high, ts, reverse=reverse):
+                if mvcc.is_live(found.raw, ts):
+                    if dead_count:
+                        end_run()
+                    last_live, dead_count = found.prefix, 0
+                    yield found
+                else:
+                    last_dead, dead_count = found.prefix, dead_count + 1
+        end_run()
 
     def _own_between(self, start: bytes, end: bytes) -> list[bytes]:
         if not self.own:

@@ -9,7 +9,7 @@ The writer has no state of its own. The view therefore need not keep it, which a
 cycle that would keep the buffer alive until the next garbage collection.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
@@ -158,10 +158,11 @@ class CatalogWriter(Generic[ViewT]):
 
     # ------------------------------------------------------------ index builds
 
-    def advance_index_build(self) -> ViewT | None:
+    def advance_index_build(self, is_late: Callable[[], bool] = lambda: False) -> ViewT | None:
         """Run one step of the first pending index build of any database. Only the leader does this.
 
-        Return the view that holds the writes of the step, or None if no build is pending.
+        Return the view that holds the writes of the step, or None if no build is pending. The step
+        ends early once `is_late` returns True.
         """
         build = next_build(self._buffer)
         if build is None:
@@ -171,9 +172,9 @@ class CatalogWriter(Generic[ViewT]):
         if view is None:
             end_build(self._buffer, database, index)
             return self._view
-        view.catalog.backfill(index)
+        view.catalog.backfill(index, is_late)
         return view
 
-    def backfill(self, index: int) -> None:
+    def backfill(self, index: int, is_late: Callable[[], bool]) -> None:
         """Run one build step for the index with the ID `index` in this database."""
-        backfill_step(self._buffer, self._view.schema, self._compute, index)
+        backfill_step(self._buffer, self._view.schema, self._compute, index, is_late)

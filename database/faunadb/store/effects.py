@@ -39,6 +39,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `writes` are (prefix, encoded version) pairs.
     - `deferred` are index entries whose prefix depends on the transaction's timestamp.
     - `valid_before` is the earliest TTL among the versions read. The timestamp must be lower.
+    - `dead_ranges` are [start, end) ranges in which the query found no live stored version.
     """
 
     base: tuple[int, int]
@@ -49,6 +50,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     deferred: tuple[tuple[DeferredKey, bytes], ...] = ()
     schema_changed: bool = False
     valid_before: int | None = None
+    dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
 
     @property
     def read_only(self) -> bool:

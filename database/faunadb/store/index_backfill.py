@@ -10,7 +10,7 @@ Note: a step reads a key range. If it is computed away from the tip, it must be 
 other query.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable
 
 from faunadb.errors import QueryError
 from faunadb.model.schema import (
@@ -31,55 +31,59 @@ from faunadb.store.keyspace import keys, mvcc
 from faunadb.store.schema import BACKING, STAGED
 
 STEP_DOCUMENTS_MAX = 100
+STEP_VISITED_MAX = 2000  # Includes deleted and expired documents.
 STEP_BYTES_MAX = 256 * 1024  # Limits reads and writes separately. A single document may exceed it.
 
 
-def backfill_step(buffer: Buffer, schema: Schema, compute: Compute, number: int) -> None:
-    """Run one build step for the index with the ID `number` in the buffer's database."""
+def backfill_step(
+    buffer: Buffer, schema: Schema, compute: Compute, number: int, is_late: Callable[[], bool]
+) -> None:
+    """Run one build step for the index with the ID `number` in the buffer's database.
+
+    The step ends early once `is_late` returns True, but always passes at least one document.
+    """
     for coll in schema.collections.values():
         for definition in (coll, coll.staged) if coll.staged else (coll,):
             for index in definition.indexes:
                 if index.id == number and index.status is IndexStatus.BUILDING:
-                    _index_batch(buffer, compute, definition, index)
+                    _index_batch(buffer, compute, definition, index, is_late)
                     return
     end_build(buffer, schema.scope, number)  # The index has been dropped.
 
 
 def _index_batch(
-    buffer: Buffer, compute: Compute, coll: CollectionDefinition, index: IndexDefinition
+    buffer: Buffer,
+    compute: Compute,
+    coll: CollectionDefinition,
+    index: IndexDefinition,
+    is_late: Callable[[], bool],
 ) -> None:
     first = keys.document_prefix(buffer.scope, coll.id, build_position(buffer, index.id))
     end = keys.successor(keys.collection_prefix(buffer.scope, coll.id))
-    found, is_complete = _next_documents(buffer.live(first, end))
-    last: mvcc.Version | None = None
-    try:
-        for version in found:
-            if last is not None and buffer.bytes_written >= STEP_BYTES_MAX:
-                is_complete = False
-                break
+    indexed = bytes_read = 0
+    for visited, version in enumerate(mvcc.scan_newest(buffer.reader, first, end, buffer.ts)):
+        if visited and (
+            indexed >= STEP_DOCUMENTS_MAX
+            or visited >= STEP_VISITED_MAX
+            or max(bytes_read, buffer.bytes_written) >= STEP_BYTES_MAX
+            or is_late()
+        ):
+            buffer.record_range_read(first, version.prefix)
+            save_build_position(buffer, index.id, keys.entry_doc_id(version.prefix))
+            return
+        bytes_read += len(version.raw)
+        if not version.live_at(buffer.ts):
+            continue
+        indexed += 1
+        try:
             build_entries(buffer, compute, coll, index, decode_document(version, coll))
-            last = version
-    except (QueryError, RecursionError):  # A document cannot be indexed.
-        # The buffer may be too full to take the status update.
-        buffer.discard_writes(tuple(buffer.own))
-        _finish(buffer, coll.id, index.id, IndexStatus.FAILED)
-        return
-    if is_complete or last is None:
-        _finish(buffer, coll.id, index.id, IndexStatus.COMPLETE)
-    else:
-        save_build_position(buffer, index.id, keys.entry_doc_id(last.prefix) + 1)
-
-
-def _next_documents(documents: Iterable[mvcc.Version]) -> tuple[list[mvcc.Version], bool]:
-    """Return the documents of one step, and whether the collection ends with them."""
-    found: list[mvcc.Version] = []
-    size = 0
-    for version in documents:
-        found.append(version)
-        size += len(version.raw)
-        if len(found) == STEP_DOCUMENTS_MAX or size >= STEP_BYTES_MAX:
-            return found, False
-    return found, True
+        except (QueryError, RecursionError):  # The document cannot be indexed.
+            # The buffer may be too full to take the status update.
+            buffer.discard_writes(tuple(buffer.own))
+            _finish(buffer, coll.id, index.id, IndexStatus.FAILED)
+            return
+    buffer.record_range_read(first, end)
+    _finish(buffer, coll.id, index.id, IndexStatus.COMPLETE)
 
 
 def _finish(buffer: Buffer, coll: int, index: int, status: IndexStatus) -> None:

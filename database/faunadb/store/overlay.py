@@ -27,7 +27,8 @@ from faunadb.model.codec import (
     RequestId,
     Transaction,
 )
-from faunadb.store.effects import ReadSet, conflicts
+from faunadb.store.dead_ranges import DeadRanges
+from faunadb.store.effects import Effects, ReadSet, conflicts
 from faunadb.store.idempotency import IdempotencyRecord, find_request, idempotency_record
 from faunadb.store.keyspace.keys import SUFFIX_BYTES
 from faunadb.store.keyspace.ports import Reader
@@ -44,7 +45,7 @@ class Overlay:
     """The unapplied tail of the leader's log. Entry IDs are (term, index).
 
     `last`, `last_ts`, `ceiling` and `open_for_clients` are the values that the state metadata will
-    have once the whole tail is applied.
+    have once the whole tail is applied. `dead_ranges` holds for snapshots after the whole tail.
     """
 
     def __init__(self, applied: StateMetadata) -> None:
@@ -53,6 +54,7 @@ class Overlay:
         self.ceiling = applied.ceiling
         self.open_for_clients = applied.open_for_clients
         self.window = ConflictWindow(applied.applied[1])
+        self.dead_ranges = DeadRanges()
         self._pairs: _Pairs = {}
         self._keys: SortedList[bytes] = SortedList()  # The keys of `_pairs`, sorted.
         self._requests: dict[RequestId, Transaction] = {}
@@ -83,18 +85,28 @@ class Overlay:
         assert transaction.ts > self.last_ts, "timestamps must increase in log order"
         self.last_ts = transaction.ts
         self.ceiling = max(self.ceiling, transaction.ceiling)
-        pairs, prefixes = self._pairs, []
+        pairs, new_keys, prefixes = self._pairs, [], []
         for key, raw in transaction.writes:
             if key not in pairs:
-                self._keys.add(key)
+                new_keys.append(key)
             pairs[key] = index, raw
             if raw is not None:  # Removing an old version cannot cause a conflict.
                 prefixes.append(key[:-SUFFIX_BYTES])
+        self._keys.update(new_keys)
+        self.dead_ranges.written(prefixes)
         if transaction.request is not None:
             assert transaction.request not in self._requests, "a request must be appended once"
             self._requests[transaction.request] = transaction
         self._entries.append((index, transaction))
         self.window.record(index, prefixes)
+
+    def add_dead_ranges(self, effects: Effects) -> None:
+        """Remember the dead ranges that a query found, except the keys written since its base."""
+        base = effects.base[1]
+        if effects.dead_ranges and self.window.covers(base):
+            for start, end in effects.dead_ranges:
+                self.dead_ranges.add(start, end)
+            self.dead_ranges.written(self.window.written_after(base))
 
     def prune(self, through: int) -> None:
         """Drop the entries up to index `through`, which every open reader must already contain."""
@@ -208,6 +220,10 @@ class ConflictWindow:
 
     def conflicts(self, reads: ReadSet, base: int) -> bool:
         """Return True if an entry after `base` wrote to the read set. Requires `covers(base)`."""
+        return conflicts(reads, self.written_after(base))
+
+    def written_after(self, base: int) -> Iterator[bytes]:
+        """Yield the prefixes that the entries after `base` wrote. Requires `covers(base)`."""
         assert self.covers(base)
         later = takewhile(lambda entry: entry[0] > base, reversed(self._entries))
-        return conflicts(reads, chain.from_iterable(entry[1] for entry in later))
+        return chain.from_iterable(entry[1] for entry in later)

@@ -60,23 +60,31 @@ class Shape(msgspec.Struct, frozen=True):
 
 
 class SchemaCache:
-    """A cache of schemas by (database, version), cleared when it reaches `SCHEMAS_CACHED_MAX`."""
+    """A cache of schemas by (database, version), cleared when it reaches `SCHEMAS_CACHED_MAX`.
+
+    If the reader raises an exception during a load, the next call continues that load. The event
+    loop can therefore load a schema of any size in bounded steps.
+    """
 
     def __init__(self) -> None:
         self._schemas: dict[tuple[int, int], Schema] = {}
+        self._loads: dict[tuple[int, int], _SchemaLoad] = {}
 
     def at(self, reader: Reader, scope: int, ts: int) -> Schema:
         """Return the schema of database `scope` in the snapshot at `ts` microseconds."""
         version = schema_version(reader, scope, ts)
         schema = self._schemas.get((scope, version))
         if schema is None:
-            if len(self._schemas) >= SCHEMAS_CACHED_MAX:
-                self._schemas.clear()
-            schema = self._schemas[scope, version] = load_schema(reader, scope, version)
+            if len(self._schemas) + len(self._loads) >= SCHEMAS_CACHED_MAX:
+                self.clear()
+            load = self._loads.setdefault((scope, version), _SchemaLoad(scope, version))
+            schema = self._schemas[scope, version] = load.finish(reader)
+            del self._loads[scope, version]
         return schema
 
     def clear(self) -> None:
         self._schemas.clear()
+        self._loads.clear()
 
 
 def bumps_schema(coll: int) -> bool:
@@ -92,27 +100,42 @@ def schema_version(reader: Reader, scope: int, ts: int) -> int:
 
 def load_schema(reader: Reader, scope: int, version: int) -> Schema:
     """Build the schema at `version` from its documents. Raises `Malformed` if one is corrupt."""
-    collections: dict[int, CollectionDefinition] = {}
-    functions: dict[int, FunctionDefinition] = {}
-    roles: dict[str, Fields] = {}
-    names: dict[str, CollectionDefinition | FunctionDefinition] = {}
-    for doc_id, data in _documents(reader, scope, SystemCollection.FUNCTION, version):
-        functions[doc_id] = function_definition(doc_id, data)
-    for doc_id, data in _documents(reader, scope, SystemCollection.COLLECTION, version):
-        collections[doc_id] = collection_definition(doc_id, data)
-    for _, data in _documents(reader, scope, SystemCollection.ROLE, version):
-        roles[str(data["name"])] = data
-    definitions: list[CollectionDefinition | FunctionDefinition] = list(functions.values())
-    for definition in definitions + list(collections.values()):
-        names |= {name: definition for name in (definition.alias, definition.name) if name}
-    return Schema(scope, version, collections, functions, names, roles)
+    return _SchemaLoad(scope, version).finish(reader)
 
 
-def _documents(reader: Reader, scope: int, coll: int, version: int) -> Iterator[tuple[int, Fields]]:
-    start = keys.collection_prefix(scope, coll)
-    for found in mvcc.scan_newest(reader, start, keys.successor(start), version):
-        if found.live_at(version):
-            yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
+class _SchemaLoad:
+    """The definitions of one schema version that have been parsed so far."""
+
+    def __init__(self, scope: int, version: int) -> None:
+        self._scope, self._version = scope, version
+        self._positions: dict[int, bytes] = {}  # The next key of each system collection.
+        self._collections: dict[int, CollectionDefinition] = {}
+        self._functions: dict[int, FunctionDefinition] = {}
+        self._roles: dict[str, Fields] = {}
+
+    def finish(self, reader: Reader) -> Schema:
+        """Parse the remaining definitions and return the schema."""
+        collections, functions, roles = self._collections, self._functions, self._roles
+        for doc_id, data in self._remaining(reader, SystemCollection.FUNCTION):
+            functions[doc_id] = function_definition(doc_id, data)
+        for doc_id, data in self._remaining(reader, SystemCollection.COLLECTION):
+            collections[doc_id] = collection_definition(doc_id, data)
+        for _, data in self._remaining(reader, SystemCollection.ROLE):
+            roles[str(data["name"])] = data
+        names: dict[str, CollectionDefinition | FunctionDefinition] = {}
+        definitions: list[CollectionDefinition | FunctionDefinition] = list(functions.values())
+        for definition in definitions + list(collections.values()):
+            names |= {name: definition for name in (definition.alias, definition.name) if name}
+        return Schema(self._scope, self._version, collections, functions, names, roles)
+
+    def _remaining(self, reader: Reader, coll: int) -> Iterator[tuple[int, Fields]]:
+        first = keys.collection_prefix(self._scope, coll)
+        end = keys.successor(first)
+        for found in mvcc.scan_newest(reader, self._positions.get(coll, first), end, self._version):
+            if found.live_at(self._version):
+                yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
+            self._positions[coll] = keys.after(found.prefix)
+        self._positions[coll] = end
 
 
 def visible(data: Fields) -> Fields:

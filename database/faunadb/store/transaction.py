@@ -422,6 +422,7 @@ class QueryView:
             tuple(deferred),
             keys.schema_prefix(self.schema.scope) in own,
             self._buffer.valid_before,
+            tuple(self._buffer.found_dead),
         )
 
 

@@ -16,8 +16,8 @@ from fauna_operator.clients.kube import Kube, connect
 from fauna_operator.controllers.archive.reconciler import ArchiveReconciler
 from fauna_operator.controllers.backup.reconciler import BackupReconciler, ClusterLocks
 from fauna_operator.controllers.cluster.reconciler import ClusterReconciler
-from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.controllers.database.reconciler import DatabaseReconciler
+from fauna_operator.controllers.job.reconciler import JobReconciler
 from fauna_operator.controllers.restore.reconciler import RestoreReconciler
 from fauna_operator.controllers.schedule.reconciler import ScheduleReconciler
 from fauna_operator.manager.event_handler import ARCHIVE, EventHandler

@@ -263,7 +263,8 @@ class Host:
 
     @property
     def is_busy(self) -> bool:
-        return bool(self.inbox) or bool(self.log.unsynced and not self.log.stalled)
+        can_sync = bool(self.log.unsynced and not self.log.stalled)
+        return bool(self.inbox) or can_sync or self.member.has_backlog
 
     def deliver(self) -> None:
         """Pass all messages in the inbox to the member."""

@@ -27,6 +27,8 @@ def check_schema(rt: Runtime) -> None:
     """Raise `invalid_schema` if the current query left the schema inconsistent."""
     errors = find_schema_errors(rt)
     if errors:
+        # Locating the errors prints and parses every definition. Validation has just read them.
+        rt.charge(rt.view.bytes_read // 4)
         files = current_files(rt)
         lines = [
             f"    {line}" for line in _render_errors(errors, parse_files(files), files).split("\n")

@@ -44,7 +44,7 @@ from faunadb.fql.documents.writes import (
 )
 from faunadb.fql.migrations.planner import plan_migration
 from faunadb.fql.runtime.authorization import SYSTEM_NAMES, authorize, predicate_document
-from faunadb.fql.runtime.budget import READ_STEPS
+from faunadb.fql.runtime.budget import READ_STEPS, STEPS_OFF_LOOP
 from faunadb.fql.runtime.documents import RESERVED_FIELDS, lookup, not_found_error, read
 from faunadb.fql.runtime.errors import (
     ConstraintFailure,
@@ -61,6 +61,7 @@ from faunadb.model.values import Ref, Time
 
 Fields = dict[str, Any]
 COLLECTION_IDS = range(1024, 32_768)
+DEFINITION_CHARS_ON_LOOP_MAX = 4096  # Validation parses the code in a definition several times.
 PASSWORD_STEPS = 50_000  # scrypt takes 10 ms, so it must exceed the event loop's budget.
 _ONE_OR_MANY = "{0} | Array<{0}> | Null"
 _ACTION = "Boolean | String | Query | Null"
@@ -182,6 +183,8 @@ def validate_definition(
     rt: Runtime, coll: int, stored: Fields, old: Document | None, action: str, subject: str
 ) -> Fields:
     """Return the fields as they will be stored. Raises `constraint_failure` if they are invalid."""
+    if coll in NAMED_COLLECTIONS and len(str(stored)) > DEFINITION_CHARS_ON_LOOP_MAX:
+        rt.charge(STEPS_OFF_LOOP)
     reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
     failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
     before: Fields = {} if old is None else old.data

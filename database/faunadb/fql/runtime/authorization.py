@@ -201,8 +201,9 @@ def _cached_grant(rt: Runtime, action: str, names: tuple[str, str | None], numbe
 def _find_grant(rt: Runtime, action: str, names: tuple[str, str | None]) -> Grant:
     always, predicates = False, []
     for role in rt.context.roles:
-        rt.charge(1)
-        for privilege in as_object_list(rt.schema.roles.get(role, {}).get("privileges")):
+        privileges = as_object_list(rt.schema.roles.get(role, {}).get("privileges"))
+        rt.charge(1 + len(privileges) // 16)
+        for privilege in privileges:
             if privilege.get("resource") not in names or privilege.get("resource") is None:
                 continue
             actions = privilege.get("actions")

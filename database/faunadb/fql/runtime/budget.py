@@ -10,6 +10,8 @@ stack of `STACK_BYTES_DEEP` and a recursion limit of `RECURSION_LIMIT_DEEP`. Wit
 recursive query is over budget just like a long one.
 """
 
+from collections.abc import Callable
+
 import msgspec
 
 RECURSION_LIMIT_DEEP = 60_000  # 2,048 FQL frames of at most 20 Python frames each, plus a margin.
@@ -27,7 +29,7 @@ STEPS_IN_WORKER = 100_000_000
 
 
 class OverBudget(Exception):
-    """The query ran out of a `resource`, "steps" or "stack". None of its writes were applied."""
+    """The query ran out of "steps", "stack", "keys" or "time". None of its writes were applied."""
 
     def __init__(self, resource: str = "steps") -> None:
         super().__init__(f"query exceeded its {resource} budget")
@@ -35,8 +37,12 @@ class OverBudget(Exception):
 
 
 class Budget(msgspec.Struct, eq=False, gc=False):
-    """The limits of one evaluation. `spent` is set when it ends, whether or not it succeeded."""
+    """The limits of one evaluation. `spent` is set when it ends, whether or not it succeeded.
+
+    `check_time` is set only on the event loop. It raises `OverBudget` when the time has run out.
+    """
 
     steps_max: int = STEPS_ON_LOOP
     deep: bool = False
     spent: int = 0
+    check_time: Callable[[], None] | None = None

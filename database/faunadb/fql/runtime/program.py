@@ -9,7 +9,7 @@ Note: the result holds for one schema version only, because creating a function 
 refers to.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import msgspec
@@ -53,42 +53,54 @@ def walk_nodes(root: Any) -> Iterator[Node]:
             pending.extend(node)
 
 
-def is_read_only(root: Any, schema: Schema, parse: Any, seen: frozenset[int] = frozenset()) -> bool:
+class Uses(msgspec.Struct, frozen=True):
+    """Whether a piece of code may write by itself and, if not, the names that it refers to."""
+
+    may_write: bool
+    names: tuple[str, ...] = ()
+
+
+def is_read_only(root: Any, schema: Schema, uses_of_function: Callable[[str], Uses]) -> bool:
     """Return whether the tree `root` provably performs no writes.
 
-    `parse` parses the body of a user-defined function. `seen` holds the IDs of the functions that
-    are already being analysed, to stop recursion.
+    `uses_of_function` analyses the body of a user-defined function. It is called at most once for
+    each function.
     """
+    pending, seen = [uses_of(root)], set[int]()
+    while pending:
+        uses = pending.pop()
+        if uses.may_write:
+            return False
+        for name in uses.names:
+            definition = schema.names.get(name)
+            if isinstance(definition, FunctionDefinition) and definition.id not in seen:
+                seen.add(definition.id)
+                pending.append(uses_of_function(definition.body))
+    return True
+
+
+def uses_of(root: Any) -> Uses:
+    """Analyse the tree `root` without looking into the functions that it calls."""
     member_accesses: set[int] = set()
+    variables: list[Variable] = []
     for node in walk_nodes(root):
         match node:
+            case Variable():
+                variables.append(node)
             case Chain(base=Variable(name="Function") as base, links=(Field() | Method(), *_)):
                 member_accesses.add(id(base))
             case Field(name=name) | Method(name=name):
                 if name in WRITE_NAMES or name == "Function":
-                    return False
+                    return Uses(may_write=True)
             case Index(arguments=arguments):
                 if not all(_is_read_only_key(key) for key in arguments):
-                    return False
-    for node in walk_nodes(root):
-        if isinstance(node, Variable):
-            if node.name in _MAY_WRITE_GLOBALS and id(node) not in member_accesses:
-                return False
-            if not _is_read_only_name(node.name, schema.names, schema, parse, seen):
-                return False
-    return True
+                    return Uses(may_write=True)
+    if any(v.name in _MAY_WRITE_GLOBALS and id(v) not in member_accesses for v in variables):
+        return Uses(may_write=True)
+    return Uses(may_write=False, names=tuple(dict.fromkeys(v.name for v in variables)))
 
 
 def _is_read_only_key(key: Any) -> bool:
     if not isinstance(key, Literal):
         return False
     return not isinstance(key.value, str) or key.value not in WRITE_NAMES
-
-
-def _is_read_only_name(
-    name: str, names: Mapping[str, Any], schema: Schema, parse: Any, seen: frozenset[int]
-) -> bool:
-    definition = names.get(name)
-    if not isinstance(definition, FunctionDefinition) or definition.id in seen:
-        return True
-    return is_read_only(parse(definition.body), schema, parse, seen | {definition.id})

@@ -22,6 +22,7 @@ from faunadb.fql.evaluate import STEPS_PER_COMPUTE_OP, run
 from faunadb.fql.executor.computed_index import index_field_evaluator
 from faunadb.fql.runtime.authorization import BUILT_IN_ROLES
 from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.state import Context
 from faunadb.fql.runtime.summary import summarize_error, summarize_log
 from faunadb.fql.runtime.view import View
@@ -40,6 +41,8 @@ from faunadb.node.query.internal_error import INTERNAL_ERROR_RESPONSE, INTERNAL_
 from faunadb.node.query.program_cache import PROGRAMS_CACHED_MAX, PreparedQuery, ProgramCache
 from faunadb.node.query.request import Query
 from faunadb.node.query.responses import Stats, error_response, unauthorized_response
+from faunadb.store.buffer import Buffer
+from faunadb.store.dead_ranges import DeadRanges
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.index_entries import Compute
 from faunadb.store.keyspace.ports import Reader
@@ -97,11 +100,13 @@ class QueryEngine:
         ts: int,
         generate_id: Callable[[int], int],
         complete_through_us: int | None = None,
+        *,
+        known_dead: DeadRanges | None = None,
     ) -> QueryView:
         """Return a query's view of the root database at `ts` microseconds.
 
         `complete_through_us` is the time up to which `reader` contains every transaction. None
-        means `ts`.
+        means `ts`. Scans skip the ranges in `known_dead`.
         """
         return QueryView(
             reader,
@@ -111,6 +116,7 @@ class QueryEngine:
             computer=_computer,
             schema_of=schema_of,
             complete_through_us=complete_through_us,
+            buffer=Buffer(reader, ROOT, ts, None, known_dead),
         )
 
     def evaluate_write_on_state(
@@ -192,7 +198,7 @@ class QueryEngine:
             if is_root_builtin:
                 return view, context
             scope = caller.role if caller.claim is None else caller.requested_role
-            compiler = compiler_of(view.schema)
+            compiler = within_budget(compiler_of(view.schema), budget)
             return view, authenticate(view, context, compiler, secret, scope, budget.steps_max)
         except Unauthorized as error:
             return unauthorized_response(error)
@@ -242,7 +248,7 @@ class QueryEngine:
         if query.schema is not None:
             return self.schema(query.schema, view, budget, context), view
         prepared = self.programs.prepare(
-            query, view.schema, budget.steps_max, typechecked=context.typechecked
+            query, view.schema, budget, typechecked=context.typechecked
         )
         if isinstance(prepared, QueryResponse):
             return prepared, view

@@ -25,6 +25,7 @@ from faunadb.fql.executor.set_events import SetEvent, SourceParts, compute_event
 from faunadb.fql.executor.sets import IndexSet, SingleSet
 from faunadb.fql.runtime.authorization import may_list
 from faunadb.fql.runtime.budget import Budget, OverBudget
+from faunadb.fql.runtime.compile_budget import within_budget
 from faunadb.fql.runtime.documents import collection_name
 from faunadb.fql.runtime.errors import permission_denied
 from faunadb.fql.runtime.state import READ, Context, Doc, Runtime
@@ -110,7 +111,7 @@ def _open(request: FeedRequest, feed: FeedContext) -> _ResolvedSource:
     rt = Runtime(
         feed.view_at(feed.ts),
         feed.context,
-        compiler_of(feed.schema),
+        within_budget(compiler_of(feed.schema), feed.budget),
         steps_left=feed.budget.steps_max,
     )
     try:
@@ -171,8 +172,9 @@ class _Page:
         self._events: list[bytes] = []
         self._bytes = self._reads = self._bytes_read = 0
         self._has_next = False
-        self._compiler = compiler_of(feed.schema)
-        self._compute = index_field_evaluator(feed.schema, self._compiler)
+        compiler = compiler_of(feed.schema)
+        self._compiler = within_budget(compiler, feed.budget)
+        self._compute = index_field_evaluator(feed.schema, compiler)
 
     def fill(self) -> None:
         """Process changes in order until the page is full or none are left."""

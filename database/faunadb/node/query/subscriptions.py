@@ -7,6 +7,7 @@ Note: subscribers are called while log entries are being applied. They must only
 notification and process it later.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
@@ -59,9 +60,11 @@ class Subscriptions:
             if raw is not None and key[:HEAD_BYTES] in self._by_prefix:
                 written.setdefault(key[:HEAD_BYTES], []).append(key)
         for head, keys in written.items():
+            keys.sort()
             for key_range, subscribers in self._by_prefix[head].items():
-                changes = changes_in(ts, keys, key_range)
-                if changes:
+                first, last = bisect_left(keys, key_range.start), bisect_left(keys, key_range.end)
+                if first < last:
+                    changes = changes_in(ts, keys[first:last], key_range)
                     for subscriber in subscribers:
                         subscriber.on_changes(changes)
 

@@ -33,6 +33,7 @@ from faunadb.node.routing.messages import (
     ReadPoint,
     ReadPointRequest,
 )
+from faunadb.node.run_queue import Work
 from faunadb.ports import Clock, Random
 from faunadb.raft.entries import MemberId
 from faunadb.raft.state import NO_MEMBER
@@ -108,9 +109,19 @@ class _ReadBatch(msgspec.Struct, frozen=True):
 
 
 class Router:
-    """Routes queries, retries them across leader changes, and responds to each exactly once."""
+    """Routes queries, retries them across leader changes, and responds to each exactly once.
 
-    def __init__(self, local: LocalMember, clock: Clock, random: Random) -> None:
+    `run` runs work now or in a later batch. Routing compiles the query, so it must take its turn.
+    """
+
+    def __init__(
+        self,
+        local: LocalMember,
+        clock: Clock,
+        random: Random,
+        run: Callable[[Work], None] = lambda work: work(),
+    ) -> None:
+        self._run = run
         self._local, self._clock, self._random = local, clock, random
         self._pending: dict[int, _Pending] = {}
         # Start at a random call ID, because a leader may still respond to calls from this member's
@@ -130,11 +141,7 @@ class Router:
             message = f"This member has {QUERIES_PENDING_MAX} queries in flight. Retry later."
             reply(TooManyPending(message, retry_after_s=1))
             return
-        try:
-            read_only = self._local.is_read_only(query)
-        except FaunaError as error:
-            reply(error)
-            return
+
         now = self._clock.monotonic_s()
         deadline = now + query.timeout_ms / 1000
         call = self._next_call()
@@ -142,10 +149,21 @@ class Router:
             query,
             reply,
             deadline,
-            read_only,
-            min(deadline, now + HOLD_WITHOUT_LEADER_S),
+            read_only=True,
+            hold_until_s=min(deadline, now + HOLD_WITHOUT_LEADER_S),
         )
-        self._dispatch(call)
+        self._run(lambda: self._route(call))
+
+    def _route(self, call: int) -> None:
+        pending = self._pending.get(call)
+        if pending is None:
+            return
+        try:
+            pending.read_only = self._local.is_read_only(pending.query)
+        except FaunaError as error:
+            self._finish(call, error)
+        else:
+            self._dispatch(call)
 
     def flush_batch(self) -> None:
         """Request the read points for all reads of the current batch in one message."""

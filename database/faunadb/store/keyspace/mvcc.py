@@ -30,6 +30,7 @@ _LIVE, _LIVE_UNTIL = 1, 2
 _TTL = struct.Struct("<qI")
 _NANOS = 1_000_000_000
 _TTL_END = 1 + _TTL.size
+_SKIPS_BEFORE_SEEK = 8  # A scan steps over this many versions of one prefix, and seeks past more.
 _PLACEHOLDER = b"\xc7\x00\x05"  # An encoded `TransactionTime`: extension 5, without data.
 
 
@@ -66,8 +67,8 @@ def decode_ttl(raw: bytes) -> Time | None:
 
 def is_live(raw: bytes, ts: int) -> bool:
     """Return True if the version is not a deletion and has not expired at `ts` microseconds."""
-    if raw == DELETED:
-        return False
+    if not raw or raw[0] != _LIVE_UNTIL:
+        return raw != DELETED
     ttl = decode_ttl(raw)
     return ttl is None or ttl.nanos > ts * 1000
 
@@ -134,25 +135,37 @@ def scan_newest(
 def _forward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Version]:
     first = suffix(ts)
     done = b""
-    for key, raw in reader.scan(start, end):
-        tail = key[-SUFFIX_BYTES:]
-        if tail < first:
-            continue
-        prefix = key[:-SUFFIX_BYTES]
-        if prefix != done:
-            done = prefix
-            yield Version(prefix, TS_MAX - int.from_bytes(tail, "big"), raw)
+    while start < end:
+        skipped = 0
+        for key, raw in reader.scan(start, end):
+            prefix, tail = key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES:]
+            if tail >= first and prefix != done:
+                done, skipped = prefix, 0
+                yield Version(prefix, TS_MAX - int.from_bytes(tail, "big"), raw)
+            elif (skipped := skipped + 1) > _SKIPS_BEFORE_SEEK:
+                start = after(prefix) if prefix == done else prefix + first
+                break
+        else:
+            return
 
 
 def _backward(reader: Reader, start: bytes, end: bytes, ts: int) -> Iterator[Version]:
     first = suffix(ts)
     found: Version | None = None
-    for key, raw in reader.scan(start, end, reverse=True):
-        prefix, tail = key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES:]
-        if found is not None and found.prefix != prefix:
-            yield found
-            found = None
-        if tail >= first:
-            found = Version(prefix, TS_MAX - int.from_bytes(tail, "big"), raw)
+    while start < end:
+        current, seen = b"", 0
+        for key, raw in reader.scan(start, end, reverse=True):
+            prefix, tail = key[:-SUFFIX_BYTES], key[-SUFFIX_BYTES:]
+            if prefix != current:
+                if found is not None:
+                    yield found
+                found, current, seen = None, prefix, 0
+            if (seen := seen + 1) > _SKIPS_BEFORE_SEEK:
+                found, end = newest(reader, prefix, ts), prefix
+                break
+            if tail >= first:
+                found = Version(prefix, TS_MAX - int.from_bytes(tail, "big"), raw)
+        else:
+            break
     if found is not None:
         yield found

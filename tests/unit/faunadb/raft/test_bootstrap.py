@@ -20,6 +20,7 @@ from faunadb.raft.entries import (
     decode_configuration,
 )
 from faunadb.raft.events import (
+    ApplyPaused,
     LogCompacted,
     LogRead,
     Proposed,
@@ -123,6 +124,22 @@ def test_entries_missing_from_memory_are_applied_from_disk() -> None:
     assert ([6], ()) == ([entry.index for entry in update.committed], update.read_log)
     assert [7, 8] == [entry.index for entry in restarted.step(Tick(0.0)).committed]
     assert Role.CANDIDATE is restarted.role
+
+
+def test_paused_replay_holds_one_batch_and_resumes() -> None:
+    _, first = bootstrap_cluster(peer(1))
+    stored = [*first, *(data(1, index) for index in range(2, 9))]
+    log = [first[0], *(entry.as_stub() for entry in stored[1:6]), *stored[6:]]
+    hard = HardState(Term(1), MemberId(0), Index(8))
+    restarted = Core(CONFIG, ONE, nonce_of(1), restore(hard, None, log, applied=Index(2)))
+    assert (ReadLog(ONE, Index(2)),) == restarted.step(ApplyPaused(paused=True)).read_log
+
+    update = restarted.step(LogRead(ONE, Index(2), stored[1].id, tuple(stored[2:5])))
+    assert ((), ()) == (update.committed, update.read_log)
+
+    update = restarted.step(ApplyPaused(paused=False))
+    assert [3, 4, 5] == [entry.index for entry in update.committed]
+    assert (ReadLog(ONE, Index(5)),) == update.read_log
 
 
 def test_snapshot_supersedes_pending_log_read() -> None:

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from faunadb.errors import InvalidRequest, OutcomeUnknown
-from faunadb.fql.runtime.budget import STEPS_IN_WORKER, OverBudget
+from faunadb.fql.runtime.budget import STEPS_IN_WORKER, Budget, OverBudget
 from faunadb.model.codec import QueryResponse
 from faunadb.model.schema import EMPTY_SCHEMA
 from faunadb.node.query.program_cache import PREPARED_KEPT_MAX, PreparedQuery, ProgramCache
@@ -14,6 +14,7 @@ from support.node.cluster import query, reraise
 from support.node.helpers import SECONDS, statuses
 
 LATER_SCHEMA = msgspec.structs.replace(EMPTY_SCHEMA, version=7)
+ON_LOOP = Budget(check_time=lambda: None)
 
 
 @pytest.fixture
@@ -26,30 +27,34 @@ def test_second_prepare_of_same_request_is_cached(programs: ProgramCache) -> Non
     query = Query(b'{"query":"1 + 1"}')
     with_attempt = msgspec.structs.replace(query, attempt=2)
 
-    first = programs.prepare(query, EMPTY_SCHEMA)
+    first = programs.prepare(query, EMPTY_SCHEMA, ON_LOOP)
 
     assert isinstance(first, PreparedQuery)
-    assert first is programs.prepare(with_attempt, EMPTY_SCHEMA)
+    assert first is programs.prepare(with_attempt, EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_prepared_query_cache_is_bounded(programs: ProgramCache) -> None:
     """All reads of a batch wait for their read point. The oldest are evicted beyond the limit."""
     queries = [Query(b'{"query":"%d"}' % n) for n in range(PREPARED_KEPT_MAX + 1)]
-    first = [programs.prepare(query, EMPTY_SCHEMA) for query in queries]
+    first = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in queries]
 
-    again = [programs.prepare(query, EMPTY_SCHEMA) for query in queries[1:]]
+    again = [programs.prepare(query, EMPTY_SCHEMA, ON_LOOP) for query in queries[1:]]
     assert all(a is b for a, b in zip(first[1:], again, strict=True))
-    assert first[-1] is not programs.prepare(queries[-1], EMPTY_SCHEMA), "cached for one lookup"
-    assert first[0] is not programs.prepare(queries[0], EMPTY_SCHEMA)
+    assert first[-1] is not programs.prepare(queries[-1], EMPTY_SCHEMA, ON_LOOP), (
+        "cached for one lookup"
+    )
+    assert first[0] is not programs.prepare(queries[0], EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_different_schema_or_format_misses_cache(programs: ProgramCache) -> None:
     """The read-only classification is valid for one schema version only."""
     query = Query(b'{"query":"1 + 1"}')
-    first = programs.prepare(query, EMPTY_SCHEMA)
+    first = programs.prepare(query, EMPTY_SCHEMA, ON_LOOP)
 
-    assert first is not programs.prepare(query, LATER_SCHEMA)
-    simple = programs.prepare(msgspec.structs.replace(query, format="simple"), EMPTY_SCHEMA)
+    assert first is not programs.prepare(query, LATER_SCHEMA, ON_LOOP)
+    simple = programs.prepare(
+        msgspec.structs.replace(query, format="simple"), EMPTY_SCHEMA, ON_LOOP
+    )
     assert isinstance(simple, PreparedQuery)
     assert "simple" == simple.format
 
@@ -59,27 +64,27 @@ def test_long_query_is_compiled_in_worker(programs: ProgramCache) -> None:
     query = Query(b'{"query":"[%s]"}' % b",".join([b"1"] * 10_000))
 
     with pytest.raises(OverBudget):
-        programs.prepare(query, EMPTY_SCHEMA)
-    assert isinstance(programs.prepare(query, EMPTY_SCHEMA, STEPS_IN_WORKER), PreparedQuery)
+        programs.prepare(query, EMPTY_SCHEMA, ON_LOOP)
+    assert isinstance(programs.prepare(query, EMPTY_SCHEMA, Budget(STEPS_IN_WORKER)), PreparedQuery)
 
 
 def test_equal_bodies_of_different_requests_are_prepared_separately(programs: ProgramCache) -> None:
     """The cache compares bodies by identity."""
     body = '{"query":"1 + 1"}'
-    first = programs.prepare(Query(body.encode()), EMPTY_SCHEMA)
+    first = programs.prepare(Query(body.encode()), EMPTY_SCHEMA, ON_LOOP)
 
-    assert first is not programs.prepare(Query(body.encode()), EMPTY_SCHEMA)
+    assert first is not programs.prepare(Query(body.encode()), EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_compile_error_is_response_with_location(programs: ProgramCache) -> None:
     """A body that is not a valid request raises `InvalidRequest` instead."""
-    response = programs.prepare(Query(b'{"query":"let x = "}'), EMPTY_SCHEMA)
+    response = programs.prepare(Query(b'{"query":"let x = "}'), EMPTY_SCHEMA, ON_LOOP)
 
     assert isinstance(response, QueryResponse)
     assert 400 == response.http_status
     assert "at *query*:1:8" in response.summary
     with pytest.raises(InvalidRequest):
-        programs.prepare(Query(b"{"), EMPTY_SCHEMA)
+        programs.prepare(Query(b"{"), EMPTY_SCHEMA, ON_LOOP)
 
 
 def test_programs_of_uncommitted_schema_are_evicted(three: Cluster) -> None:
@@ -88,9 +93,9 @@ def test_programs_of_uncommitted_schema_are_evicted(three: Cluster) -> None:
     three.isolate(old)
     lost = old.submit(query('Function.create({name: "f", body: "() => 1"})', timeout_ms=1000))
     assert [] == old.submit(query("f()", timeout_ms=1000))
-    assert old.engine.programs._compile.cache_info().currsize > 0
+    assert len(old.engine.programs._programs) > 0
     three.tick(3 * SECONDS)
 
     assert [OutcomeUnknown] == statuses([*lost])
     assert old.member.leadership is None
-    assert 0 == old.engine.programs._compile.cache_info().currsize
+    assert 0 == len(old.engine.programs._programs)

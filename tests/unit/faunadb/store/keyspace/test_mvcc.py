@@ -95,3 +95,17 @@ def test_truncated_ttl_and_non_array_entry_are_malformed() -> None:
         mvcc.decode_values(mvcc.encode_version({}, None), 1)
     values: tuple[Value, ...] = (1, "a")
     assert values == mvcc.decode_values(mvcc.encode_version(list(values), Time(9)), 1)
+
+
+@pytest.mark.parametrize("at", [0, 1, 5, 9, 10, 21, 29, 40])
+def test_scan_of_long_histories_matches_point_reads(at: int) -> None:
+    """Scans seek past a long run of versions, whether they are too new or superseded."""
+    counts = {1: 30, 2: 1, 3: 9, 4: 8, 5: 30, 6: 10}
+    history = [(n, ts, ts, None) for n, count in counts.items() for ts in range(n, n + count)]
+    head = keys.collection_prefix(0, 1024)
+    with stored([*history]).read() as reader:
+        points = [mvcc.newest(reader, keys.document_prefix(0, 1024, n), at) for n in counts]
+        forward = list(mvcc.scan_newest(reader, head, keys.successor(head), at))
+        backward = list(mvcc.scan_newest(reader, head, keys.successor(head), at, reverse=True))
+
+    assert [version for version in points if version] == forward == backward[::-1]

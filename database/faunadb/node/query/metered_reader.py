@@ -1,0 +1,79 @@
+"""The limits on the store reads and the elapsed time of one evaluation on the event loop.
+
+Steps count the work that a query asks for. They do not count the keys that a scan visits only to
+skip them, such as deleted, expired and superseded versions, nor the time spent waiting for a page
+that is not in the page cache. `MeteredReader` lies below all of that code, so no read can bypass
+it. It raises `OverBudget`, which moves the query to a worker (safety rule 29 in
+`docs/internals/safety.md`).
+"""
+
+from collections.abc import Callable, Iterator
+
+from faunadb.fql.runtime.budget import STEPS_ON_LOOP, Budget, OverBudget
+from faunadb.store.keyspace.ports import Reader
+
+KEYS_ON_LOOP = 2_000  # Skipping this many takes about 5 ms.
+BYTES_PER_KEY = 4096  # A value counts as one more key for each page that it fills.
+TIME_ON_LOOP_S = 0.01
+
+
+class TimeLimit:
+    """The elapsed time that one evaluation may use. `now_s` is a monotonic clock.
+
+    The first overrun only restarts the limit. The operating system can preempt the process at any
+    moment, and a short query should not move to a worker because of that.
+    """
+
+    __slots__ = ("_has_overrun", "_now_s", "_until_s")
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self._now_s = now_s
+        self._until_s = now_s() + TIME_ON_LOOP_S
+        self._has_overrun = False
+
+    def check(self) -> None:
+        """Raise `OverBudget` if the time has run out for the second time."""
+        now_s = self._now_s()
+        if now_s >= self._until_s:
+            if self._has_overrun:
+                raise OverBudget("time")
+            self._has_overrun, self._until_s = True, now_s + TIME_ON_LOOP_S
+
+
+class MeteredReader:
+    """A `Reader` for one evaluation. It raises `OverBudget` after too many keys or too long.
+
+    `budget` is the step budget of the same evaluation. It shares the time limit.
+    """
+
+    __slots__ = ("_check_time", "_keys_left", "_reader", "budget")
+
+    def __init__(self, reader: Reader, now_s: Callable[[], float]) -> None:
+        self._reader = reader
+        self._keys_left = KEYS_ON_LOOP
+        self._check_time = TimeLimit(now_s).check
+        self.budget = Budget(STEPS_ON_LOOP, check_time=self._check_time)
+
+    def get(self, key: bytes) -> bytes | None:
+        found = self._reader.get(key)
+        self._charge(found or b"")
+        return found
+
+    def first(self, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
+        found = self._reader.first(start, end)
+        self._charge(b"" if found is None else found[1])
+        return found
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        for pair in self._reader.scan(start, end, reverse=reverse):
+            self._charge(pair[1])
+            yield pair
+        self._charge(b"")  # The key that ended the scan.
+
+    def _charge(self, value: bytes) -> None:
+        self._keys_left -= 1 + len(value) // BYTES_PER_KEY
+        if self._keys_left < 0:
+            raise OverBudget("keys")
+        self._check_time()

@@ -1,0 +1,413 @@
+"""Tests that the work in one iteration of the event loop is bounded (safety rule 29).
+
+The store counts the keys that a member visits. It can also advance the member's virtual clock for
+each key, as a read from the disk would.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+
+from faunadb.fql import compile as compile_module
+from faunadb.fql.syntax.parser import parse_lambda
+from faunadb.model.codec import QueryResponse
+from faunadb.node.applied_state import BACKLOG_ENTRIES_MAX
+from faunadb.node.query import metered_reader
+from faunadb.node.query.metered_reader import KEYS_ON_LOOP, TIME_ON_LOOP_S
+from faunadb.node.query.request import Outcome
+from faunadb.node.run_queue import SLICE_S
+from faunadb.state_machine import STEP_PAIRS_MAX
+from faunadb.store.buffer import DEAD_RUN_KEYS_MIN
+from faunadb.store.index_backfill import STEP_VISITED_MAX
+from support.node import Cluster, Host
+from support.node.cluster import query
+from support.node.helpers import SECONDS, statuses, value
+from support.store.memory import MemoryKeyValue, MemoryTransaction
+
+DEAD = KEYS_ON_LOOP + 500
+FIRST_DEAD = 1000
+CONSUME = "let job = Job.all().first()\nlet n = job?.n\njob?.delete()\nn"
+FAULT_S = 0.001
+
+
+class CountingStore(MemoryKeyValue):
+    """A store that counts the keys read or written. Each takes `key_s` of the member's time."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.visited, self.key_s, self.waited_s = 0, 0.0, 0.0
+
+    def visit(self) -> None:
+        self.visited += 1
+        self.waited_s += self.key_s
+
+    @contextmanager
+    def read(self) -> Iterator[MemoryTransaction]:
+        yield CountingTransaction(self, MemoryTransaction(self.pairs))
+
+    @contextmanager
+    def write(self) -> Iterator[MemoryTransaction]:
+        with super().write() as transaction:
+            yield CountingTransaction(self, transaction)
+
+
+class CountingTransaction(MemoryTransaction):
+    def __init__(self, store: CountingStore, inner: MemoryTransaction) -> None:
+        super().__init__(inner.pairs)
+        self._store = store
+
+    def scan(
+        self, start: bytes, end: bytes | None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        for pair in super().scan(start, end, reverse=reverse):
+            self._store.visit()
+            yield pair
+
+    def put_many(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+        for pair in pairs:
+            self._store.visit()
+            super().put_many([pair])
+
+
+def store(host: Host) -> CountingStore:
+    assert isinstance(host.kv, CountingStore)
+    return host.kv
+
+
+def start(size: int = 1) -> Host:
+    """Return the leader of a cluster with the collection `Job`."""
+    cluster = Cluster(size, make_kv=lambda _: CountingStore())
+    for host in cluster.hosts:
+        host.clock._now_s = lambda host=host: cluster.now_s + store(host).waited_s  # type: ignore[misc]
+    leader = cluster.elect()
+    leader.data("""Collection.create({
+        name: "Job", history_days: 1, constraints: [{unique: ["lock"]}],
+        indexes: {byN: {values: [{field: "n"}]}}
+    })""")
+    return leader
+
+
+def finish(host: Host, outcomes: list[Outcome]) -> Any:
+    """Run the worker jobs of a submitted query and return its value."""
+    host.cluster.pump()
+    while not outcomes:
+        worker = next(other for other in host.cluster.hosts if other.workers.jobs)
+        worker.workers.evaluate()()
+        host.cluster.pump()
+    assert [200] == statuses([*outcomes]), outcomes
+    return value(outcomes[0])
+
+
+def run(host: Host, text: str) -> Any:
+    return finish(host, host.submit(query(text)))
+
+
+def submit_counted(host: Host, text: str) -> tuple[list[Outcome], int]:
+    """Submit a query, and return its outcomes and the keys that the event loop visited for it."""
+    host.state.flush()
+    before = store(host).visited
+    outcomes = host.submit(query(text))
+    host.cluster.pump()
+    return outcomes, store(host).visited - before
+
+
+def for_each_id(body: str, count: int = DEAD) -> str:
+    return f"Set.sequence({FIRST_DEAD}, {FIRST_DEAD + count}).forEach(i => {body})"
+
+
+@pytest.fixture
+def queue() -> Host:
+    """A leader whose collection has only expired documents."""
+    leader = start()
+    run(leader, for_each_id('Job.create({id: i, n: i, ttl: Time.now().add(1, "seconds")})'))
+    leader.cluster.now_s += 2
+    leader.cluster.tick(SECONDS)
+    return leader
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Job.all().first()",
+        "Job.all().last()",
+        "Job.byN().first()",
+        "Job.byN().reverse().first()",
+        'at (Time.now().subtract(1, "milliseconds")) { Job.all().first() }',
+        "Job.all().first()?.delete()",
+        "Job.definition.update({history_days: 2})\nnull",
+    ],
+)
+def test_scan_over_dead_keys_moves_to_worker(queue: Host, text: str) -> None:
+    outcomes, visited = submit_counted(queue, text)
+
+    assert visited <= KEYS_ON_LOOP + 20
+    assert 1 == len(queue.workers.jobs)
+    assert finish(queue, outcomes) is None
+
+
+def test_unique_check_over_dead_entries_moves_to_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    leader = start()
+    run(leader, for_each_id('Job.create({lock: 1, ttl: Time.now().add(-1, "seconds")})', 200))
+    monkeypatch.setattr(metered_reader, "KEYS_ON_LOOP", 100)
+
+    outcomes, visited = submit_counted(leader, "Job.create({lock: 1}).lock")
+
+    assert visited <= 120
+    assert leader.workers.jobs
+    assert 1 == finish(leader, outcomes)
+
+
+@pytest.mark.parametrize("order", ["", ".reverse()"])
+def test_scan_seeks_past_superseded_versions(order: str) -> None:
+    leader = start()
+    leader.data("[1, 2, 3].forEach(i => Job.create({id: i, v: 0}))")
+    times = [leader.data(f"Job.byId(2)!.update({{v: {v}}})\nTime.now()") for v in range(1, 201)]
+
+    for v in (200, 100):
+        text = f'at (Time("{times[v - 1]}")) {{ Job.all(){order}.map(.v).toArray() }}'
+        outcomes, visited = submit_counted(leader, text)
+
+        assert [0, v, 0] == value(outcomes[0])
+        assert visited < 40
+
+
+def test_consumers_skip_dead_range_after_first_poll(queue: Host) -> None:
+    """Two consumers start together. Both succeed, and no later poll needs a worker."""
+    queue.data("Set.sequence(0, 100).forEach(n => Job.create({id: 100000 + n, n: n}))")
+    first, second = (queue.submit(query(CONSUME)) for _ in range(2))
+    for deliver in [queue.workers.evaluate(), queue.workers.evaluate()]:
+        deliver()
+    queue.cluster.pump()
+    assert [0, 1] == [value(first[0]), value(second[0])]
+
+    for expected in [*range(2, 100), None]:
+        outcomes, visited = submit_counted(queue, CONSUME)
+
+        assert expected == value(outcomes[0])
+        assert visited < 3 * DEAD_RUN_KEYS_MIN
+
+
+@pytest.mark.parametrize("end", ["first", "last"])
+def test_document_written_into_dead_range_is_found(queue: Host, end: str) -> None:
+    consume = CONSUME.replace("first", end)
+    assert run(queue, consume) is None
+
+    for doc_id in (1, FIRST_DEAD, FIRST_DEAD + 77, FIRST_DEAD + DEAD - 1, 10**9):
+        queue.data(f"Job.create({{id: {doc_id}, n: {doc_id}}})")
+
+        assert [doc_id, None] == [queue.data(consume), queue.data(consume)]
+
+
+def test_document_written_during_worker_scan_is_found(queue: Host) -> None:
+    outcomes = queue.submit(query(CONSUME))
+    deliver = queue.workers.evaluate()
+    queue.data(f"Job.create({{id: {FIRST_DEAD + 5}, n: 7}})")
+    deliver()
+
+    assert 7 == finish(queue, outcomes)
+
+
+def test_failed_delete_does_not_create_dead_range() -> None:
+    leader = start()
+    leader.data("Set.sequence(0, 40).forEach(n => Job.create({n: n}))")
+
+    aborted = leader.execute("Job.all().forEach(.delete())\nabort(Job.all().count())")
+
+    assert [400] == statuses([aborted])
+    assert 0 == leader.data(CONSUME)
+
+
+def test_index_build_passes_dead_documents_in_bounded_steps(queue: Host) -> None:
+    run(queue, "Set.sequence(0, 200).forEach(n => Job.create({id: 100000 + n, m: n}))")
+    run(queue, 'Job.definition.update({indexes: {byM: {values: [{field: "m"}]}}})')
+    queue.state.flush()
+
+    for _ in range(SECONDS):
+        before = store(queue).visited
+        queue.cluster.tick()
+        assert store(queue).visited - before <= STEP_VISITED_MAX + 200
+
+    assert 200 == run(queue, "Job.byM().count()")
+
+
+def test_query_that_waits_for_disk_moves_to_worker() -> None:
+    leader = start()
+    leader.data("Set.sequence(0, 100).forEach(n => Job.create({n: n}))")
+    assert 100 == leader.data("Job.all().count()")
+    store(leader).key_s = FAULT_S
+
+    outcomes, visited = submit_counted(leader, "Job.all().count()")
+
+    assert visited * FAULT_S <= 3 * TIME_ON_LOOP_S
+    assert leader.workers.jobs
+    assert 100 == finish(leader, outcomes)
+
+
+def test_one_preemption_does_not_move_query_to_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    leader = start()
+    leader.data("Set.sequence(0, 100).forEach(n => Job.create({n: n}))")
+    leader.data("Job.all().count()")
+    counting, pauses_s = store(leader), [0.3, 0.0, 0.0]
+
+    def visit() -> None:
+        counting.waited_s += pauses_s.pop() if pauses_s else 0.0
+
+    monkeypatch.setattr(counting, "visit", visit)
+
+    assert 100 == leader.data("Job.all().count()")
+    assert not pauses_s
+
+
+def batches(host: Host) -> list[float]:
+    """Run batches on one member until it is idle, and return the virtual time of each."""
+    times_s = []
+    while not times_s or host.is_busy:
+        before_s = store(host).waited_s
+        host.deliver()
+        host.sync()
+        host.member.flush_batch()
+        times_s.append(store(host).waited_s - before_s)
+    return times_s
+
+
+@pytest.mark.parametrize("text", ["Job.byId(1)!.n", "Job.byId(1)!.update({})?.n"])
+def test_simultaneous_queries_are_spread_over_batches(text: str) -> None:
+    leader = start()
+    leader.data("Job.create({id: 1, n: 5})")
+    leader.state.flush()
+    store(leader).key_s = FAULT_S
+
+    outcomes = [leader.submit(query(text, timeout_ms=60_000)) for _ in range(500)]
+    times_s = [store(leader).waited_s, *batches(leader)]
+
+    assert sum(times_s) >= 500 * FAULT_S
+    assert max(times_s) <= 3 * SLICE_S + 2 * STEP_PAIRS_MAX * FAULT_S
+    assert [5] * 500 == [value(outcome) for (outcome,) in outcomes]
+
+
+def test_large_entry_is_stored_in_slices_and_reads_wait_for_it() -> None:
+    leader = start()
+    written = leader.submit(query(for_each_id("Job.create({n: i})", 1000)))
+    leader.workers.evaluate()()
+    batches(leader)
+    assert [200] == statuses([*written])
+    store(leader).key_s = FAULT_S
+
+    read = leader.submit(query("Job.byN().last()?.n", timeout_ms=60_000))
+    times_s = batches(leader)
+
+    assert sum(times_s) >= 1900 * FAULT_S
+    assert max(times_s) <= 2 * (SLICE_S + STEP_PAIRS_MAX * FAULT_S)
+    assert FIRST_DEAD + 999 == value(read[0])
+
+
+def start_slow_flush(leader: Host, monkeypatch: pytest.MonkeyPatch, hosts: list[Host]) -> None:
+    """Commit 100 documents, and keep `hosts` in the middle of storing them."""
+    for host in hosts:
+        host.state.flush()
+        monkeypatch.setattr(host.state, "continue_flush", lambda: None)
+        monkeypatch.setattr(type(host.member), "has_backlog", False)
+    leader.data("Set.sequence(0, 100).forEach(n => Job.create({id: n + 1, n: n}))")
+    for host in hosts:
+        store(host).key_s = FAULT_S
+    leader.cluster.tick(20)
+    for host in hosts:
+        store(host).key_s = 0.0
+        assert host.state.is_flushing
+
+
+def test_new_leader_sees_entries_that_it_has_not_stored_yet(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    old = start(3)
+    cluster = old.cluster
+    for host in cluster.others(old):  # each obtains its worker number
+        cluster.leaders()[-1].member.transfer_leadership(host.id)
+        cluster.tick(20)
+    old = cluster.leaders()[-1]
+    start_slow_flush(old, monkeypatch, cluster.others(old))
+
+    old.member.transfer_leadership()
+    new = cluster.elect(after=old, open_for_clients=False)
+
+    assert new.state.is_flushing
+    assert 99 == new.data("Job.byId(100)!.update({})!.n")
+
+
+def test_applying_pauses_while_store_is_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    leader = start(3)
+    slow = leader.cluster.others(leader)[0]
+    start_slow_flush(leader, monkeypatch, [slow])
+    before = slow.state.applied
+
+    for _ in range(BACKLOG_ENTRIES_MAX // 100 + 5):
+        for _ in range(100):
+            leader.submit(query("Job.create({})"))
+        leader.cluster.pump()
+
+    assert slow.state.applied - before <= BACKLOG_ENTRIES_MAX + 100
+    monkeypatch.undo()
+    leader.cluster.tick(20)
+    assert leader.state.applied == slow.state.applied
+
+
+def test_large_schema_is_loaded_in_bounded_steps() -> None:
+    """Queries, including writes, are correct in a worker until the load has finished."""
+    leader = start()
+    run(leader, "Job.create({id: 1, n: 0})")
+    define = 'Function.create({name: "f#{i}", body: "() => 1"})'
+    run(leader, for_each_id(define, 120))
+    leader.state.flush()
+    store(leader).key_s = FAULT_S
+    increment = "Job.byId(1)!.update({n: Job.byId(1)!.n + 1})!.n"
+
+    for expected in range(1, 11):
+        before_s = store(leader).waited_s
+        outcomes = leader.submit(query(increment))
+        assert store(leader).waited_s - before_s <= 5 * TIME_ON_LOOP_S
+        assert expected == finish(leader, outcomes)
+
+    assert 11 == leader.data(increment)
+
+
+def test_large_stored_code_is_never_parsed_on_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    leader = start()
+    body = "() => [" + "1," * 5000 + "2].length"
+    run(leader, f'Function.create({{name: "big", body: "{body}"}})')
+    run(leader, f'Job.definition.update({{computed_fields: {{size: {{body: "doc{body[2:]}"}}}}}})')
+    leader.data("Job.create({id: 1}).id")
+    parsed: list[str] = []
+
+    def parse(text: str) -> Any:
+        parsed.append(text)
+        return parse_lambda(text)
+
+    monkeypatch.setattr(compile_module, "parse_lambda", parse)
+    for text in ("big()", "Job.byId(1)!.size"):
+        parsed.clear()
+        outcomes, _ = submit_counted(leader, text)
+
+        assert not parsed
+        assert 5001 == finish(leader, outcomes)
+
+
+def test_call_graph_is_analysed_once_for_each_function(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each function calls the previous one twice, so there are 2^16 paths."""
+    leader = start()
+    leader.data('Function.create({name: "g0", body: "() => 1"})')
+    for n in range(1, 17):
+        body = f"() => if (true) 1 else g{n - 1}() + g{n - 1}()"
+        leader.data(f'Function.create({{name: "g{n}", body: "{body}"}})')
+    parsed: list[str] = []
+
+    def parse(text: str) -> Any:
+        parsed.append(text)
+        return parse_lambda(text)
+
+    monkeypatch.setattr(compile_module, "parse_lambda", parse)
+
+    assert isinstance(leader.execute("g16()"), QueryResponse)
+    assert isinstance(leader.execute("g16() + 1"), QueryResponse)
+    assert len(parsed) <= 18
