@@ -51,6 +51,7 @@ nav:
   - How-to guides:
       - Run on Kubernetes:
           - how-to/install.md
+          - how-to/size-volumes.md
           - how-to/scale.md
           - how-to/upgrade.md
           - how-to/customize-pods.md

@@ -11,6 +11,7 @@ Implementations report I/O failures only as OSError. A failed fsync is fatal to 
 """
 
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Protocol
 
 import msgspec
@@ -64,6 +65,28 @@ class File(Protocol):
     def size(self) -> int: ...
 
     def close(self) -> None: ...
+
+
+class WriteCost(msgspec.Struct, frozen=True, gc=False):
+    """The size of some writes: `stored` bytes of the state file in `pairs` key-value pairs."""
+
+    stored: int = 0
+    pairs: int = 0
+
+    def __add__(self, other: "WriteCost") -> "WriteCost":
+        return WriteCost(self.stored + other.stored, self.pairs + other.pairs)
+
+    def __sub__(self, other: "WriteCost") -> "WriteCost":
+        return WriteCost(self.stored - other.stored, self.pairs - other.pairs)
+
+
+class Verdict(Enum):
+    """Whether a write fits on a volume."""
+
+    FITS = auto()
+    WAIT = auto()  # not yet, but the member is getting space back
+    TOO_LARGE = auto()  # a smaller write would fit
+    REFUSED = auto()
 
 
 class Files(Protocol):

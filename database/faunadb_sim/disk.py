@@ -23,7 +23,7 @@ from typing import Self
 import msgspec
 
 from faunadb.disk.boot_id import Boot
-from faunadb.disk.ports import DATA_NAME, Describe, Description
+from faunadb.disk.ports import DATA_NAME, Describe, Description, Usage
 from faunadb.errors import Corrupt
 
 SECTOR_BYTES = 512
@@ -404,6 +404,7 @@ class SimState:
         self.pairs = pairs
         self.synced: _Pairs | None = None
         self.is_garbage = False
+        self.file_bytes = 0  # like LMDB's file, it never shrinks
 
     def lose_power(self, rng: Random) -> None:
         """Revert to the last forced sync, or become garbage that must not be opened."""
@@ -503,8 +504,13 @@ class SimEngine:
         self._state.synced = self._state.pairs.copy()
 
     def data_bytes(self) -> int:
-        pairs = self._state.pairs
-        return sum(map(len, pairs.keys)) + sum(map(len, pairs.values.values()))
+        return self.usage().file_bytes
+
+    def usage(self) -> Usage:
+        state, pairs = self._state, self._state.pairs
+        used_bytes = sum(map(len, pairs.keys)) + sum(map(len, pairs.values.values()))
+        state.file_bytes = max(state.file_bytes, used_bytes)
+        return Usage(state.file_bytes, used_bytes, used_bytes, len(pairs.keys))
 
     def written_bytes(self) -> int:
         return self._written

@@ -11,6 +11,7 @@ import errno
 import os
 from collections.abc import Callable, Iterable
 
+from faunadb.disk.space import last_reserve_bytes
 from faunadb.raft.entries import Configuration, MemberId, Peer
 from faunadb.raft.events import ChangeOp, ChangeRequested, ChangeResult, Role
 from faunadb_sim.clients import make_query
@@ -24,6 +25,7 @@ OPERATIONS_AHEAD_MAX = 30  # a planned disk fault occurs within this many operat
 MEMBERS_MAX = 6
 HOSTS_MAX = 12  # removed members keep running, unaware of their removal
 MIB = 1024 * 1024
+SMALL_VOLUME_ROOM_BYTES = 500_000
 CORRUPTIBLE_PATHS = ("IDENTITY", "wal/", "snap-", "state-")
 SCHEMA_CHANGES = (
     'Register.definition.update({ indexes: { byNumber: { terms: [{ field: ".number" }] } } })',
@@ -76,6 +78,8 @@ class FaultInjector:
             (options.changes, self._change_membership),
             (options.transfers, self._transfer_leadership),
             (options.full_disks, self._fill_disk),
+            (options.small_volumes, self._shrink_volume),
+            (options.compactions, self._request_compaction),
             (options.bit_rot, self._corrupt_file),
             (options.lost_volumes, self._lose_volume),
             (options.schema_changes, self._change_schema),
@@ -224,7 +228,8 @@ class FaultInjector:
         host = self._pick_host()
         disk, rng = host.disk, self._scheduler.rng
         free_bytes = rng.choice([0, rng.randrange(100_000), 20 * MIB, 60 * MIB, 200 * MIB])
-        disk.capacity_bytes = DISK_BYTES - disk.free_bytes() + free_bytes
+        disk.capacity_bytes = DISK_BYTES
+        disk.capacity_bytes += free_bytes - disk.free_bytes()
         self._scheduler.record_fault(
             "full disk" if free_bytes < MIB else "low disk space", f"m{host.id} {free_bytes} bytes"
         )
@@ -236,6 +241,21 @@ class FaultInjector:
         self._scheduler.after(
             self._scheduler.uniform_us(100 * US_PER_MS, 3 * US_PER_S), "space", free_space
         )
+
+    def _shrink_volume(self) -> None:
+        """Make a volume so small that the member must get space back, or refuse writes."""
+        host = self._pick_host()
+        disk = host.disk
+        free_bytes = last_reserve_bytes(0) + self._scheduler.rng.randrange(SMALL_VOLUME_ROOM_BYTES)
+        disk.capacity_bytes = DISK_BYTES
+        disk.capacity_bytes += free_bytes - disk.free_bytes()
+        self._scheduler.record_fault("small volume", f"m{host.id} {disk.capacity_bytes} bytes")
+
+    def _request_compaction(self) -> None:
+        host = self._pick_host()
+        if host.process is not None:
+            self._scheduler.record_fault("compaction requested", f"m{host.id}")
+            host.process.snapshots.request_compaction()
 
     def _corrupt_file(self) -> None:
         """Kill a member, flip a bit in one of its files, and restart it.

@@ -192,7 +192,7 @@ class Process:
             act=host.act,
         )
         state = ObservedState(
-            self.directory.engine,
+            self.directory.state,
             host.query_engine,
             workers,
             host.clock,

@@ -73,8 +73,8 @@ class SimLog:
             self._later(self._scheduler.uniform_us(0, 200), "log write", self._write)
 
     def compact(self, through: Index) -> None:
-        if through > self._compact_through:
-            self._compact_through = through
+        if through > self._compact_through or self._wal.removable_bytes(through):
+            self._compact_through = max(self._compact_through, through)
             self._later(
                 self._scheduler.uniform_us(0, 50 * US_PER_MS), "log compact", self._maintain
             )

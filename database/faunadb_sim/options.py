@@ -36,6 +36,8 @@ class Options(msgspec.Struct, frozen=True):
     slow_disks: float
     disk_errors: float
     full_disks: float
+    small_volumes: float  # a volume shrinks until little more than its reserves are free
+    compactions: float  # requests to compact a state file
     bit_rot: float
     lost_volumes: float
     power_at_operation: float  # power losses in the middle of a sequence of disk operations
@@ -119,4 +121,6 @@ def generate_options(seed: int) -> Options:
         link_messages_max=rng.choice([4, 16, LINK_MESSAGES_MAX, LINK_MESSAGES_MAX]),
         quorum_first=rng.random() < 0.5,
         clock_leaps=maybe(0.5, 0.3, 1.0),
+        small_volumes=maybe(0.4, 0.5, 2.0),
+        compactions=maybe(0.5, 0.5, 3.0),
     )

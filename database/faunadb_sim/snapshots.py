@@ -9,8 +9,9 @@ Note: however a transfer ends, the `done` callback of its request is called exac
 sending process itself has ended.
 """
 
+import errno
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -19,10 +20,11 @@ from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import Snapshot
 from faunadb.errors import Corrupt, Malformed
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files
+from faunadb.ports import Files, Verdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.raft.messages import InstallSnapshot, Message
+from faunadb.server.compactor import Pause, Step
 from faunadb.server.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue
 from faunadb_sim.log import Later, SimLog
@@ -32,6 +34,7 @@ from faunadb_sim.scheduler import US_PER_MS, Scheduler
 
 DUE_BYTES = 10_000  # log that makes a snapshot due: a few seconds of the simulated workload
 NEVER_DUE_BYTES = 2**60
+COMPACTION_STEP_PAIRS = 20  # so that many writes arrive during a compaction
 
 
 class Target(Protocol):
@@ -79,11 +82,13 @@ class SimSnapshots:
             log,
             entries_kept=options.log_entries_kept,
             log_bytes_min=DUE_BYTES if options.snapshots else NEVER_DUE_BYTES,
+            compaction_step_pairs=COMPACTION_STEP_PAIRS,
         )
         self._thread = _SnapshotThread(later)
         self._has_planned_work = False
         self._sends: deque[tuple[SendSnapshot, Callable[[bool], None]]] = deque()
         self._is_sending = False
+        self._is_take_wanted = False  # a send is waiting for a compaction to give way
 
     # ------------------------------------------------------------ SnapshotService
 
@@ -112,11 +117,42 @@ class SimSnapshots:
                 self._thread.submit("snapshot drop", 0, self._policy.drop_older)
             if plan.take:
                 self._submit_take()
-            self._thread.submit("snapshot work done", 0, self._end_planned_work)
+            if plan.compact:
+                steps = self._policy.compact(lambda: self._is_take_wanted, lambda: False)
+                self._thread.submit("compaction", 0, partial(self._compact, steps))
+            else:
+                self._thread.submit("snapshot work done", 0, self._end_planned_work)
         return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self._policy.may_write(only_deletes=only_deletes)
+
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        verdict = self._policy.check(cost, only_deletes=only_deletes)
+        self._scheduler.coverage["write waited for space"] += verdict is Verdict.WAIT
+        self._scheduler.coverage["write refused for space"] += verdict is Verdict.REFUSED
+        return verdict
+
+    # ------------------------------------------------------------ compacting
+
+    def request_compaction(self) -> None:
+        """Queue a compaction, as `faunadb compact` does."""
+        self._policy.compactor.request()
+
+    def _compact(self, steps: Iterator[Step]) -> None:
+        """Run the next step of a compaction, and schedule the one after it."""
+        step, resume = next(steps, None), partial(self._compact, steps)
+        delay_us = self._scheduler.uniform_us(0, 10 * US_PER_MS)
+        if step is None:
+            self._end_planned_work()
+            return
+        if step is Pause.SWITCHED:
+            self._scheduler.record(f"m{self._own} compacted its state")
+            self._scheduler.coverage["state compacted"] += 1
+            self._thread.submit("compaction old", US_PER_MS + delay_us, self._policy.remove_old)
+        elif step is not Pause.YIELD:
+            self._thread.submit("compaction I/O", delay_us, step)
+        self._thread.submit("compaction step", delay_us, resume)
 
     # ------------------------------------------------------------ taking
 
@@ -154,13 +190,18 @@ class SimSnapshots:
             self._scheduler.record(f"m{self._own} installs a snapshot")
             self._act(partial(self._policy.swap_state, token, built, self._swapped))
             self._policy.end_install(token)
-            self._thread.submit("snapshot old", US_PER_MS, self._directory.remove_old)
+            self._thread.submit("snapshot old", US_PER_MS, self._policy.remove_old)
 
         self._thread.submit("snapshot build", self._scheduler.uniform_us(0, 100 * US_PER_MS), build)
 
     # ------------------------------------------------------------ sending
 
     def _send_next(self) -> None:
+        is_compacting = self._policy.compactor.is_running
+        self._is_take_wanted = is_compacting and self._policy.find(self._sends[0][0]) is None
+        if self._is_take_wanted:
+            self._later(5 * US_PER_MS, "snapshot send", self._send_next)
+            return
         request, done = self._sends.popleft()
         if self._policy.find(request) is None:
             self._submit_take()
@@ -274,6 +315,10 @@ class _Transfer:
         try:
             self._deliver_next()
         except (Malformed, Corrupt):
+            self.succeeded = False
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
+                raise
             self.succeeded = False
 
     def _deliver_next(self) -> None:

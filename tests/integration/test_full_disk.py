@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from faunadb.disk.space import APPLY_RESERVE_BYTES, LAST_RESERVE_BYTES, MIB
-from faunadb.disk.wal.writer import SEGMENT_BYTES
+from faunadb.disk.space import MIB
 from faunadb.server.exit_codes import IO_ERROR
 from support.e2e.workload import Workload
 from support.process.cluster import (
@@ -25,7 +24,6 @@ from support.process.cluster import (
 pytestmark = pytest.mark.process
 VOLUME_BYTES = 640 * MIB
 DOCUMENTS = 1000
-NEEDED_BYTES = SEGMENT_BYTES + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES  # with an empty database
 
 
 @pytest.fixture
@@ -70,13 +68,13 @@ def test_full_volume_rejects_writes_then_deletes_but_serves_reads(
     """Writes are accepted again once space is freed."""
     _try_query(member, 'Collection.create({name: "A"})')
     _try_query(member, f"Set.sequence(0, {DOCUMENTS}).forEach(n => A.create({{id: n + 1}}))")
-    _fill_volume(volume, NEEDED_BYTES - 16 * MIB)
+    _fill_volume(volume, 5 * MIB // 2)  # a little more than the last reserve
     write_message = wait_until(
         lambda: _rejection_message(member, "A.byId(2)!.update({n: 1})"), "writes are refused"
     )
     deleted = _try_query(member, "A.byId(1)!.delete()")
     read = _try_query(member, "A.all().count()")
-    _fill_volume(volume, LAST_RESERVE_BYTES - 8 * MIB)
+    _fill_volume(volume, 3 * MIB // 2)
     delete_attempts = 0
 
     def delete_is_refused() -> str:

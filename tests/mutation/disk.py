@@ -88,8 +88,8 @@ MUTATIONS = (
     Mutation(
         name="compaction removes a segment that no snapshot covers",
         file="disk/wal/writer.py",
-        old="if oldest.index_max > through or oldest.seq",
-        new="if oldest.seq",
+        old="return segment.index_max < through and segment.seq",
+        new="return segment.seq",
         test=f"{TESTS}/wal/test_reader.py::test_reader_returns_exactly_the_committed_entries[0]",
         fails_with="Corrupt",
     ),
@@ -110,7 +110,7 @@ MUTATIONS = (
     Mutation(
         name="log is compacted up to the newest snapshot",
         file="disk/snapshots.py",
-        old="        return retained[-RETAINED_COUNT].id.index",
+        old="        return retained[0].id.index",
         new="        return retained[-1].id.index",
         test=f"{TESTS}/test_recovery.py::test_older_snapshot_is_used_if_newest_is_corrupt",
         fails_with="Corrupt",
@@ -201,10 +201,25 @@ MUTATIONS = (
         fails_with="Failed",
     ),
     Mutation(
+        name="shortage of space does not make a snapshot due",
+        file="disk/space.py",
+        old="    if stays_short and (snapshot_gain or compaction_gain):",
+        new="    if False:",
+        test=f"{TESTS}/test_space.py::test_log_never_causes_a_refusal",
+    ),
+    Mutation(
+        name="writes during a compaction miss the copy",
+        file="disk/live_state.py",
+        old="        copy.mirror(recorder.changes)",
+        new="        pass",
+        test="tests/unit/faunadb/server/test_compactor.py"
+        "::test_copy_includes_the_writes_made_during_it",
+    ),
+    Mutation(
         name="older snapshot is kept when disk space is low",
         file="disk/space.py",
-        old="drop_older_snapshot=is_space_low and space.older_snapshot > 0,",
-        new="drop_older_snapshot=False,",
+        old="        is_short=is_short,",
+        new="        is_short=False,",
         test=f"{TESTS}/test_space.py::test_admission_tightens_as_free_space_shrinks",
     ),
     Mutation(

@@ -77,6 +77,8 @@ class AdminServer:
         app.router.add_post("/cluster/transfer", self._transfer)
         app.router.add_post("/cluster/confirm-clock", self._confirm_clock)
         app.router.add_post("/cluster/drain", self._drain)
+        app.router.add_get("/compaction", self._compaction, allow_head=False)
+        app.router.add_post("/compaction", self._compaction)
         app.router.add_get("/snapshot", self._snapshot, allow_head=False)
         app.router.add_get("/log", self._log, allow_head=False)
         app.router.add_get("/metrics", self._metrics, allow_head=False)
@@ -158,6 +160,9 @@ class AdminServer:
     async def _drain(self, _: web.Request) -> web.Response:
         self._administration.drain()
         return _json_response({})
+
+    async def _compaction(self, request: web.Request) -> web.Response:
+        return _json_response(self._administration.compaction(start=request.method == "POST"))
 
     async def _snapshot(self, request: web.Request) -> web.StreamResponse:
         offset, digest = _parse_range(request)

@@ -19,6 +19,7 @@ from faunadb.node.admin.models import (
     ClientCluster,
     ClockReport,
     ClusterReport,
+    CompactionReport,
     ConfigurationReport,
     InitReport,
     InitRequest,
@@ -114,6 +115,10 @@ class Administration(Protocol):
 
     def drain(self) -> None:
         """Begin to move this member's clients to other members, before it is removed."""
+        ...
+
+    def compaction(self, *, start: bool) -> CompactionReport:
+        """Report on the compaction of the state file. With `start`, queue one first."""
         ...
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:

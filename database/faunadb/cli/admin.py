@@ -73,7 +73,7 @@ def leader_status(endpoint: str, tls_dir: Path, server_name: str | None) -> dict
         if report["configuration"] is not None or not leader:
             break
         if leader["id"] != report["member_id"]:
-            endpoint, server_name = _member_endpoint(endpoint, leader["name"]), None
+            endpoint, server_name = member_endpoint(endpoint, leader["name"]), None
     if report["configuration"] is None:
         hint = f"member {leader['id']} at {leader['name']}" if leader else "unknown"
         fail(
@@ -96,11 +96,11 @@ def _call_with_redirects(
         leader = response.get("leader") if status == 409 and isinstance(response, dict) else None
         if not leader or response["error"]["code"] != "not_leader":
             break
-        endpoint, server_name = _member_endpoint(endpoint, leader["name"]), None
+        endpoint, server_name = member_endpoint(endpoint, leader["name"]), None
     return status, response
 
 
-def _member_endpoint(endpoint: str, name: str) -> str:
+def member_endpoint(endpoint: str, name: str) -> str:
     """Return the admin URL of member `name`, assuming that it uses the port of `endpoint`."""
     host = name.rpartition(":")[0] or name
     return f"https://{host}:{urlsplit(endpoint).port or 443}"

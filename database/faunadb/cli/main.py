@@ -13,6 +13,7 @@ import uvloop
 
 from faunadb.cli.admin import call, endpoint_options, leader_status, print_json
 from faunadb.cli.backup_commands import BACKUP_COMMANDS
+from faunadb.cli.compact import compact
 from faunadb.errors import Corrupt, Unavailable
 from faunadb.server.exit_codes import (
     IDENTITY_OR_CORRUPTION,
@@ -346,6 +347,9 @@ def confirm_clock(**connection: Any) -> None:
     follow at once. That cannot be undone: documents expire and history is removed by the new time.
     """
     print_json(call(**connection, path="/cluster/confirm-clock", body={}))
+
+
+commands.add_command(compact)
 
 
 @commands.group()

@@ -22,6 +22,7 @@ import msgspec
 from faunadb.disk.boot_id import Boot
 from faunadb.disk.identity import ID_BYTES, RESTORING, read_identity, write_identity
 from faunadb.disk.incarnation import BeginIncarnation
+from faunadb.disk.live_state import LiveState
 from faunadb.disk.ports import DATA_NAME, Describe, Engine, Engines
 from faunadb.disk.recovery import RecoveryResult, recover
 from faunadb.disk.snapshots import Snapshots
@@ -33,7 +34,7 @@ from faunadb.raft.entries import EntryId, MemberId
 
 
 class BuiltState(NamedTuple):
-    """A state that has been built from a snapshot but is not in use yet."""
+    """A state that is not in use yet."""
 
     number: int
     engine: Engine
@@ -57,12 +58,36 @@ class DataDirectory:
         self.identity = identity
         self.recovered: Recovered = result.recovered
         self.wal: Wal = result.wal
-        self.engine: Engine = result.engine
+        self.state = LiveState(result.engine)
         self.snapshots: Snapshots = result.snapshots
         self.notes = result.notes
         self._states: StateDirs = result.states
         self._state_number = result.state_number
         self._replaced: list[Engine] = []
+
+    @property
+    def engine(self) -> Engine:
+        """The current engine of `state`."""
+        return self.state.engine
+
+    def create_state(self) -> BuiltState:
+        """Create an empty state. A restart ignores it until `trust_state`. Raises OSError."""
+        number, _ = self._states.prepare()
+        try:
+            return BuiltState(number, self._states.open(number))
+        except OSError:
+            self._states.remove(lambda other: other == number)
+            raise
+
+    def trust_state(self, number: int) -> None:
+        """Let a restart use the state `number`, which must be complete. Raises OSError."""
+        self._states.mark_valid(number)
+
+    def discard_state(self, built: BuiltState) -> None:
+        """Close and delete a state that was never used."""
+        built.engine.close()
+        self._states.invalidate(built.number)
+        self._states.remove(lambda other: other == built.number)
 
     def build_state(self, id_: EntryId) -> BuiltState:
         """Build a new state by copying the snapshot at `id_`.
@@ -78,11 +103,12 @@ class DataDirectory:
         self._states.mark_valid(number)
         return BuiltState(number, self._states.open(number))
 
-    def swap_state(self, built: BuiltState) -> Engine:
-        """Switch to `built` and return its engine. No new reader may use the old state."""
+    def swap_state(self, built: BuiltState) -> LiveState:
+        """Switch `state` to `built` and return it. Open readers continue on the old engine."""
         self._replaced.append(self.engine)
-        self._state_number, self.engine = built
-        return self.engine
+        self._state_number = built.number
+        self.state.switch_to(built.engine)
+        return self.state
 
     def remove_old(self) -> None:
         """Close and delete replaced states and surplus snapshots.
@@ -91,7 +117,7 @@ class DataDirectory:
         """
         while self._replaced:
             self._replaced.pop().close()
-        self._states.remove_others(self._state_number)
+        self._states.remove(lambda other: other < self._state_number)
         self.snapshots.prune()
 
     def invalidate_state(self) -> None:

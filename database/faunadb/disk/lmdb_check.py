@@ -4,8 +4,8 @@ Usage: `python -m faunadb.disk.lmdb_check PATH PARENT_PID`. On success it prints
 verified keys. On corruption it prints a message to standard error and exits with 1. If a corrupt
 page crashes the process, the parent sees the signal in the exit status.
 
-Note: the process must not outlive its parent or compete with it for CPU, so it sets a parent-death
-signal and runs at the lowest priority.
+Note: the process must not outlive its parent, so it sets a parent-death signal. Its priority is
+low but not the lowest, because writes may be waiting for the snapshot on a busy node.
 """
 
 import ctypes
@@ -18,7 +18,7 @@ from faunadb.disk.lmdb_engine import check_integrity
 from faunadb.errors import Corrupt
 
 _PR_SET_PDEATHSIG = 1
-_NICENESS = 19
+_NICENESS = 5
 
 
 def main(arguments: list[str]) -> int:

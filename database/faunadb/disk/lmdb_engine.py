@@ -30,7 +30,7 @@ import lmdb
 from crc32c import crc32c
 
 from faunadb.disk.files import DirectoryFile
-from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Description
+from faunadb.disk.ports import DATA_NAME, PACE_BYTES, CopyAborted, Describe, Description, Usage
 from faunadb.errors import Corrupt
 from faunadb.store.keyspace.ports import Reader
 
@@ -98,6 +98,16 @@ class LmdbEngine:
     def data_bytes(self) -> int:
         info = self._env.info()
         return int(info["last_pgno"] + 1) * int(self._env.stat()["psize"])
+
+    def usage(self) -> Usage:
+        stat = self._env.stat()
+        pages = META_PAGES + stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]
+        return Usage(
+            file_bytes=self.data_bytes(),
+            used_bytes=pages * stat["psize"],
+            leaf_bytes=stat["leaf_pages"] * stat["psize"],
+            pairs=stat["entries"],
+        )
 
     def written_bytes(self) -> int:
         return self._written

@@ -28,6 +28,15 @@ class Description(msgspec.Struct, frozen=True):
     configuration_id: EntryId = NO_ENTRY
 
 
+class Usage(msgspec.Struct, frozen=True):
+    """The use of a state file."""
+
+    file_bytes: int
+    used_bytes: int  # without the free pages
+    leaf_bytes: int  # the pages that hold keys, which a write copies and may split
+    pairs: int
+
+
 Describe = Callable[[Reader], Description]
 
 
@@ -44,6 +53,8 @@ class Engine(KeyValue, Protocol):
     def data_bytes(self) -> int:
         """Return the size of the data, including free pages."""
         ...
+
+    def usage(self) -> Usage: ...
 
     def written_bytes(self) -> int:
         """Return the total number of bytes written since the state was opened."""

@@ -34,7 +34,7 @@ from faunadb.disk.snapshots import (
     list_snapshots,
     verified_chunks,
 )
-from faunadb.disk.space import LAST_RESERVE_BYTES
+from faunadb.disk.space import last_reserve_bytes
 from faunadb.disk.state_dirs import StateDirs
 from faunadb.disk.wal.format import Restart
 from faunadb.disk.wal.scan import LogScan, entry_id_at, scan_log
@@ -77,7 +77,7 @@ def recover(
     if scan.torn_tail:
         notes.append(scan.torn_tail)
     states = StateDirs(files, engines, boot)
-    number = states.newest()
+    number = states.current()
     _check_tail(scan, retained, states, number)
     scan = _finish_installation(scan, retained)
     _check_snapshot_meets_log(scan, retained, notes)
@@ -114,7 +114,7 @@ def _remove_temporary_files(files: Files) -> None:
     for path in (NEW_TMP, PREALLOCATED_TMP):
         if path.rpartition("/")[2] in present:
             files.remove(path)
-    is_space_low = files.free_bytes() < LAST_RESERVE_BYTES
+    is_space_low = files.free_bytes() < last_reserve_bytes(files.total_bytes())
     for path in (TAKING, RECEIVING) if is_space_low else (TAKING,):
         if path in files.list(""):
             files.remove(path)
@@ -235,7 +235,8 @@ class _StateOpener:
 
     def _free_space(self, number: int, retained: list[Snapshot]) -> None:
         """Invalidate the old state if an intact snapshot replaces it and both do not fit."""
-        needed_bytes = retained[-1].manifest.data_bytes + LAST_RESERVE_BYTES if retained else 0
+        reserve_bytes = last_reserve_bytes(self._files.total_bytes())
+        needed_bytes = retained[-1].manifest.data_bytes + reserve_bytes if retained else 0
         if self._files.free_bytes() < needed_bytes:
             with contextlib.suppress(Corrupt):  # `_build` reports the corruption
                 for _ in verified_chunks(self._files, retained[-1]):

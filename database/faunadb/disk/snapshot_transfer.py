@@ -38,7 +38,7 @@ from faunadb.disk.snapshots import (
     matches_incarnation,
     write_paced,
 )
-from faunadb.disk.space import LAST_RESERVE_BYTES
+from faunadb.disk.space import last_reserve_bytes
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import File, Files, Identity
 
@@ -108,6 +108,7 @@ class Receiver:
             raise Malformed("the snapshot belongs to another cluster or incarnation")
         if self._manifest is None or digest != self._digest:
             self._close()
+            self._snapshots.is_receiving = True
             self._manifest, self._digest, self._block = manifest, digest, manifest_block
             try:
                 self._resume(manifest, manifest_block)
@@ -120,11 +121,18 @@ class Receiver:
     def _require_free_space(self, needed_bytes: int) -> None:
         """Refuse a snapshot that would use the last reserve. A full disk prevents startup."""
         free_bytes = self._files.free_bytes()
-        if needed_bytes > free_bytes - LAST_RESERVE_BYTES:
-            self._close()
-            self._files.remove(RECEIVING)
+        if needed_bytes > free_bytes - last_reserve_bytes(self._files.total_bytes()):
+            self.discard()
+            self._snapshots.refused_bytes = needed_bytes  # make room for the next attempt
             text = f"the snapshot needs {needed_bytes} more bytes, but only {free_bytes} are free"
             raise OSError(errno.ENOSPC, text)
+
+    def discard(self) -> None:
+        """Delete a partly received snapshot, if there is one."""
+        self._close()
+        if RECEIVING in self._files.list(""):
+            self._files.remove(RECEIVING)
+        self._snapshots.is_receiving = False
 
     def add(self, offset: int, data: bytes) -> int:
         """Write a chunk and return the next offset. A duplicate chunk is ignored.
@@ -177,9 +185,11 @@ class Receiver:
         try:
             self._verify(manifest, sha256)
         except Corrupt:
-            self._files.remove(RECEIVING)
+            self.discard()
             raise
-        return self._snapshots.publish(RECEIVING, manifest, block, received=True)
+        snapshot = self._snapshots.publish(RECEIVING, manifest, block, received=True)
+        self._snapshots.is_receiving = False
+        return snapshot
 
     def _verify(self, manifest: Manifest, sha256: bytes) -> None:
         if sha256 != manifest.data_sha256:

@@ -12,8 +12,9 @@ Invariants:
 - All I/O here blocks, so it must not run on the event loop.
 - Only one `take` runs at a time.
 
-Note: the log is compacted only up to the older of two snapshots whose data has been read and
-verified. A received snapshot proves nothing about the local log.
+Note: the log is compacted only up to a snapshot whose data has been read and verified. That is the
+older of the two, unless disk space is short. A received snapshot proves nothing about the local
+log.
 """
 
 import hashlib
@@ -245,6 +246,9 @@ class Snapshots:
         self._removing_bytes = 0  # size of discarded snapshots that are still being deleted
         self._lock = threading.Lock()
         self.is_stopping = False
+        self.is_receiving = False  # a partly received snapshot takes up space
+        self.refused_bytes = 0  # the size of an incoming snapshot that did not fit
+        self.readers = 0  # open transfers, which keep the space of a deleted snapshot in use
 
     def stop(self) -> None:
         """Make a running copy or verification raise `CopyAborted` soon. Safe on any thread.
@@ -290,17 +294,18 @@ class Snapshots:
             return None
         return newest if matches_incarnation(newest.manifest, self._identity) else None
 
-    def compaction_index(self) -> Index:
+    def compaction_index(self, *, keep_fallback: bool = True) -> Index:
         """Return the index up to which the log may be compacted.
 
         This is the index of the older of two verified snapshots, or 0 if there are not two.
+        Without `keep_fallback`, a single verified snapshot is enough.
         """
-        retained = self._retained
-        if len(retained) < RETAINED_COUNT or any(
-            s.path not in self._verified for s in retained[-RETAINED_COUNT:]
+        retained = self._retained[-RETAINED_COUNT:]
+        if len(retained) < (RETAINED_COUNT if keep_fallback else 1) or any(
+            s.path not in self._verified for s in retained
         ):
             return Index(0)
-        return retained[-RETAINED_COUNT].id.index
+        return retained[0].id.index
 
     def verify_all(self) -> list[str]:
         """Verify all unverified snapshots, and return a message for each corrupt one.
@@ -409,17 +414,18 @@ class Snapshots:
         for snapshot in self._retained[:-RETAINED_COUNT]:
             self.discard(snapshot)
 
-    def drop_older(self) -> bool:
-        """Delete all but the newest snapshot to free space. Return whether any was deleted.
+    def drop_older(self, than: Index | None = None) -> bool:
+        """Delete the snapshots before index `than` to free space. Return whether there were any.
 
-        The snapshots are verified first, so that the remaining one is known to be intact.
+        The default keeps only the newest. The snapshots are verified first, so that one is deleted
+        only if an intact later one remains.
         """
         self.verify_all()
-        if len(self._retained) < RETAINED_COUNT:
-            return False
-        for snapshot in self._retained[:-1]:
+        retained = self._retained
+        older = [s for s in retained[:-1] if than is None or s.id.index < than]
+        for snapshot in older:
             self.discard(snapshot)
-        return True
+        return bool(older)
 
     def discard(self, snapshot: Snapshot) -> None:
         """Delete a snapshot. This is idempotent and safe on any thread."""

@@ -1,69 +1,189 @@
-"""Disk-space accounting: decides which writes a member can accept and when to take a snapshot.
+"""Disk-space accounting: decides which writes fit and how a member gets space back.
 
-A member with a full disk cannot take the snapshot that would let it compact its log. It therefore
-keeps enough space free for the next snapshot, the next WAL segments and the entries that are not
-applied yet. When space is low, the older snapshot is deleted first, and then ordinary writes are
-refused. Deletes, configuration changes and snapshots continue on the remaining reserve. See safety
-rule 21 in docs/internals/safety.md.
+A snapshot is deleted only after its replacement is verified, so a volume must hold the state three
+times: the state file, the newest snapshot and the next one. Two limits follow from that (safety
+rule 21 in docs/internals/safety.md):
 
-This module does no I/O.
+- The *data limit* is a little under a third of the volume. Above it, ordinary writes are refused.
+  Only data counts against it. The log, old snapshots and free pages in the state file do not.
+- The *room* is the free space that the next snapshot does not need. When it gets short, the member
+  deletes its older snapshot, takes a snapshot and compacts its log, or compacts its state file. If
+  the room runs out first, writes wait for that work. They are refused only if nothing would help.
+
+All sizes are in bytes, and all reserves are fractions of the volume. This module does no I/O.
 """
 
 import msgspec
 
+from faunadb.disk.ports import Usage
+from faunadb.ports import Verdict, WriteCost
+from faunadb.store.keyspace.ports import PAGE_BYTES
+
 MIB = 1024 * 1024
-APPLY_RESERVE_BYTES = 128 * MIB  # for uncommitted entries that Raft admits, and page splits
-LAST_RESERVE_BYTES = 32 * MIB  # for deletes and configuration changes when writes are refused
-SNAPSHOT_LOG_BYTES_MIN = 256 * MIB
-COPY_GROWTH = 5, 4  # a copy is aborted if the state grows beyond this ratio
+SEGMENT_BYTES_MAX = 64 * MIB
+SNAPSHOT_LOG_BYTES = 256 * MIB  # the log that makes a snapshot due, unless the volume is small
+COMPACTION_GAIN_BYTES = 64 * MIB  # the least that an automatic compaction frees, likewise
+# Deleting a key first adds a tombstone. Space for that is set aside when the key is written.
+TOMBSTONE_BYTES = 64
+COPIES = 3  # the state file, the newest snapshot and the next snapshot
 
 
-class Space(msgspec.Struct, frozen=True):
-    """Current disk usage in bytes. A restart would have to replay `log_since_snapshot`."""
+def segment_bytes(capacity: int) -> int:
+    """Return the size of a WAL segment: a power of two, at most 1/128 of the volume.
 
-    free: int
-    state: int
-    older_snapshot: int
-    log_since_snapshot: int
-    segment: int
-    has_preallocated: bool
-    copied: int = 0  # bytes already written by the snapshot in progress
-
-
-class Admission(msgspec.Struct, frozen=True):
-    """The decisions of `admit`. `needed` is the number of bytes that should be free."""
-
-    needed: int
-    available: int  # how much more may be used before ordinary writes are refused
-    ordinary_writes: bool
-    reserved_writes: bool
-    drop_older_snapshot: bool
-    snapshot_due: bool
-    # The snapshot can queue behind other members': the log is not too long and has space to grow.
-    snapshot_may_wait: bool
-
-
-def admit(space: Space, *, log_bytes_min: int = SNAPSHOT_LOG_BYTES_MIN) -> Admission:
-    """Decide which writes are allowed and whether a snapshot is due.
-
-    >>> admit(Space(free=10**10, state=10**9, older_snapshot=10**9, log_since_snapshot=0,
-    ...             segment=64 * MIB, has_preallocated=True)).ordinary_writes
-    True
+    >>> [segment_bytes(size * MIB) // MIB for size in (100, 2048, 100_000)]
+    [1, 16, 64]
     """
-    next_copy = space.state * COPY_GROWTH[0] // COPY_GROWTH[1] - space.copied
-    next_segments = space.segment if space.has_preallocated else 2 * space.segment
-    needed = next_copy + next_segments + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
-    is_space_low = space.free < needed
-    reclaimable = space.free + space.older_snapshot
-    log_bytes_max = max(log_bytes_min, space.state // 2)
-    overlong = 2 * log_bytes_max
+    return min(SEGMENT_BYTES_MAX, 1 << (max(MIB, capacity // 128).bit_length() - 1))
+
+
+def last_reserve_bytes(capacity: int) -> int:
+    """Return the free space that only elections, garbage collection and restarts may use."""
+    return min(32 * MIB, max(2 * MIB, capacity // 64))
+
+
+def data_limit_bytes(capacity: int) -> int:
+    """Return how much data a volume may hold before ordinary writes are refused.
+
+    >>> [data_limit_bytes(size * MIB) // MIB for size in (128, 2048)]
+    [37, 594]
+    """
+    for_copies = capacity - last_reserve_bytes(capacity) - _log_room_bytes(capacity)
+    return for_copies // COPIES - _overshoot_bytes(capacity)
+
+
+def _log_room_bytes(capacity: int) -> int:
+    """Return the space that is left for the log when the data is at its limit."""
+    return capacity // 12
+
+
+def _overshoot_bytes(capacity: int) -> int:
+    """Return how far the write that crosses the data limit may exceed it."""
+    return capacity // 100
+
+
+class Space(msgspec.Struct, frozen=True, kw_only=True):
+    """A measurement of the data volume."""
+
+    capacity: int  # the free space plus the member's own files
+    free: int
+    state: Usage
+    packed: int  # the size that the state file would have after a compaction
+    segment: int
+    snapshot: int = 0  # the newest one
+    older_snapshot: int = 0  # including one that is being deleted
+    copied: int = 0  # already written by the snapshot or compaction in progress
+    log_since_snapshot: int = 0  # what a restart would have to replay
+    log_in_snapshot: int = 0  # segments that only the older snapshot needs
+    log_applied: int = 0  # further segments that a new snapshot would make unnecessary
+    wanted: int = 0  # room that a waiting write or an incoming snapshot needs
+    is_busy: bool = False  # files are being copied or deleted
+    may_snapshot: bool = True  # False if a snapshot would contain nothing new
+    may_compact: bool = True  # False for a while after a compaction has failed
+
+
+def room_needed(cost: WriteCost) -> int:
+    """Return the room that writes use up: once in the log and once in each copy of the state."""
+    return (1 + COPIES) * cost.stored
+
+
+class Admission(msgspec.Struct, frozen=True, kw_only=True):
+    """The decisions of `admit`."""
+
+    space: Space
+    data: int  # what counts against the data limit
+    available: int  # how much more data may be written; 0 while ordinary writes are refused
+    room: int  # negative if the next snapshot does not fit
+    deletes: bool
+    is_short: bool  # give up the older snapshot and the log that it needs
+    can_reclaim: bool  # there will be more room soon, if a write asks for it
+    snapshot_fits: bool
+    snapshot_due: bool
+    compaction_fits: bool
+    compaction_due: bool
+    may_wait: bool  # the due work can queue behind that of other members
+
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        """Decide about writes that the measurement does not include yet."""
+        space = self.space
+        if not (self.deletes if only_deletes else self.available):
+            return Verdict.REFUSED
+        data = cost.stored + cost.pairs * TOMBSTONE_BYTES
+        if not only_deletes and data > self.available + _overshoot_bytes(space.capacity):
+            return Verdict.TOO_LARGE
+        # At worst, each pair lands on a full page of its own, which is copied and split.
+        rewritten = 2 * min(cost.pairs * PAGE_BYTES, space.state.leaf_bytes)
+        can_apply = 2 * cost.stored + rewritten <= space.free - last_reserve_bytes(space.capacity)
+        if can_apply and room_needed(cost) <= self.room:
+            return Verdict.FITS
+        if self.can_reclaim:
+            return Verdict.WAIT
+        return Verdict.FITS if can_apply and only_deletes else Verdict.TOO_LARGE
+
+
+def admit(
+    space: Space, *, was_refusing: bool = False, log_bytes_min: int | None = None
+) -> Admission:
+    """Decide which writes are allowed, and whether a snapshot or a compaction is due.
+
+    After `was_refusing`, ordinary writes resume only with a margin, so that they do not flap.
+    `log_bytes_min` overrides the least amount of log that makes a snapshot due.
+    """
+    capacity, file = space.capacity, space.state.file_bytes
+    last_reserve = last_reserve_bytes(capacity)
+    spare = space.free - last_reserve - min(space.segment, capacity // 32)
+    for_snapshots = max(0, file - space.copied) + max(0, file - space.snapshot)
+    # The older snapshot cannot be deleted during a copy, because one thread does both.
+    droppable = 0 if space.copied else space.older_snapshot
+    room = min(spare, spare + droppable - for_snapshots)
+    needed = _log_room_bytes(capacity) // 2 + space.wanted
+    is_short = spare - for_snapshots < needed
+    stays_short = room + space.log_in_snapshot < needed
+
+    copy_max = space.free + space.older_snapshot + space.copied
+    snapshot_fits = file + last_reserve <= copy_max
+    compaction_fits = space.packed + last_reserve // 2 <= copy_max
+    can_snapshot = snapshot_fits and space.may_snapshot
+    can_compact = compaction_fits and space.may_compact
+    snapshot_gain = space.log_applied + max(0, space.snapshot - file)
+    snapshot_gain *= can_snapshot and snapshot_gain >= capacity // 128
+    compaction_gain = COPIES * (file - space.packed)
+    compaction_gain *= can_compact and file - space.packed >= capacity // 128
+    can_reclaim = space.is_busy or any(
+        (space.older_snapshot, space.log_in_snapshot, snapshot_gain, compaction_gain)
+    )
+
+    # Pages that are less than three quarters full count as if they had been compacted.
+    in_use = min(space.state.used_bytes, space.packed * 4 // 3)
+    data = max(in_use, space.packed + space.state.pairs * TOMBSTONE_BYTES)
+    available = data_limit_bytes(capacity) - data
+    if not can_reclaim:
+        available = min(available, room // (1 + COPIES) - _overshoot_bytes(capacity))
+    if available <= (_overshoot_bytes(capacity) // 2 if was_refusing else 0):
+        available = 0
+
+    log_bytes_max = max(log_bytes_min or min(SNAPSHOT_LOG_BYTES, capacity // 16), file // 2)
+    gain_min = min(COMPACTION_GAIN_BYTES, capacity // 32)
+    is_log_long = space.log_since_snapshot > log_bytes_max
+    are_snapshots_large = max(space.snapshot, space.older_snapshot) > 2 * file + gain_min
+    is_mostly_empty = in_use < file // 2 and file - in_use >= gain_min
+    if stays_short and (snapshot_gain or compaction_gain):
+        snapshot_due = snapshot_gain > compaction_gain
+        compaction_due = not snapshot_due
+    else:
+        snapshot_due = can_snapshot and (is_log_long or are_snapshots_large)
+        compaction_due = can_compact and is_mostly_empty
     return Admission(
-        needed=needed,
-        available=max(0, reclaimable - needed),
-        ordinary_writes=reclaimable >= needed,
-        reserved_writes=space.free >= LAST_RESERVE_BYTES,
-        drop_older_snapshot=is_space_low and space.older_snapshot > 0,
-        snapshot_due=space.log_since_snapshot > log_bytes_max
-        and reclaimable >= next_copy + LAST_RESERVE_BYTES,
-        snapshot_may_wait=space.log_since_snapshot <= overlong and space.free >= needed + overlong,
+        space=space,
+        data=data,
+        available=available,
+        room=room,
+        deletes=space.free >= last_reserve or space.is_busy,
+        is_short=is_short,
+        can_reclaim=can_reclaim,
+        snapshot_fits=snapshot_fits,
+        snapshot_due=snapshot_due,
+        compaction_fits=compaction_fits,
+        compaction_due=compaction_due,
+        may_wait=not stays_short and space.log_since_snapshot <= 2 * log_bytes_max,
     )

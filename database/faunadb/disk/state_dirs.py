@@ -16,6 +16,7 @@ the state.
 
 import contextlib
 import re
+from collections.abc import Callable
 from typing import TypeVar
 
 import msgspec
@@ -69,6 +70,12 @@ class StateDirs:
         """Return the highest state number, or 0 if there is no state."""
         return max(self._numbers(), default=0)
 
+    def current(self) -> int:
+        """Return the newest trusted state, or else the newest one. A compaction or installation
+        that was interrupted leaves a newer, untrusted state behind.
+        """
+        return max(filter(self.is_trusted, self._numbers()), default=self.newest())
+
     def clean_marker(self, number: int) -> CleanMarker | None:
         """Return the state's CLEAN marker, or None if it is missing or invalid."""
         marker = self._read(number, _CLEAN, _CLEAN_MAGIC, CleanMarker)
@@ -110,7 +117,7 @@ class StateDirs:
     def activate(self, number: int) -> None:
         """Mark a state as valid and remove all others."""
         self.mark_valid(number)
-        self.remove_others(number)
+        self.remove(lambda other: other != number)
 
     def mark_valid(self, number: int) -> None:
         """Write VALID and remove CLEAN, so that the caller may write to the state.
@@ -126,11 +133,10 @@ class StateDirs:
             self._files.fsync_directory(path)
         self._files.fsync_directory("")
 
-    def remove_others(self, number: int) -> None:
-        """Remove every state except `number`. This can be slow for large states."""
-        for other in self._numbers():
-            if other != number:
-                self._files.remove(state_path(other))
+    def remove(self, is_unused: Callable[[int], bool]) -> None:
+        """Remove the states whose number `is_unused`. This can be slow for large states."""
+        for number in filter(is_unused, self._numbers()):
+            self._files.remove(state_path(number))
         self._files.fsync_directory("")
 
     def mark_clean(self, number: int, log: WalPosition) -> None:

@@ -118,6 +118,10 @@ class AppliedState:
         return self._applied
 
     @property
+    def stored(self) -> Index:
+        return Index(self._machine.record.applied[1])
+
+    @property
     def is_open(self) -> bool:
         return self._metadata.open_for_clients
 

@@ -19,6 +19,7 @@ Note: `Leader.last` includes the payloads of the current batch, which are not in
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
 
 import msgspec
@@ -48,7 +49,7 @@ from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.node.query.request import Query
 from faunadb.node.routing.router import Done, NotLeader
 from faunadb.node.run_queue import Work
-from faunadb.ports import Clock
+from faunadb.ports import Clock, Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects
 from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
@@ -60,12 +61,19 @@ BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 
 NO_SPACE = (
     "The write was rejected because a member's disk is nearly full; only deletes are accepted. "
-    "Expand the members' volumes. Deleting documents does not shrink the data files."
+    "Expand the members' volumes, or delete documents, drop indexes, collections or databases, or "
+    "lower history_days. Writes resume when the history of the deleted data has expired."
 )
 NO_SPACE_LEFT = (
     "The write was rejected because a member's disk is full; even deletes are not accepted. "
     "Expand the members' volumes."
 )
+RECLAIMING = (
+    "The write was not applied, because the leader was still getting disk space back when its "
+    "deadline came. Retry later. If this is frequent, expand the members' volumes."
+)
+# A write that waits for space is answered this long before the sender reports an unknown outcome.
+SPACE_WAIT_MARGIN_S = 0.25
 BACKLOG_FULL = (
     f"The leader has more than {BACKLOG_BYTES_MAX >> 20} MiB of uncommitted writes. Retry later."
 )
@@ -192,6 +200,14 @@ class _Proposal(msgspec.Struct):
     deadline_s: float
 
 
+class _WriteWaitingForSpace(msgspec.Struct):
+    query: Query
+    deadline_s: float
+    done: Done
+    cost: WriteCost
+    only_deletes: bool
+
+
 class Leader:
     """The state of a leader during one term.
 
@@ -226,6 +242,7 @@ class Leader:
         self._proposals: dict[Index, _Proposal] = {}
         self._requests: dict[RequestId, Index] = {}  # the index of each uncommitted request
         self._waiting_for_lease: list[Callable[[], None]] = []
+        self._waiting_for_space: list[_WriteWaitingForSpace] = []
         self._has_lease = False
         self._resigned = False
 
@@ -237,7 +254,7 @@ class Leader:
             done(NotLeader())
         elif self._clock.monotonic_s() >= deadline_s:
             done(DeadlineExceeded("The deadline passed before the query began."))
-        elif len(self._proposals) >= PROPOSALS_PENDING_MAX:
+        elif len(self._proposals) + len(self._waiting_for_space) >= PROPOSALS_PENDING_MAX:
             done(TooManyPending(_TOO_MANY_WRITES, retry_after_s=1))
         elif not self._has_lease:
             self._waiting_for_lease.append(lambda: self.write(query, deadline_s, done))
@@ -283,6 +300,15 @@ class Leader:
         for resume in waiting:
             self._run(resume)
 
+    def disk_measured(self) -> None:
+        """Evaluate the writes again that no longer have to wait for disk space."""
+        writes, self._waiting_for_space = self._waiting_for_space, []
+        for write in writes:
+            if self._admission.check(write.cost, only_deletes=write.only_deletes) is Verdict.WAIT:
+                self._wait_for_space(write)
+            else:
+                self._run(partial(self.write, write.query, write.deadline_s, write.done))
+
     def run_background_step(self) -> None:
         """Propose one step of an index build or of history removal, if one is due."""
         if not self._has_lease:
@@ -291,7 +317,7 @@ class Leader:
         ts = self._counter.peek(self._cluster_clock.now_us())
         step = self._tip.background_step(
             ts,
-            may_grow=self._admission.may_write(only_deletes=False),
+            may_grow=self._admission.check(WriteCost(), only_deletes=False) is Verdict.FITS,
             may_remove=self._cluster_clock.may_remove_data(),
         )
         if isinstance(step, RemoveVersions):
@@ -365,6 +391,9 @@ class Leader:
             for done in proposal.waiting:
                 done(NotLeader())
         self._resigned = True
+        writes, self._waiting_for_space = self._waiting_for_space, []
+        for write in writes:
+            write.done(NotLeader())
         waiting, self._waiting_for_lease = self._waiting_for_lease, []
         for resume in waiting:
             resume()
@@ -481,20 +510,34 @@ class Leader:
             done(TooManyPending(_WRITES_NOT_ENABLED, retry_after_s=1))
         elif self._clock.monotonic_s() >= deadline_s:
             done(DeadlineExceeded("The deadline passed before the write was proposed."))
-        elif (refusal := self._admission_error(evaluated)) is not None:
-            done(refusal)
+        elif self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
+            done(TooManyPending(BACKLOG_FULL, retry_after_s=1))
         else:
-            self._propose_write(query, evaluated, ts, deadline_s, done)
+            self._propose_if_it_fits(query, evaluated, ts, deadline_s, done)
 
-    def _admission_error(self, evaluated: Evaluated) -> TooManyPending | None:
-        """Return the error for a write that the log backlog or disk space rules out, else None."""
-        if self._backlog_bytes() + self._payload_bytes > BACKLOG_BYTES_MAX:
-            return TooManyPending(BACKLOG_FULL, retry_after_s=1)
-        if self._admission.may_write(only_deletes=False):
-            return None
-        if evaluated.effects.only_deletes and self._admission.may_write(only_deletes=True):
-            return None
-        return TooManyPending(NO_SPACE_LEFT if evaluated.effects.only_deletes else NO_SPACE)
+    def _propose_if_it_fits(
+        self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
+    ) -> None:
+        """Propose a write, hold it back or refuse it, depending on disk space (safety rule 21)."""
+        effects = evaluated.effects
+        only_deletes = effects.only_deletes or not evaluated.writes
+        cost = WriteCost(effects.stored_bytes, len(effects.writes) + len(effects.deferred))
+        verdict = self._admission.check(cost, only_deletes=only_deletes)
+        if verdict is Verdict.FITS:
+            self._propose_write(query, evaluated, ts, deadline_s, done)
+            self._admission.claim(self.last, cost)
+        elif verdict is Verdict.WAIT:
+            self._wait_for_space(_WriteWaitingForSpace(query, deadline_s, done, cost, only_deletes))
+        elif verdict is Verdict.TOO_LARGE:
+            done(_too_large_for_disk(cost))
+        else:
+            done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
+
+    def _wait_for_space(self, write: _WriteWaitingForSpace) -> None:
+        if self._clock.monotonic_s() + SPACE_WAIT_MARGIN_S >= write.deadline_s:
+            write.done(TooManyPending(RECLAIMING, retry_after_s=1))
+        else:
+            self._waiting_for_space.append(write)
 
     def _propose_write(
         self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
@@ -564,6 +607,14 @@ def _with_retry_count(evaluated: Evaluated, retries: int) -> Evaluated:
     response = evaluated.response
     response = msgspec.structs.replace(response, stats=response.stats.replace(old, new))
     return msgspec.structs.replace(evaluated, response=response)
+
+
+def _too_large_for_disk(cost: WriteCost) -> TooManyPending:
+    return TooManyPending(
+        f"The write was rejected because a member's disk is too nearly full for a transaction of "
+        f"{cost.stored} bytes in {cost.pairs} keys. Split it into smaller transactions, or expand "
+        "the members' volumes."
+    )
 
 
 def _is_too_large(response: QueryResponse) -> bool:

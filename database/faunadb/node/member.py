@@ -47,7 +47,7 @@ from faunadb.node.routing.messages import (
 from faunadb.node.routing.reply_queue import ReplyQueue
 from faunadb.node.routing.router import Done, NotLeader, ReadDone, Router
 from faunadb.node.run_queue import RunQueue
-from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
+from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog, WriteCost
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import (
@@ -71,13 +71,14 @@ from faunadb.raft.events import (
     Token,
     TransferRequested,
 )
-from faunadb.raft.messages import Message
+from faunadb.raft.messages import AppendEntries, Message
 from faunadb.raft.state import NO_MEMBER
 
 TICK_S = 0.01
 CAMPAIGN_TICKS_MAX = 200  # longer than any election timeout
 STATUS_EVERY_TICKS = 100
 TIMEOUT_CHECK_EVERY_TICKS = 10
+DISK_CHECK_EVERY_TICKS = 10  # while entries are being applied
 HASH_EVERY_TICKS = 3000
 
 
@@ -86,6 +87,11 @@ class State(Protocol):
 
     @property
     def applied(self) -> Index: ...
+
+    @property
+    def stored(self) -> Index:
+        """The last applied entry that has reached the store."""
+        ...
 
     @property
     def run_queue(self) -> RunQueue:
@@ -257,7 +263,7 @@ class Member:
             self.report_status()
             self.maybe_transfer_leadership()
             self._maybe_raise_feature_level()
-        if self._ticks % STATUS_EVERY_TICKS == 1 or self._snapshot_scheduler.compaction_check_due:
+        if self._is_disk_check_due():
             self._snapshot_and_compact()
         if self._ticks % TIMEOUT_CHECK_EVERY_TICKS == 0:
             self._replies.tick()
@@ -272,7 +278,12 @@ class Member:
 
     def received(self, nonce: bytes, message: Message) -> None:
         """Handle a Raft message from an authenticated peer, whose data directory has `nonce`."""
-        self._effects.step(Received(message, nonce))
+        if not (isinstance(message, AppendEntries) and message.block):
+            self._effects.step(Received(message, nonce))
+        elif self.admission.may_append(cost := WriteCost(len(message.block))):
+            # Otherwise the entries count as lost, and the leader sends them again.
+            self._effects.step(Received(message, nonce))
+            self.admission.claim(self.core.last.index, cost)
 
     def received_node_message(self, sender: MemberId, kind: int, body: bytes | memoryview) -> None:
         """Handle a non-Raft message from an authenticated peer.
@@ -556,6 +567,14 @@ class Member:
         if level is not None:
             self.leadership.propose(RaiseFeatureLevel(level))
 
+    def _is_disk_check_due(self) -> bool:
+        has_changed = self.state.stored != self.admission.measured_index
+        return (
+            self._ticks % (DISK_CHECK_EVERY_TICKS if has_changed else STATUS_EVERY_TICKS) == 1
+            or self._snapshot_scheduler.compaction_check_due
+            or self.admission.is_waiting
+        )
+
     def _snapshot_and_compact(self) -> None:
         """Announce the snapshot ticket, start a snapshot if it is granted, and compact the log."""
         scheduler = self._snapshot_scheduler
@@ -563,9 +582,15 @@ class Member:
         if ticket is not None:
             for voter in scheduler.ticket_recipients(self.core.configuration[1]):
                 self.send(voter, SnapshotTicket(ticket))
-        through = self._snapshots.tick(self.state.applied, may_start=ticket == GRANTED)
+        level = self.admission.local_level()
+        through = self._snapshots.tick(self.state.stored, may_start=ticket == GRANTED)
+        self.admission.measured(self.state.stored)
         if scheduler.advance_compaction(through):
             self._effects.step(LogCompacted(through))
+        if self.admission.local_level() != level:
+            self.report_status()
+        if self.leadership is not None and not self.core.transferring_to:
+            self.leadership.disk_measured()
 
     # ------------------------------------------------------------ helpers
 

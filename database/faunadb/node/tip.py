@@ -27,7 +27,8 @@ from faunadb.node.query.responses import fill_txn_time
 from faunadb.node.run_queue import Work
 from faunadb.ports import Clock
 from faunadb.raft.entries import Index, Term
-from faunadb.store.effects import changes_schema, seal
+from faunadb.store.effects import Effects, ReadSet, changes_schema, seal
+from faunadb.store.idempotency import is_eviction_overdue
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.metadata import read_metadata
 from faunadb.store.mvcc_gc import RemovalPlanner
@@ -94,6 +95,7 @@ class LeaderTip:
         self._removals = RemovalPlanner(
             lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
         )
+        self._eviction_index = 0  # of the last empty transaction that evicts idempotency records
         self._open_view: _TipView | None = None
 
     def evaluate(self, query: Query, ts: int) -> Evaluated:
@@ -113,9 +115,22 @@ class LeaderTip:
             built = self._build_index(ts) if may_grow else None
             if built is not None or not may_remove:
                 return built
+            if (eviction := self._evict_requests(ts)) is not None:
+                return eviction
             return self._removals.next(self._view().tip, ts, self._is_late(SWEEP_S_MAX))
         except OverBudget:
             return None  # A large schema is being loaded. The next step continues that.
+
+    def _evict_requests(self, ts: int) -> Evaluated | None:
+        """Return an empty transaction if expired idempotency records are waiting for one.
+
+        Only transactions evict them, and clients may have stopped writing.
+        """
+        view = self._view()
+        if self._eviction_index > view.applied_index or not is_eviction_overdue(view.reader, ts):
+            return None
+        self._eviction_index = self._overlay.last[1] + 1
+        return Evaluated(EMPTY_RESPONSE, Effects(self._overlay.last, self._term, ts, ReadSet()))
 
     def _build_index(self, ts: int) -> Evaluated | None:
         """Run one step of an index build. The step limits its own reads."""

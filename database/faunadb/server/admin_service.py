@@ -1,15 +1,15 @@
 """The server's implementation of the admin API (`api.ports`).
 
 `MemberAdmin` provides the status, membership and leadership operations. This module adds those that
-need the data directory or the HTTP server: snapshot download, log streaming, draining and
-metrics.
+need the data directory or the HTTP server: compaction, snapshot download, log streaming,
+draining and metrics.
 """
 
 import msgspec
 
 from faunadb.api.ports import LogStream, SnapshotStream
 from faunadb.api.transport.server_state import ServerState
-from faunadb.node.admin.models import AdminError, ClusterReport
+from faunadb.node.admin.models import AdminError, ClusterReport, CompactionReport
 from faunadb.node.admin.service import MemberAdmin, StartupIdentity
 from faunadb.server.context import MemberContext
 from faunadb.server.drainer import Drainer
@@ -43,6 +43,24 @@ class AdminService(MemberAdmin):
         """Return "" if this member should receive new clients, otherwise a short reason code."""
         is_draining = self._drainer.state in ("draining", "drained")
         return super().ready() or ("draining" if is_draining else "")
+
+    def compaction(self, *, start: bool) -> CompactionReport:
+        """Report on the compaction of the state file. With `start`, queue one first."""
+        self._require_recovered()
+        running = self._context.running
+        if running is None:
+            raise AdminError("waiting", "the data directory is empty; there is nothing to compact")
+        compactor = running.snapshots.policy.compactor
+        if start:
+            compactor.request()
+        return CompactionReport(
+            state=compactor.state,
+            state_bytes=running.directory.engine.data_bytes(),
+            expected_bytes=compactor.packed_bytes(),
+            copied_bytes=compactor.copied_bytes(),
+            completed=compactor.completed,
+            error=compactor.error or None,
+        )
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         """Stream the newest snapshot, or the one with `digest`, from byte `offset`.

@@ -29,6 +29,8 @@ from faunadb.disk.files import DirectoryFiles
 from faunadb.disk.identity import create_identity, read_identity
 from faunadb.disk.lmdb_engine import LmdbEngines
 from faunadb.disk.ports import Description
+from faunadb.disk.space import segment_bytes
+from faunadb.disk.wal.writer import WalLimits
 from faunadb.model.codec import DisableWrites, Payload, RaiseCeiling, encode_payload
 from faunadb.raft.core import bootstrap_cluster, force_new_cluster, restore
 from faunadb.raft.entries import (
@@ -103,11 +105,17 @@ class DirectoryOpener:
             random_bytes=self._random.bytes,
             pause=lambda: time.sleep(SYNC_PAUSE_S),
             begin=self._begin_incarnation,
+            limits=WalLimits(segment_bytes=segment_bytes(self._capacity_bytes())),
         )
         logger = Logger(self._settings.log_format, self._settings.name, self._settings.log_level)
         for note in directory.notes if directory is not None else ():
             logger.event("storage_recovery", level="warning", message=note)
         return directory
+
+    def _capacity_bytes(self) -> int:
+        """Return the space that the member can use, which other files may have reduced."""
+        own = (file for pattern in ("wal/*", "*/data.mdb") for file in self.path.glob(pattern))
+        return self.files.free_bytes() + sum(file.stat().st_size for file in own)
 
     def _begin_incarnation(
         self, hard_state: HardState, last: Index, highest: MemberId

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.snapshots import Snapshot
+from faunadb.disk.space import COPIES, data_limit_bytes
 from faunadb.net.peers import PeerNetwork
 from faunadb.node.admin.models import AdminError, DiskReport, InitRequest, PeerRejectionReport
 from faunadb.node.admin.service import PeerInfo
@@ -39,13 +40,14 @@ class MemberContext:
     def disk(self) -> DiskReport:
         files, running = self.opener.files, self.running
         free_bytes = files.free_bytes()
-        available_bytes = running.snapshots.available_bytes if running else None
+        admission = running.snapshots.policy.admission if running else None
+        available_data_bytes = admission.available if admission else data_limit_bytes(free_bytes)
         return DiskReport(
             free_bytes=free_bytes,
             state_bytes=running.directory.engine.data_bytes() if running else 0,
             log_bytes=running.directory.wal.total_bytes() if running else 0,
             total_bytes=files.total_bytes(),
-            available_bytes=free_bytes if available_bytes is None else available_bytes,
+            available_bytes=COPIES * max(0, available_data_bytes),
             writes=running.node.member.admission.local_level().label if running else "all",
         )
 

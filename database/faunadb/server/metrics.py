@@ -20,7 +20,6 @@ from prometheus_client.core import (
 from faunadb.api.transport.server_state import ServerState
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.node.admin.models import DiskReport
-from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
 from faunadb.raft.events import Role
 from faunadb.server.runtime import RunningMember
 
@@ -67,11 +66,37 @@ class _Collector:
         )
         yield _gauge("disk_free_bytes", "Free space on the data volume.", disk.free_bytes)
         yield _gauge(
-            "db_size_bytes", "Size of the database, including MVCC history.", disk.state_bytes
+            "db_size_bytes", "Size of the state file, including free pages.", disk.state_bytes
         )
         yield _gauge("wal_size_bytes", "Total size of the WAL segment files.", disk.log_bytes)
+        yield _gauge("disk_total_bytes", "Size of the data volume.", disk.total_bytes)
+        yield _gauge(
+            "disk_available_bytes",
+            "Space left before ordinary writes are refused. Each byte of data uses three.",
+            disk.available_bytes,
+        )
         if self._running is not None:
             yield from _member_metrics(self._running)
+            yield from _storage_metrics(self._running)
+
+
+def _storage_metrics(running: RunningMember) -> Iterator[Metric]:
+    policy = running.snapshots.policy
+    yield _gauge(
+        "db_size_in_use_bytes",
+        "Data that counts against the volume's limit: documents, indexes and their history.",
+        policy.admission.data if policy.admission else 0,
+    )
+    yield _gauge(
+        "compaction_in_progress",
+        "1 while this member is compacting its state file.",
+        policy.compactor.is_running,
+    )
+    yield CounterMetricFamily(
+        "faunadb_compactions",
+        "Completed compactions of the state file.",
+        value=float(policy.compactor.completed),
+    )
 
 
 def _member_metrics(running: RunningMember) -> Iterator[Metric]:
@@ -111,7 +136,7 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     yield _gauge(
         "snapshot_in_progress",
         "1 while this member is taking a snapshot.",
-        running.snapshots.stage is SnapshotStage.TAKING,
+        running.snapshots.policy.is_taking,
     )
     yield _histogram(
         "wal_fsync_duration", "Time to write and fsync one WAL batch.", running.wal.syncs

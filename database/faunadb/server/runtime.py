@@ -94,7 +94,7 @@ class RunningMember:
         )
         programs_max = settings.tuning.query_cache_entries
         self.state = AppliedState(
-            self.directory.engine,
+            self.directory.state,
             QueryEngine(key, incarnation, random.bytes, InternalErrorLog(logger), programs_max),
             self.workers,
             clock,

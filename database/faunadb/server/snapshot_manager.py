@@ -1,4 +1,4 @@
-"""Background tasks that take, send, install and scrub the snapshots of a running member.
+"""Background tasks that take, send and install snapshots, and compact and scrub the state.
 
 `SnapshotPolicy` makes the decisions. This module drives it with asyncio tasks and runs its blocking
 steps (copying, hashing, verifying) on one dedicated thread, so they never overlap and never block
@@ -9,6 +9,7 @@ The member has already closed its read views, and every other reader runs on the
 """
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -19,12 +20,16 @@ from faunadb.disk.flusher import Flusher
 from faunadb.disk.snapshots import Snapshot
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files, Log
+from faunadb.ports import Files, Log, Verdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
+from faunadb.server.compactor import Pause
 from faunadb.server.scrubber import Scrubber, VerifyHash
 from faunadb.server.snapshot_policy import SENDS_QUEUED_MAX, SnapshotPolicy
 from faunadb.store.keyspace.ports import KeyValue, Reader
+
+COMPACTION_STEP_S = 0.002  # the time that one step may read, and the pause after it
+OLD_STATE_GRACE_S = 0.5  # for queries that were started on the old state file to open it
 
 
 class Transfer(Protocol):
@@ -54,8 +59,8 @@ class SnapshotManager:
         on_fatal: Callable[[BaseException], None],
         log_mib_min: int | None = None,
     ) -> None:
-        threshold = {"log_bytes_min": log_mib_min * 2**20} if log_mib_min else {}
-        self._policy = SnapshotPolicy(directory, files, log, **threshold)
+        log_bytes_min = log_mib_min * 2**20 if log_mib_min else None
+        self.policy = SnapshotPolicy(directory, files, log, log_bytes_min=log_bytes_min)
         self._directory, self._flusher = directory, flusher
         self._transfer, self._swapped = transfer, swapped
         self._act, self._on_fatal = act, on_fatal
@@ -77,21 +82,24 @@ class SnapshotManager:
 
     def install(self, meta: SnapshotMeta, done: Callable[[], None]) -> None:
         """Start replacing the state with a received snapshot. `done` is called after the swap."""
-        self._policy.begin_install(meta, done)
+        self.policy.begin_install(meta, done)
 
     @property
     def stage(self) -> SnapshotStage:
-        return self._policy.stage
+        return self.policy.stage
 
     def tick(self, applied: Index, *, may_start: bool) -> Index:
         """Start pending snapshot work. Return the last index that may leave the in-memory log."""
-        result = self._policy.tick(applied, may_start=may_start)
+        result = self.policy.tick(applied, may_start=may_start)
         if result.has_work:
             self._has_work.set()
         return result.evict_through
 
     def may_write(self, *, only_deletes: bool) -> bool:
-        return self._policy.may_write(only_deletes=only_deletes)
+        return self.policy.may_write(only_deletes=only_deletes)
+
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        return self.policy.check(cost, only_deletes=only_deletes)
 
     # ------------------------------------------------------------ for the server
 
@@ -102,13 +110,7 @@ class SnapshotManager:
     @property
     def sending(self) -> MemberId:
         """The member that is receiving a snapshot, or 0."""
-        return self._policy.sending_to
-
-    @property
-    def available_bytes(self) -> int | None:
-        """The space left for ordinary writes. None until the first tick."""
-        admission = self._policy.admission
-        return None if admission is None else admission.available
+        return self.policy.sending_to
 
     def newest(self) -> SnapshotMeta | None:
         """Return the metadata of the newest retained snapshot, if there is one."""
@@ -144,7 +146,7 @@ class SnapshotManager:
             async with asyncio.TaskGroup() as group:
                 for work in (
                     self._take_loop(loop),
-                    self._send_loop(loop),
+                    self._send_loop(),
                     self._install_loop(loop),
                     self._scrubber.run(self._executor),
                 ):
@@ -158,11 +160,13 @@ class SnapshotManager:
             await self._has_work.wait()
             self._has_work.clear()
             requests, self._take_requests = self._take_requests, []
-            plan, result = self._policy.plan_work(requested=bool(requests)), None
+            plan, result = self.policy.plan_work(requested=bool(requests)), None
             if plan.drop_older:
-                await loop.run_in_executor(self._executor, self._policy.drop_older)
+                await loop.run_in_executor(self._executor, self.policy.drop_older)
             if plan.take:
-                result = await loop.run_in_executor(self._executor, self._policy.take)
+                result = await loop.run_in_executor(self._executor, self.policy.take)
+            if plan.compact:
+                await self._compact(loop)
             for request in requests:
                 if not request.done():
                     request.set_result(result is not None)
@@ -170,33 +174,49 @@ class SnapshotManager:
                 # Ticks during the work saw stale sizes. Let the next tick decide again.
                 self._has_work.clear()
 
-    async def _send_loop(self, loop: asyncio.AbstractEventLoop) -> None:
+    async def _compact(self, loop: asyncio.AbstractEventLoop) -> None:
+        until_s = 0.0
+
+        def is_late() -> bool:
+            return time.monotonic() >= until_s
+
+        for step in self.policy.compact(lambda: bool(self._take_requests), is_late):
+            if step is Pause.YIELD:
+                await asyncio.sleep(COMPACTION_STEP_S)
+            elif step is Pause.SWITCHED:
+                await asyncio.sleep(OLD_STATE_GRACE_S)
+                await loop.run_in_executor(self._executor, self._remove_old_state)
+            else:
+                await loop.run_in_executor(self._executor, step)
+            until_s = time.monotonic() + COMPACTION_STEP_S
+
+    async def _send_loop(self) -> None:
         while True:
             request, done = await self._sends.get()
-            snapshot = self._policy.find(request)
+            snapshot = self.policy.find(request)
             if snapshot is None:
-                await loop.run_in_executor(self._executor, self._policy.take)
-                snapshot = self._policy.find(request)
+                await self.take_now()
+                snapshot = self.policy.find(request)
             ok = False
             if snapshot is not None and self._transfer is not None:
-                self._policy.begin_send(request.to, snapshot)
+                self.policy.begin_send(request.to, snapshot)
                 try:
                     ok = await self._transfer(request.to, snapshot)
                 finally:
-                    self._policy.end_send()
+                    self.policy.end_send()
             self._act(partial(done, ok))
 
     async def _install_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         while True:
             token = await self._restarts.get()
-            built = await loop.run_in_executor(self._executor, self._policy.build_state, token)
-            self._act(partial(self._policy.swap_state, token, built, self._swapped))
-            self._policy.end_install(token)
+            built = await loop.run_in_executor(self._executor, self.policy.build_state, token)
+            self._act(partial(self.policy.swap_state, token, built, self._swapped))
+            self.policy.end_install(token)
             await loop.run_in_executor(self._executor, self._remove_old_state)
 
     def _remove_old_state(self) -> None:
         with self._flusher.paused():  # the flusher may be syncing the engine that is closed here
-            self._directory.remove_old()
+            self.policy.remove_old()
 
     async def _report_fatal_errors(self, work: Coroutine[None, None, None]) -> None:
         try:

@@ -5,37 +5,42 @@ threads, event loop or clock, so the same code can run under the simulator. The 
 (`SnapshotManager` in the server) decides where and when each step runs:
 
     take      `tick` reports pending work -> `plan_work` -> `drop_older` -> `take`
+    compact   `tick` reports pending work -> `plan_work` -> the steps of `compact` -> `remove_old`
     send      `find` (after `take`, if it finds nothing) -> `begin_send` -> `end_send`
     install   `begin_install` -> the WAL persists the restart record -> `build_state`
-              -> `swap_state` -> `end_install`
+              -> `swap_state` -> `end_install` -> `remove_old`
 
 The member can crash after any install step. The order of the steps keeps the data directory
 recoverable (safety rule 17 in `docs/internals/safety.md`).
 
-Invariants: `drop_older`, `take`, `finish_take` and `build_state` block on disk I/O. They may run on
-another thread, but only one at a time. All other methods run on the member's event loop.
+Invariants: `drop_older`, `take`, `finish_take`, `build_state` and `remove_old` block on disk I/O.
+They may run on another thread, but only one at a time. All other methods run on the member's event
+loop.
 """
 
 import errno
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from faunadb.disk.directory import BuiltState, DataDirectory
+from faunadb.disk.live_state import STEP_PAIRS_MAX
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshots import Snapshot
-from faunadb.disk.space import SNAPSHOT_LOG_BYTES_MIN, Admission, Space, admit
-from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SEGMENT_BYTES
+from faunadb.disk.space import Admission, Space, admit, last_reserve_bytes, room_needed
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import Files, Log, LogRestart
+from faunadb.ports import Files, Log, LogRestart, Verdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
+from faunadb.server.compactor import Compactor, Pause, Step
 from faunadb.store.keyspace.ports import KeyValue
 
 # Log entries kept in memory: enough for a follower of a busy cluster to catch up after ten
 # seconds without reading the WAL.
 LOG_ENTRIES_KEPT = 50_000
 SAMPLE_INTERVAL_BYTES = 1024 * 1024
+COMPACTION_RETRY_TICKS = 600  # the pause before a failed automatic compaction is tried again
 SENDS_QUEUED_MAX = 64  # the driver fails further send requests immediately
 
 
@@ -53,6 +58,7 @@ class WorkPlan:
 
     drop_older: bool = False
     take: bool = False
+    compact: bool = False  # never together with `take`
 
 
 @dataclass(frozen=True)
@@ -67,7 +73,8 @@ class SnapshotPolicy:
     """The snapshot decisions of one member, for one process lifetime.
 
     `entries_kept` is the number of applied entries that stay in memory. `log_bytes_min` is the
-    least amount of log that makes a snapshot due. Both can be lowered for small test workloads.
+    least amount of log that makes a snapshot due, which by default depends on the volume. They and
+    `compaction_step_pairs` can be lowered for small test workloads.
     """
 
     def __init__(
@@ -77,7 +84,8 @@ class SnapshotPolicy:
         log: Log,
         *,
         entries_kept: int = LOG_ENTRIES_KEPT,
-        log_bytes_min: int = SNAPSHOT_LOG_BYTES_MIN,
+        log_bytes_min: int | None = None,
+        compaction_step_pairs: int = STEP_PAIRS_MAX,
     ) -> None:
         self._directory, self._files, self._log = directory, files, log
         self._entries_kept, self._log_bytes_min = entries_kept, log_bytes_min
@@ -87,7 +95,14 @@ class SnapshotPolicy:
         self._installs: dict[int, tuple[SnapshotMeta, Callable[[], None]]] = {}
         self._install_count = 0
         self._is_taking = False
-        # The engine's `written_bytes` when the newest snapshot was taken.
+        self._may_start = False  # the due work may run now
+        self._is_dropping = False
+        self._has_old_state = False  # a replaced state has not been deleted yet
+        self.compactor = Compactor(directory, step_pairs=compaction_step_pairs)
+        self._compaction_pause_ticks = 0
+        self._wanted_bytes = 0  # the room that writes have asked for since the last tick
+        self._compacted_through = Index(0)
+        # The state's `written_bytes` when the newest snapshot was taken.
         self._snapshot_written_bytes = -self._inherited_log_bytes()
         # Samples of (applied index, `written_bytes` at that index), oldest first.
         self._samples = deque[tuple[Index, int]]([(Index(0), 0)])
@@ -104,55 +119,144 @@ class SnapshotPolicy:
 
     @property
     def stage(self) -> SnapshotStage:
-        """Whether a snapshot is in progress, due, or neither."""
-        if self._is_taking:
+        """Whether a snapshot or a compaction is in progress, due, or neither."""
+        if self._is_taking or self.compactor.is_running:
             return SnapshotStage.TAKING
-        is_due = self.admission is not None and self.admission.snapshot_due
+        is_due = self._is_snapshot_due() or self._is_compaction_due()
         return SnapshotStage.DUE if is_due else SnapshotStage.IDLE
 
-    def tick(self, applied: Index, *, may_start: bool) -> TickResult:
-        """Re-evaluate disk space, compact the WAL, and report whether snapshot work is pending.
+    @property
+    def is_taking(self) -> bool:
+        return self._is_taking
 
-        `may_start` is the snapshot scheduler's permission. A due snapshot starts without it if
-        the log is too long or disk space is too low to wait.
+    def tick(self, applied: Index, *, may_start: bool) -> TickResult:
+        """Measure the disk, compact the WAL, and report whether blocking work is pending.
+
+        `may_start` is the snapshot scheduler's permission. Due work starts without it if the log
+        is too long or disk space is too short to wait.
         """
-        admission = self.admission = admit(self._space(), log_bytes_min=self._log_bytes_min)
-        starts = admission.snapshot_due and (may_start or not admission.snapshot_may_wait)
-        through = self._directory.snapshots.compaction_index()
-        if self._sending_index is not None and admission.ordinary_writes:
-            # Keep the entries that the receiver needs after its snapshot. When space is low,
-            # client writes take priority and the receiver gets another snapshot.
-            through = min(through, self._sending_index)
-        if through:
-            self._log.compact(through)
-        return TickResult(self._evict_through(applied), starts or admission.drop_older_snapshot)
+        admission = self.admission = admit(
+            self._measure(applied),
+            was_refusing=not self.may_write(only_deletes=False),
+            log_bytes_min=self._log_bytes_min,
+        )
+        self._wanted_bytes = self._directory.snapshots.refused_bytes = 0
+        self._compaction_pause_ticks = max(0, self._compaction_pause_ticks - 1)
+        self._compact_log(applied, admission)
+        compactor = self.compactor
+        if compactor.is_requested and not (admission.compaction_fits or admission.space.is_busy):
+            compactor.fail(
+                f"the new state file needs {admission.space.packed} bytes, but only "
+                f"{admission.space.free} are free; expand the volume or delete data"
+            )
+        is_due = self._is_snapshot_due() or self._is_compaction_due()
+        self._may_start = is_due and (may_start or not admission.may_wait)
+        return TickResult(self._evict_through(applied), self._may_start or self._must_drop_older())
 
     def may_write(self, *, only_deletes: bool) -> bool:
-        """Return whether the disk has space. Deletes may use the last reserve (safety rule 21)."""
+        """Return whether the volume has space for deletes or for all writes (safety rule 21)."""
         admission = self.admission
-        if admission is None:
-            return True
-        return admission.reserved_writes if only_deletes else admission.ordinary_writes
+        return admission is None or (admission.deletes if only_deletes else admission.available > 0)
 
-    def _space(self) -> Space:
-        engine, snapshots = self._directory.engine, self._directory.snapshots
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        """Decide about writes since the last tick. After `WAIT`, the next tick makes room."""
+        if self.admission is None:
+            return Verdict.FITS
+        verdict = self.admission.check(cost, only_deletes=only_deletes)
+        if verdict is Verdict.WAIT:
+            self._wanted_bytes = max(self._wanted_bytes, room_needed(cost), self.admission.room + 1)
+        return verdict
+
+    def _compact_log(self, applied: Index, admission: Admission) -> None:
+        snapshots = self._directory.snapshots
+        through = min(applied, snapshots.compaction_index(keep_fallback=not admission.is_short))
+        if self._sending_index is not None and not admission.space.wanted:
+            # Keep the entries that the receiver needs after its snapshot. Once writes have to wait
+            # for space, they take priority and the receiver gets another snapshot.
+            through = min(through, self._sending_index)
+        if through:
+            self._compacted_through = max(self._compacted_through, through)
+            self._log.compact(through)
+
+    def _is_snapshot_due(self) -> bool:
+        admission, snapshots = self.admission, self._directory.snapshots
+        if admission is None or (admission.is_short and snapshots.is_receiving):
+            return False
+        newest = snapshots.newest()
+        # A corrupt snapshot was discarded, and the log before it is gone.
+        has_gap = (newest.id.index if newest else 0) < self._compacted_through
+        return admission.snapshot_due or (has_gap and admission.snapshot_fits)
+
+    def _is_compaction_due(self) -> bool:
+        admission = self.admission
+        if admission is None or admission.space.is_busy:
+            return False
+        is_requested = self.compactor.is_requested and admission.compaction_fits
+        return admission.compaction_due or (is_requested and not self._is_snapshot_urgent())
+
+    def _is_snapshot_urgent(self) -> bool:
+        admission = self.admission
+        assert admission is not None
+        return admission.is_short and admission.snapshot_due and not admission.compaction_due
+
+    def _must_drop_older(self) -> bool:
+        """Return whether space is short and the log cannot be compacted to the newest snapshot."""
+        snapshots = self._directory.snapshots
+        newest = snapshots.newest()
+        if self.admission is None or not self.admission.is_short or self._installs:
+            return False
+        through = snapshots.compaction_index(keep_fallback=False)
+        return newest is not None and through < newest.id.index
+
+    def _measure(self, applied: Index) -> Space:
+        directory, snapshots, wal = self._directory, self._directory.snapshots, self._directory.wal
+        # Read these before `free`, so that a file that is deleted in between is not missed.
+        is_busy = any(
+            (
+                self.stage is SnapshotStage.TAKING,
+                self._is_dropping,
+                self._has_old_state,
+                self._installs,
+                snapshots.is_receiving,
+            )
+        )
+        older_bytes, newest, readers = (
+            snapshots.older_bytes(),
+            snapshots.newest(),
+            snapshots.readers,
+        )
+        snapshot_index = newest.id.index if newest else Index(0)
+        snapshot_bytes = newest.manifest.data_bytes if newest else 0
+        free, usage = self._files.free_bytes(), directory.engine.usage()
+        capacity = free + usage.file_bytes + snapshot_bytes + older_bytes + wal.total_bytes()
+        if self.admission is not None and (is_busy or readers):
+            # Files that are being written or deleted are missing from the sum, or counted twice.
+            capacity = max(self.admission.space.capacity, capacity - older_bytes)
+        log_in_snapshot = wal.removable_bytes(min(applied, snapshot_index)) if newest else 0
+        log_applied = wal.removable_bytes(applied) - log_in_snapshot
+        written = directory.state.written_bytes() - self._snapshot_written_bytes
         return Space(
-            # Read before `free`, so that a snapshot removed in between is counted as free.
-            older_snapshot=snapshots.older_bytes(),
-            free=self._files.free_bytes(),
-            state=engine.data_bytes(),
-            log_since_snapshot=engine.written_bytes() - self._snapshot_written_bytes,
-            segment=SEGMENT_BYTES,
-            has_preallocated=not self._directory.wal.needs_preallocation(),
-            copied=snapshots.copied_bytes() if self._is_taking else 0,
+            capacity=capacity,
+            free=free,
+            state=usage,
+            packed=self.compactor.packed_bytes(),
+            segment=wal.segment_bytes,
+            snapshot=snapshot_bytes,
+            older_snapshot=older_bytes,
+            copied=snapshots.copied_bytes() if self._is_taking else self.compactor.copied_bytes(),
+            log_since_snapshot=max(written, log_applied),
+            log_in_snapshot=log_in_snapshot,
+            log_applied=log_applied,
+            wanted=max(self._wanted_bytes, snapshots.refused_bytes),
+            is_busy=is_busy,
+            may_snapshot=applied > snapshot_index,
+            may_compact=not self._compaction_pause_ticks,
         )
 
     def _evict_through(self, applied: Index) -> Index:
         """Return the last index that exceeds the in-memory log's limit on entries or on bytes."""
-        samples, written = self._samples, self._directory.engine.written_bytes()
-        if written < samples[-1][1]:  # an installed snapshot has replaced the state
-            samples.clear()
-        if not samples or written - samples[-1][1] >= SAMPLE_INTERVAL_BYTES:
+        samples, written = self._samples, self._directory.state.written_bytes()
+        if written - samples[-1][1] >= SAMPLE_INTERVAL_BYTES:
             samples.append((applied, written))
         while len(samples) > 1 and written - samples[1][1] >= LOG_MEMORY_BYTES:
             samples.popleft()
@@ -169,13 +273,19 @@ class SnapshotPolicy:
         """
         admission = self.admission
         if admission is None:
-            return WorkPlan()
-        take = admission.snapshot_due or (requested and admission.ordinary_writes)
-        return WorkPlan(admission.drop_older_snapshot, take)
+            return WorkPlan(take=requested)
+        compact = self._may_start and self._is_compaction_due() and not requested
+        take = self._may_start and self._is_snapshot_due() and not compact
+        take = take or (requested and admission.snapshot_fits)
+        self._may_start, self._is_dropping = False, self._must_drop_older()
+        return WorkPlan(self._is_dropping, take, compact)
 
     def drop_older(self) -> None:
-        """Remove the older of the two retained snapshots to free disk space."""
-        self._directory.snapshots.drop_older()
+        """Verify the retained snapshots, and remove all but the newest to free disk space."""
+        try:
+            self._directory.snapshots.drop_older()
+        finally:
+            self._is_dropping = False
 
     def take(self) -> TakeResult | None:
         """Run `begin_take` and `finish_take`. Return None if either of them gives up."""
@@ -201,7 +311,7 @@ class SnapshotPolicy:
 
     def _copy_and_verify(self) -> TakeResult | None:
         snapshots, engine = self._directory.snapshots, self._directory.engine
-        written = engine.written_bytes()
+        written = self._directory.state.written_bytes()
         try:
             snapshot = snapshots.take(engine)
         except CopyAborted:
@@ -217,6 +327,36 @@ class SnapshotPolicy:
         corrupt = snapshots.verify_all()
         snapshots.prune()
         return TakeResult(snapshot, tuple(corrupt))
+
+    # ------------------------------------------------------------ compacting
+
+    def compact(
+        self, is_snapshot_wanted: Callable[[], bool], is_late: Callable[[], bool]
+    ) -> Iterator[Step]:
+        """Yield the steps of a compaction. After `Pause.SWITCHED`, the driver calls `remove_old`.
+
+        The compaction gives way to an install, and to a snapshot that is requested or urgent.
+        """
+        install_count = self._install_count
+
+        def is_cancelled() -> bool:
+            is_installing = bool(self._installs) or self._install_count != install_count
+            return is_installing or is_snapshot_wanted() or self._is_snapshot_urgent()
+
+        if is_cancelled():
+            return
+        for step in self.compactor.run(is_cancelled, is_late):
+            self._has_old_state |= step is Pause.SWITCHED
+            yield step
+            if self._must_drop_older():
+                yield self.drop_older
+        if self.compactor.error:
+            self._compaction_pause_ticks = COMPACTION_RETRY_TICKS
+
+    def remove_old(self) -> None:
+        """Delete the state that a compaction or an install has replaced."""
+        self._directory.remove_old()
+        self._has_old_state = False
 
     # ------------------------------------------------------------ sending
 
@@ -248,6 +388,10 @@ class SnapshotPolicy:
     def build_state(self, token: Token) -> BuiltState:
         """Build a new state directory from the snapshot that is being installed."""
         meta, _ = self._installs[token.sequence]
+        snapshots, files = self._directory.snapshots, self._files
+        size = max((snapshot.manifest.data_bytes for snapshot in snapshots.all()), default=0)
+        if files.free_bytes() < size + last_reserve_bytes(files.total_bytes()):
+            snapshots.drop_older(than=meta.id.index)
         return self._directory.build_state(meta.id)
 
     def swap_state(
@@ -256,9 +400,10 @@ class SnapshotPolicy:
         """Switch to the new state, pass it to `on_swapped`, and call the install's `done`."""
         _, done = self._installs[token.sequence]
         on_swapped(self._directory.swap_state(built))
-        self._snapshot_written_bytes = 0
+        self._snapshot_written_bytes = self._directory.state.written_bytes()
+        self._has_old_state = True
         done()
 
     def end_install(self, token: Token) -> None:
-        """Allow snapshots again. The driver then calls `DataDirectory.remove_old`."""
+        """Allow snapshots again. The driver then calls `remove_old`."""
         del self._installs[token.sequence]

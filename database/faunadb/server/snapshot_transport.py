@@ -15,6 +15,7 @@ from faunadb.errors import Corrupt
 from faunadb.ports import Files
 from faunadb.raft.entries import MemberId
 
+ABANDONED_S = 120.0
 READ_AHEAD_CHUNKS = 3  # without read-ahead, each chunk waits for two event loop iterations
 
 
@@ -30,6 +31,7 @@ class OutgoingSnapshot:
     ) -> None:
         self._source, self._executor = ChunkReader(files, snapshot), executor
         self._snapshot, self._snapshots = snapshot, snapshots
+        snapshots.readers += 1
         self.digest = self._source.digest
         self.manifest_block = self._source.manifest_block
         self.data_bytes = self._source.data_bytes
@@ -65,6 +67,7 @@ class OutgoingSnapshot:
     def close(self) -> None:
         """Close the file after any pending reads, which would otherwise report it as corrupt."""
         self._executor.submit(self._source.close)
+        self._snapshots.readers -= 1
 
 
 class IncomingSnapshots:
@@ -78,15 +81,26 @@ class IncomingSnapshots:
     ) -> None:
         self._receiver, self._executor, self._on_received = receiver, executor, on_received
         self._sender = MemberId(0)
+        self._expiry: asyncio.TimerHandle | None = None
+        self._postpone_expiry()  # an earlier process may have left a partial snapshot
+
+    def _postpone_expiry(self) -> None:
+        """Delete a partly received snapshot once no sender has continued it for a while."""
+        if self._expiry is not None:
+            self._expiry.cancel()
+        loop = asyncio.get_running_loop()
+        self._expiry = loop.call_later(ABANDONED_S, self._executor.submit, self._receiver.discard)
 
     async def begin(self, sender: MemberId, digest: bytes, manifest_block: bytes) -> int:
         self._sender = sender
+        self._postpone_expiry()
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(
             self._executor, self._receiver.begin, manifest_block, digest
         )
 
     async def add(self, offset: int, data: bytes) -> int:
+        self._postpone_expiry()
         loop = asyncio.get_running_loop()
         return await loop.run_in_executor(self._executor, self._receiver.add, offset, data)
 

@@ -85,7 +85,7 @@ def _supervise(worker: "_Worker", thread: threading.Thread) -> None:
 class _Worker:
     def __init__(self, data_dir: Path, language: QueryEngine) -> None:
         self._data_dir, self._language = data_dir, language
-        self._engine: LmdbEngine | None = None
+        self._state = ""  # the state directory that `_schemas` was read from
         self._schemas = SchemaCache()
         self._ids: dict[int, IdSource] = {}
         self._reader: SlicedReader | None = None
@@ -123,7 +123,8 @@ class _Worker:
             sink.flush()
 
     def _evaluate(self, job: Job) -> JobResult:
-        reader = self._reader = SlicedReader(self._open(job.state), SystemClock())
+        engine = self._open(job.state)
+        reader = self._reader = SlicedReader(engine, SystemClock())
         schema_of = partial(self._schemas.at, reader, ts=job.ts)
         ids = self._ids.setdefault(job.worker, IdSource(job.worker, job.share))
         try:
@@ -141,6 +142,7 @@ class _Worker:
         finally:
             self._reader = None
             reader.close()
+            engine.close()
 
     def _feed(
         self, job: Job, schema_of: SchemaOf, reader: SlicedReader, ids: IdSource
@@ -153,17 +155,15 @@ class _Worker:
         return self._language.feed(job.query, schema_of, reader, at)
 
     def _open(self, state: str) -> LmdbEngine:
-        if self._engine is None or self._engine.path != state:
-            if self._engine is not None:
-                self._engine.close()
-                self._engine = None
-            if not (self._data_dir / state / DATA_NAME).exists():
-                raise TooManyPending(
-                    "A snapshot was installed while the query was waiting. Retry the query."
-                )
-            self._engine = LmdbEngine(self._data_dir, state)
+        """Open the state for one job. An idle worker must not keep a replaced file's space."""
+        if not (self._data_dir / state / DATA_NAME).exists():
+            raise TooManyPending(
+                "The state file was replaced while the query was waiting. Retry the query."
+            )
+        if state != self._state:
+            self._state = state
             self._schemas.clear()
-        return self._engine
+        return LmdbEngine(self._data_dir, state)
 
 
 def _error_result(fault: FaunaError, *, is_exhausted: bool = False) -> JobResult:

@@ -17,7 +17,7 @@ import msgspec
 
 from faunadb.store.index_entries import DeferredKey
 from faunadb.store.keyspace.keys import SCHEMA, suffix
-from faunadb.store.keyspace.mvcc import DELETED
+from faunadb.store.keyspace.ports import stored_bytes
 
 
 class ReadSet(msgspec.Struct, frozen=True, array_like=True):
@@ -40,6 +40,7 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     - `deferred` are index entries whose prefix depends on the transaction's timestamp.
     - `valid_before` is the earliest TTL among the versions read. The timestamp must be lower.
     - `dead_ranges` are [start, end) ranges in which the query found no live stored version.
+    - `only_deletes` is True if the writes only let data go (see `freeing_writes.py`).
     """
 
     base: tuple[int, int]
@@ -51,15 +52,16 @@ class Effects(msgspec.Struct, frozen=True, array_like=True):
     schema_changed: bool = False
     valid_before: int | None = None
     dead_ranges: tuple[tuple[bytes, bytes], ...] = ()
+    only_deletes: bool = False
 
     @property
     def read_only(self) -> bool:
         return not self.writes and not self.deferred
 
     @property
-    def only_deletes(self) -> bool:
-        """True if every write is a deletion. These are admitted on a low disk (safety rule 21)."""
-        return all(raw == DELETED for _, raw in (*self.writes, *self.deferred))
+    def stored_bytes(self) -> int:
+        """The approximate space that the writes take in the state file."""
+        return stored_bytes(self.writes) + stored_bytes((b"", raw) for _, raw in self.deferred)
 
 
 def seal(effects: Effects, ts: int) -> tuple[tuple[bytes, bytes | None], ...]:

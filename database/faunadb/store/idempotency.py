@@ -27,6 +27,7 @@ from faunadb.store.keyspace.ports import Reader
 REQUEST_HORIZON_US = 120_000_000
 REQUEST_AHEAD_MAX_US = 60_000_000  # An ID further in the future comes from a wrong clock.
 EVICTION_SLACK_US = 1_000_000  # Delays eviction so that records are evicted in batches.
+EVICTION_OVERDUE_US = 10_000_000
 EVICTION_BATCH_MAX = 1024
 RESPONSE_BYTES_MAX = 4096
 _RESPONSE_OVERHEAD_BYTES = 64  # An upper bound on the encoded numbers and length fields.
@@ -109,6 +110,12 @@ def oldest_request_us(reader: Reader) -> int | None:
     for key, _ in reader.scan(keys.REQUESTS, keys.REQUESTS_END):
         return int.from_bytes(key[1:9], "big")
     return None
+
+
+def is_eviction_overdue(reader: Reader, ts: int) -> bool:
+    """Return True if expired records remain, because too few transactions evict them."""
+    oldest_us = oldest_request_us(reader)
+    return oldest_us is not None and oldest_us < ts - REQUEST_HORIZON_US - EVICTION_OVERDUE_US
 
 
 def expired_requests(reader: Reader, ts: int) -> list[tuple[bytes, bytes]]:

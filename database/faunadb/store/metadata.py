@@ -39,6 +39,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     - `state_hash` is the hash of all other key-value pairs.
     - `leases` are the assigned worker numbers, and `next_worker` is the next one to try.
     - `feature_level` is the level that all members support.
+    - `stored_bytes` is the space that all other pairs take in a compacted state file.
     """
 
     applied: tuple[int, int] = (0, 0)
@@ -51,6 +52,7 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     leases: tuple[Lease, ...] = ()
     next_worker: int = 0
     feature_level: int = 1
+    stored_bytes: int = 0
 
     def write_snapshot_ts(self, ts: int) -> int:
         """Return the snapshot time for a write that was issued at `ts` and runs on this state.

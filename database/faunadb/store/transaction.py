@@ -36,6 +36,7 @@ from faunadb.store.databases import NUMBER_MAX, path_definitions
 from faunadb.store.document_writes import WrittenDocument, encode_document
 from faunadb.store.documents import as_staged, decode_document
 from faunadb.store.effects import Effects, ReadSet
+from faunadb.store.freeing_writes import only_frees_space
 from faunadb.store.horizon import check_readable, collection_horizon, system_horizon
 from faunadb.store.index_entries import (
     Compute,
@@ -423,6 +424,7 @@ class QueryView:
             keys.schema_prefix(self.schema.scope) in own,
             self._buffer.valid_before,
             tuple(self._buffer.found_dead),
+            only_frees_space(self._buffer),
         )
 
 

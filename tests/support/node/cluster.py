@@ -23,7 +23,7 @@ from faunadb.node.member import TICK_S, Member
 from faunadb.node.query.engine import EvaluationParams, QueryEngine
 from faunadb.node.query.request import Outcome, Query
 from faunadb.node.query.responses import fill_txn_time
-from faunadb.ports import Identity, LogRestart
+from faunadb.ports import Identity, LogRestart, Verdict, WriteCost
 from faunadb.raft.core import Core, restore
 from faunadb.raft.entries import (
     Configuration,
@@ -159,11 +159,19 @@ class FakeSnapshots:
 
     def __init__(self) -> None:
         self.accepts_writes = self.accepts_deletes = True
+        self.is_reclaiming, self.room_bytes = False, 1 << 60
         self.ticks = 0
         self.stage = SnapshotStage.IDLE
 
     def may_write(self, *, only_deletes: bool) -> bool:
         return self.accepts_deletes if only_deletes else self.accepts_writes
+
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        if not self.may_write(only_deletes=only_deletes):
+            return Verdict.REFUSED
+        if self.is_reclaiming:
+            return Verdict.WAIT
+        return Verdict.FITS if cost.stored <= self.room_bytes else Verdict.TOO_LARGE
 
     def send(self, request: SendSnapshot, done: Callable[[bool], None]) -> None:
         raise AssertionError("unexpected call: the log is never compacted")

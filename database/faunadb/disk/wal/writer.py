@@ -17,10 +17,11 @@ import errno
 import re
 import threading
 from collections.abc import Callable, Sequence
+from itertools import takewhile
 
 import msgspec
 
-from faunadb.disk.space import LAST_RESERVE_BYTES
+from faunadb.disk.space import SEGMENT_BYTES_MAX, last_reserve_bytes
 from faunadb.disk.wal.format import (
     HEADER_BYTES,
     MIRROR_BYTES,
@@ -46,7 +47,6 @@ DIRECTORY = "wal"
 PREALLOCATED = f"{DIRECTORY}/spare.wal"
 PREALLOCATED_TMP = f"{DIRECTORY}/spare.tmp"
 NEW_TMP = f"{DIRECTORY}/new.tmp"
-SEGMENT_BYTES = 64 * 1024 * 1024
 LOG_MEMORY_BYTES = 32 * 1024 * 1024  # newest entries kept in memory; older ones are reread
 START_BYTES = 1024 * 1024  # size of a segment created on demand, small to avoid a delay
 FRAME_BYTES_MAX = 8 * 1024 * 1024  # batch size limit; a single write may exceed it
@@ -61,9 +61,9 @@ _SEGMENT_NAME = re.compile(r"([0-9a-f]{16})\.wal")
 
 
 class WalLimits(msgspec.Struct, frozen=True):
-    """Size limits of the WAL. Tests use smaller values."""
+    """Size limits of the WAL. Segments are smaller on a small volume."""
 
-    segment_bytes: int = SEGMENT_BYTES
+    segment_bytes: int = SEGMENT_BYTES_MAX
     start_bytes: int = START_BYTES
     memory_bytes: int = LOG_MEMORY_BYTES
 
@@ -143,6 +143,21 @@ class Wal:
         self._cache_dropped_to = 0  # offset up to which the segment's pages were evicted
         self._file = self._open_with_first_frame(start)
         self._synced_seq = self._seq
+        if self._sealed:
+            self._trim_last_sealed(start.previous_end)
+
+    def _trim_last_sealed(self, end: int) -> None:
+        """Free the unused rest of the previous process's segment, so that restarts cost no space.
+
+        The new segment's durable header excludes everything after `end`.
+        """
+        last = self._sealed[-1]
+        file = self._files.open(segment_path(last.seq))
+        try:
+            file.truncate(end)
+        finally:
+            file.close()
+        self._sealed[-1] = msgspec.structs.replace(last, size_bytes=end)
 
     def _open_with_first_frame(self, start: WalStart) -> File:
         """Sync the header and the first frame together, then rename the segment into place.
@@ -354,7 +369,7 @@ class Wal:
         Does nothing if disk space is low. The log then uses small segments, which leaves the last
         reserve for deletes.
         """
-        needed_bytes = self._limits.segment_bytes + LAST_RESERVE_BYTES
+        needed_bytes = self._limits.segment_bytes + last_reserve_bytes(self._files.total_bytes())
         if self._preallocated or self._files.free_bytes() < needed_bytes:
             return
         try:
@@ -381,19 +396,17 @@ class Wal:
             file.close()
 
     def compact(self, through: Index) -> None:
-        """Remove or recycle the oldest segments that have no entry after `through`.
+        """Remove or recycle the oldest segments whose entries all precede `through`.
 
+        The entry at `through` is kept, because reading the next one needs its term.
         Each removal is durable before the next, so that a crash never leaves a gap in the sequence.
         The segment with the newest synced frame is kept, because it holds the hard state.
         """
         while True:
             with self._lock:
-                if not self._sealed:
+                if not self._sealed or not self._is_removable(self._sealed[0], through):
                     return
-                oldest = self._sealed[0]
-                if oldest.index_max > through or oldest.seq >= self._synced_seq:
-                    return
-                del self._sealed[0]
+                oldest = self._sealed.pop(0)
                 recycle = not self._preallocated and oldest.size_bytes == self._limits.segment_bytes
             if recycle:
                 with self._preallocated_name_lock:
@@ -404,6 +417,19 @@ class Wal:
             if recycle:
                 with self._lock:
                     self._preallocated = True
+
+    def _is_removable(self, segment: SealedSegment, through: Index) -> bool:
+        return segment.index_max < through and segment.seq < self._synced_seq
+
+    def removable_bytes(self, through: Index) -> int:
+        """Return the total size of the segments that `compact(through)` would remove."""
+        with self._lock:
+            removable = takewhile(lambda each: self._is_removable(each, through), self._sealed)
+            return sum(each.size_bytes for each in removable)
+
+    @property
+    def segment_bytes(self) -> int:
+        return self._limits.segment_bytes
 
     def bytes_after(self, index: Index) -> int:
         """Return the total size of the sealed segments that have entries after `index`."""

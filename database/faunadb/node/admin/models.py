@@ -142,6 +142,17 @@ class ClusterReport(msgspec.Struct, frozen=True, kw_only=True):
     drain: DrainState | None = None  # None if the member has no shutdown delay
 
 
+class CompactionReport(msgspec.Struct, frozen=True):
+    """The response of `GET /compaction` and `POST /compaction`."""
+
+    state: Literal["idle", "queued", "running"]
+    state_bytes: int
+    expected_bytes: int  # the estimated size of the state file after a compaction
+    copied_bytes: int
+    completed: int  # compactions since the process started
+    error: str | None  # why the last compaction failed
+
+
 class InitReport(msgspec.Struct, frozen=True):
     """The response of `POST /cluster/init`."""
 

@@ -2,20 +2,23 @@
 
 The leader accepts a write only if its own disk and a majority of the voters have enough free
 space for it (safety rule 21 in `docs/internals/safety.md`). The leader has to decide, because a
-follower appends whatever it is sent. One follower that fills its disk exits without affecting
-the cluster, but a majority that did so would cause an outage.
+follower cannot refuse an entry. It can only ignore entries while it is getting space back. One
+follower that fills its disk exits without affecting the cluster, but a majority that did so would
+cause an outage.
 
 Note: the free space of an unresponsive voter cannot help to commit a write, but being
 unresponsive is no evidence of a full disk. `majority_admission` accounts for both.
 """
 
+from collections import deque
 from collections.abc import Collection, Mapping
 from enum import IntEnum
 from typing import Literal, Protocol
 
 from faunadb.node.cluster.peer_health import is_unresponsive
+from faunadb.ports import Verdict, WriteCost
 from faunadb.raft.core import Core
-from faunadb.raft.entries import Configuration, MemberId
+from faunadb.raft.entries import Configuration, Index, MemberId
 from faunadb.raft.quorum import joint_value
 
 
@@ -39,6 +42,10 @@ class LocalDisk(Protocol):
         """Return whether there is space for any write, or with `only_deletes` for deletes."""
         ...
 
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        """Decide about writes beyond the last measurement. After `WAIT`, space is reclaimed."""
+        ...
+
 
 class DiskAdmission:
     """Tracks the admission level of each voter and decides which writes the leader accepts."""
@@ -47,11 +54,39 @@ class DiskAdmission:
         self._own_id, self._core, self._disk = own_id, core, disk
         self._reported: dict[MemberId, int] = {}
         self._majority_level: int = WriteAdmission.ALL
+        # The cost of the log entries that the last measurement of the disk does not include.
+        self._claims = deque[tuple[Index, WriteCost]]()
+        self._claimed = WriteCost()
+        self.measured_index = Index(0)  # the applied index at that measurement
+        self.is_waiting = False  # a write has had to wait since then
 
-    def may_write(self, *, only_deletes: bool) -> bool:
-        """Return whether both a majority of the voters and the local disk can take a write."""
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        """Decide whether both a majority of the voters and the local disk can take a write."""
         required = WriteAdmission.DELETES_ONLY if only_deletes else WriteAdmission.ALL
-        return self._majority_level >= required and self._disk.may_write(only_deletes=only_deletes)
+        if self._majority_level < required:
+            return Verdict.REFUSED
+        verdict = self._disk.check(self._claimed + cost, only_deletes=only_deletes)
+        if verdict is Verdict.TOO_LARGE and self._claims:
+            verdict = Verdict.WAIT  # the claims are estimates, so measure before refusing
+        self.is_waiting |= verdict is Verdict.WAIT
+        return verdict
+
+    def may_append(self, cost: WriteCost) -> bool:
+        """Return False while a follower must ignore entries in order to get space back first."""
+        must_wait = self._disk.check(self._claimed + cost, only_deletes=True) is Verdict.WAIT
+        self.is_waiting |= must_wait
+        return not must_wait
+
+    def claim(self, index: Index, cost: WriteCost) -> None:
+        """Set space aside for the log entries up to `index` until they have been applied."""
+        self._claims.append((index, cost))
+        self._claimed += cost
+
+    def measured(self, applied: Index) -> None:
+        """Record that the disk has been measured with the log applied up to `applied`."""
+        self.measured_index, self.is_waiting = applied, False
+        while self._claims and self._claims[0][0] <= applied:
+            self._claimed -= self._claims.popleft()[1]
 
     def level(self) -> WriteAdmission:
         """Return the writes that this member accepts as the leader."""
@@ -72,12 +107,13 @@ class DiskAdmission:
 
     def refresh(self) -> None:
         """Recompute the majority's level, which changes when a voter becomes unresponsive."""
-        # The local disk counts as ALL here because `may_write` checks it on every call.
+        # The local disk counts as ALL here because `check` consults it on every call.
         self._majority_level = self._majority_with(WriteAdmission.ALL)
 
     def reset(self) -> None:
         """Discard the reported levels when this member stops being the leader."""
         self._reported.clear()
+        self._majority_level = WriteAdmission.ALL
 
     def voters_short_of_space(self) -> set[MemberId] | None:
         """Return the voters that are not known to have more space than this leader.

@@ -23,7 +23,7 @@ COMPACT_EVERY_BYTES = 4 * 1024 * 1024
 
 
 class SnapshotStage(Enum):
-    """The progress of a member's next snapshot."""
+    """The progress of a member's next snapshot or compaction, which share one queue."""
 
     IDLE = auto()
     DUE = auto()

@@ -14,6 +14,30 @@ from contextlib import AbstractContextManager
 from typing import Protocol
 
 KEY_BYTES_MAX = 511  # LMDB's compiled-in limit
+PAGE_BYTES = 4096
+_PAGE_PAYLOAD_BYTES = PAGE_BYTES - 16
+_PAIR_OVERHEAD_BYTES = 15  # the node header, its pointer, padding and the checksum
+_OVERFLOW_OVERHEAD_BYTES = 20  # the page header and the checksum
+
+
+def stored_bytes(pairs: Iterable[tuple[bytes, bytes]]) -> int:
+    """Return the space that `pairs` take in a compacted state file.
+
+    A pair shares a page with as many others as fit. A value of more than half a page gets whole
+    pages of its own.
+
+    >>> [stored_bytes([(bytes(25), bytes(size))]) for size in (100, 1500, 2100, 100_000)]
+    [141, 2048, 4136, 102440]
+    """
+    total = 0
+    for key, value in pairs:
+        size = len(key) + len(value) + _PAIR_OVERHEAD_BYTES
+        if size <= _PAGE_PAYLOAD_BYTES // 2:
+            total += PAGE_BYTES // (_PAGE_PAYLOAD_BYTES // size)
+        else:
+            pages = -(-(len(value) + _OVERFLOW_OVERHEAD_BYTES) // PAGE_BYTES)
+            total += pages * PAGE_BYTES + size - len(value)
+    return total
 
 
 class Reader(Protocol):

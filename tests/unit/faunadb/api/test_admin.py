@@ -22,6 +22,7 @@ from faunadb.node.admin.models import (
     AdminError,
     ClockReport,
     ClusterReport,
+    CompactionReport,
     ConfigurationReport,
     InitReport,
     InitRequest,
@@ -94,6 +95,10 @@ class FakeAdministration:
 
     def drain(self) -> None:
         self._record("drain")
+
+    def compaction(self, *, start: bool) -> CompactionReport:
+        self._record(start)
+        return msgspec.convert(EXAMPLES["answer compaction"], CompactionReport)
 
     async def snapshot(self, offset: int, digest: str | None, *, fresh: bool) -> SnapshotStream:
         self._record((offset, digest, fresh))

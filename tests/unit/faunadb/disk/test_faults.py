@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from faunadb.disk.space import LAST_RESERVE_BYTES
+from faunadb.disk.space import last_reserve_bytes
 from faunadb.disk.wal.writer import PREALLOCATED_TMP
 from faunadb.errors import Corrupt
 from faunadb_sim.disk import PowerLoss, SimDisk
@@ -113,7 +113,7 @@ def test_preallocation_does_not_use_the_last_reserve() -> None:
     storage = Storage(disk, Random(1))
     wal = storage.open().wal
     used = disk.capacity_bytes - disk.free_bytes()
-    required_bytes = LIMITS.segment_bytes + LAST_RESERVE_BYTES
+    required_bytes = LIMITS.segment_bytes + last_reserve_bytes(0)
 
     disk.capacity_bytes = used + required_bytes - 1
     wal.preallocate_segment()

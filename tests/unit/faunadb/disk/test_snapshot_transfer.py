@@ -24,7 +24,7 @@ from faunadb.disk.snapshots import (
     manifest_digest,
     write_paced,
 )
-from faunadb.disk.space import LAST_RESERVE_BYTES
+from faunadb.disk.space import last_reserve_bytes
 from faunadb.errors import Corrupt, Malformed
 from faunadb.ports import LogRestart
 from faunadb.raft.entries import Index
@@ -419,7 +419,7 @@ def test_transfer_is_refused_without_enough_free_space(source: ChunkReader) -> N
     storage = member(1)
     receiver = make_receiver(storage)
     used = storage.disk.capacity_bytes - storage.disk.free_bytes()
-    storage.disk.capacity_bytes = used + LAST_RESERVE_BYTES + 2 * CHUNK_BYTES
+    storage.disk.capacity_bytes = used + last_reserve_bytes(0) + 2 * CHUNK_BYTES
 
     for _ in range(2):
         with pytest.raises(OSError, match="are free"):

@@ -36,6 +36,7 @@ from faunadb.node.leader import (
 )
 from faunadb.node.query.request import Outcome, Query
 from faunadb.node.routing.router import NotLeader
+from faunadb.ports import Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects, ReadSet
 from faunadb.store.idempotency import REQUEST_HORIZON_US
@@ -155,8 +156,12 @@ class LeaderHarness:
     def has_just_stepped(self) -> bool:
         return False
 
-    def may_write(self, *, only_deletes: bool) -> bool:
-        return self.has_reserve if only_deletes else self.has_space
+    def check(self, cost: WriteCost, *, only_deletes: bool) -> Verdict:
+        fits = self.has_reserve if only_deletes else self.has_space
+        return Verdict.FITS if fits else Verdict.REFUSED
+
+    def claim(self, index: Index, cost: WriteCost) -> None:
+        """Do nothing."""
 
     def submit(self, query: Query = QUERY, *, seconds: float = 10.0) -> list[Outcome | NotLeader]:
         outcomes: list[Outcome | NotLeader] = []

@@ -18,16 +18,11 @@ from faunadb.disk.flusher import Flusher
 from faunadb.disk.ports import CopyAborted
 from faunadb.disk.snapshot_transfer import ChunkReader, Receiver
 from faunadb.disk.snapshots import TAKING, Snapshot
-from faunadb.disk.space import (
-    APPLY_RESERVE_BYTES,
-    LAST_RESERVE_BYTES,
-    MIB,
-    SNAPSHOT_LOG_BYTES_MIN,
-)
-from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SEGMENT_BYTES, SealedSegment
+from faunadb.disk.space import MIB, SNAPSHOT_LOG_BYTES, admit, last_reserve_bytes
+from faunadb.disk.wal.writer import LOG_MEMORY_BYTES, SealedSegment
 from faunadb.errors import Corrupt
 from faunadb.node.cluster.snapshot_scheduler import SnapshotStage
-from faunadb.ports import LogRestart
+from faunadb.ports import LogRestart, Verdict, WriteCost
 from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Write
 from faunadb.server.scrubber import Scrubber
@@ -38,7 +33,8 @@ from support.disk.member import Storage, describe
 
 HANG_S = 60.0
 PLENTY_BYTES = 1 << 40
-NEEDED_BYTES = 2 * SEGMENT_BYTES + APPLY_RESERVE_BYTES + LAST_RESERVE_BYTES
+LAST_RESERVE_BYTES = last_reserve_bytes(0)
+SHORT_BYTES = LAST_RESERVE_BYTES + 50_000  # free space that is enough only for a snapshot
 TWO = MemberId(2)
 
 
@@ -127,9 +123,21 @@ class Harness:
         used = PLENTY_BYTES - self.disk.free_bytes()
         self.disk.capacity_bytes = used + free_bytes
 
+    def tick(self, *, may_start: bool) -> None:
+        self.manager.tick(Index(self.storage.applied), may_start=may_start)
+
+    def set_least_space_for_writes(self) -> None:
+        """Shrink the volume until it has just enough space for ordinary writes."""
+        self.manager.policy.admission, free_bytes = None, LAST_RESERVE_BYTES
+        while True:
+            self.set_free_space(free_bytes)
+            if admit(self.manager.policy._measure(Index(self.storage.applied))).available:
+                return
+            free_bytes += 500
+
     async def take_snapshot(self) -> bool:
         """Request a snapshot of the current state and return whether it was taken."""
-        self.manager.tick(Index(1), may_start=True)
+        self.tick(may_start=True)
         return await self.manager.take_now()
 
     def receive(self, count: int = 9) -> SnapshotMeta:
@@ -187,12 +195,12 @@ def test_snapshot_is_taken_after_enough_writes() -> None:
 
     async def run() -> None:
         async with running(Harness()) as harness:
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
             assert [] == harness.indexes
             for number in (1, 2, 3):
                 harness.apply_writes()
-                harness.directory.engine.end_write(SNAPSHOT_LOG_BYTES_MIN + 1)  # type: ignore[attr-defined]
-                harness.manager.tick(Index(1), may_start=True)
+                harness.directory.engine.end_write(SNAPSHOT_LOG_BYTES + 1)  # type: ignore[attr-defined]
+                harness.tick(may_start=True)
                 await until(lambda n=number: len(harness.indexes) >= min(n, 2))  # type: ignore[misc]
                 newest = harness.storage.applied
                 await until(lambda i=newest: harness.indexes[-1] == i)  # type: ignore[misc]
@@ -209,13 +217,13 @@ def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
 
     async def run() -> None:
         harness, loop = (
-            Harness(existing_log_bytes=2 * SNAPSHOT_LOG_BYTES_MIN),
+            Harness(existing_log_bytes=2 * SNAPSHOT_LOG_BYTES),
             asyncio.get_running_loop(),
         )
         copies: list[str] = []
 
         async def tick() -> None:
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
 
         def copy_to(path: str, check_cancelled: Callable[[], None]) -> None:
             copies.append(path)
@@ -226,10 +234,10 @@ def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
         slow: Any = SimpleNamespace(
             copy_to=copy_to,
             read=engine.read,
-            data_bytes=engine.data_bytes,
+            usage=engine.usage,
             written_bytes=engine.written_bytes,
         )
-        harness.directory.engine = slow
+        harness.directory.state.engine = slow
         async with running(harness):
             assert await harness.take_snapshot()
             assert await harness.take_snapshot()
@@ -240,7 +248,7 @@ def test_tick_during_a_snapshot_does_not_schedule_another() -> None:
 
 def test_due_snapshot_waits_for_permission_and_reports_its_stage() -> None:
     async def run() -> None:
-        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as harness:
+        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES + 1)) as harness:
             stages: set[SnapshotStage] = set()
 
             def record_stage(_: int, operation: str, path: str) -> None:
@@ -249,10 +257,10 @@ def test_due_snapshot_waits_for_permission_and_reports_its_stage() -> None:
 
             harness.disk.plan = record_stage
             for _ in range(3):
-                harness.manager.tick(Index(1), may_start=False)
+                harness.tick(may_start=False)
                 await asyncio.wrap_future(harness.manager._executor.submit(int))
             assert (SnapshotStage.DUE, []) == (harness.manager.stage, harness.indexes)
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
             await until(
                 lambda: harness.indexes and harness.manager.stage is not SnapshotStage.TAKING
             )
@@ -264,8 +272,8 @@ def test_due_snapshot_waits_for_permission_and_reports_its_stage() -> None:
 @pytest.mark.parametrize(
     ("log_bytes", "free_bytes"),
     [
-        (2 * SNAPSHOT_LOG_BYTES_MIN + 1, PLENTY_BYTES // 2),
-        (SNAPSHOT_LOG_BYTES_MIN + 1, NEEDED_BYTES + SNAPSHOT_LOG_BYTES_MIN),
+        (2 * SNAPSHOT_LOG_BYTES + 1, PLENTY_BYTES // 2),
+        (SNAPSHOT_LOG_BYTES + 1, 8 * MIB),
     ],
 )
 def test_long_log_or_low_space_starts_snapshot_without_permission(
@@ -274,7 +282,7 @@ def test_long_log_or_low_space_starts_snapshot_without_permission(
     async def run() -> None:
         async with running(Harness(existing_log_bytes=log_bytes)) as harness:
             harness.set_free_space(free_bytes)
-            harness.manager.tick(Index(1), may_start=False)
+            harness.tick(may_start=False)
             await until(lambda: harness.indexes)
 
     asyncio.run(run())
@@ -284,8 +292,8 @@ def test_log_written_before_restart_counts_toward_a_snapshot() -> None:
     """Otherwise a member that restarts often would never compact its log."""
 
     async def run() -> None:
-        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES_MIN + 1)) as harness:
-            harness.manager.tick(Index(1), may_start=True)
+        async with running(Harness(existing_log_bytes=SNAPSHOT_LOG_BYTES + 1)) as harness:
+            harness.tick(may_start=True)
             await until(lambda: harness.indexes)
 
     asyncio.run(run())
@@ -324,18 +332,18 @@ def test_log_is_not_compacted_beyond_a_snapshot_being_sent() -> None:
             for _ in range(3):
                 harness.apply_writes()
                 assert await harness.take_snapshot()
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
             assert snapshot.id.index == max(harness.log.compactions)
             arrived.set()
             await until(lambda: results)
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
             assert snapshot.id.index < max(harness.log.compactions)
 
     asyncio.run(run())
 
 
 def test_slow_receiver_does_not_fill_the_disk() -> None:
-    """If writes would be refused, the log is compacted beyond the snapshot that is being sent."""
+    """If a write has to wait, the log is compacted beyond the snapshot that is being sent."""
     never = asyncio.Event()
 
     async def run() -> None:
@@ -348,8 +356,12 @@ def test_slow_receiver_does_not_fill_the_disk() -> None:
             for _ in range(3):
                 harness.apply_writes()
                 assert await harness.take_snapshot()
-            harness.set_free_space(NEEDED_BYTES - 10_000)
-            harness.manager.tick(Index(1), may_start=True)
+            harness.set_free_space(SHORT_BYTES)
+            harness.tick(may_start=True)
+            assert snapshot.id.index == max(harness.log.compactions)
+            cost = WriteCost(stored=50_000)
+            assert Verdict.WAIT is harness.manager.check(cost, only_deletes=True)
+            harness.tick(may_start=True)
             assert snapshot.id.index < max(harness.log.compactions)
             never.set()
 
@@ -357,7 +369,7 @@ def test_slow_receiver_does_not_fill_the_disk() -> None:
 
 
 def test_low_space_drops_the_older_snapshot_and_refuses_writes() -> None:
-    """Ordinary writes are refused before deletes, and no snapshot is started (safety rule 21)."""
+    """Ordinary writes are refused before deletes, and backups still work (safety rule 21)."""
 
     async def run() -> None:
         async with running(Harness()) as harness:
@@ -366,17 +378,20 @@ def test_low_space_drops_the_older_snapshot_and_refuses_writes() -> None:
                 harness.apply_writes()
                 assert await harness.take_snapshot()
             assert 2 == len(harness.indexes)
-            harness.set_free_space(NEEDED_BYTES - 10_000)
-            harness.manager.tick(Index(1), may_start=True)
+            harness.set_free_space(SHORT_BYTES)
+            harness.tick(may_start=True)
             assert not harness.manager.may_write(only_deletes=False)
             assert harness.manager.may_write(only_deletes=True)
             await until(lambda: 1 == len(harness.indexes))
-            assert not await harness.take_snapshot()
+            harness.apply_writes()
+            assert await harness.take_snapshot()
+            await asyncio.wrap_future(harness.manager._executor.submit(int))
+            harness.directory.snapshots.drop_older()
             harness.set_free_space(LAST_RESERVE_BYTES - 1)
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
             assert not harness.manager.may_write(only_deletes=True)
             harness.set_free_space(PLENTY_BYTES // 2)
-            harness.manager.tick(Index(1), may_start=True)
+            harness.tick(may_start=True)
             assert harness.manager.may_write(only_deletes=False)
 
     asyncio.run(run())
@@ -391,13 +406,12 @@ def test_snapshot_being_removed_counts_as_free_space() -> None:
                 harness.apply_writes(20)
                 assert await harness.take_snapshot()
             older, _ = harness.directory.snapshots.all()
-            assert harness.manager._policy.admission is not None
-            harness.set_free_space(harness.manager._policy.admission.needed - 1)
+            harness.set_least_space_for_writes()
             may_write: list[bool] = []
 
             def tick(_: int, operation: str, path: str) -> None:
                 if (operation, path) == ("remove", older.path):
-                    harness.manager.tick(Index(1), may_start=False)
+                    harness.tick(may_start=False)
                     may_write.append(harness.manager.may_write(only_deletes=False))
 
             harness.disk.plan = tick
@@ -411,13 +425,12 @@ def test_snapshot_in_progress_uses_its_reserved_space() -> None:
     async def run() -> None:
         async with running(Harness()) as harness:
             harness.apply_writes(20)
-            harness.manager.tick(Index(1), may_start=False)
-            assert harness.manager._policy.admission is not None
-            harness.set_free_space(harness.manager._policy.admission.needed)
+            harness.tick(may_start=False)
+            harness.set_least_space_for_writes()
             loop, may_write = asyncio.get_running_loop(), list[bool]()
 
             async def tick() -> None:
-                harness.manager.tick(Index(1), may_start=False)
+                harness.tick(may_start=False)
                 may_write.append(harness.manager.may_write(only_deletes=False))
 
             def when_copied(_: int, operation: str, path: str) -> None:
@@ -517,7 +530,7 @@ def test_event_loop_runs_while_a_snapshot_is_installed() -> None:
             await until(copying.is_set)
             for _ in range(20):  # the loop runs, and the old state serves reads
                 await asyncio.sleep(0)
-                harness.manager.tick(Index(1), may_start=True)
+                harness.tick(may_start=True)
                 with old.read() as reader:
                     assert reader.get(b"k000001")
             assert [] == results
@@ -525,7 +538,7 @@ def test_event_loop_runs_while_a_snapshot_is_installed() -> None:
             resume.set()
             await until(lambda: results)
             assert ["installed"] == results
-            assert [harness.directory.engine] == harness.swapped
+            assert [harness.directory.state] == harness.swapped
             with harness.directory.engine.read() as reader:
                 assert reader.get(b"k%06d" % meta.id.index)
             await until(lambda: "state-1" not in harness.disk.list(""))
@@ -583,7 +596,7 @@ def test_checksum_mismatch_in_the_state_is_fatal() -> None:
     async def run() -> None:
         harness = Harness()
         harness.flusher.stop()
-        harness.directory.engine = CorruptEngine()  # type: ignore[assignment]
+        harness.directory.state.engine = CorruptEngine()  # type: ignore[assignment]
         task = asyncio.create_task(harness.manager.run())
         await until(lambda: harness.fatal)
         task.cancel()

@@ -9,6 +9,7 @@ from faunadb.errors import TooManyPending
 from faunadb.model.codec import QueryResponse
 from faunadb.node.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SPACE_LEFT
 from faunadb.store.catalog_writes import SYNC_BUILD_DOCUMENTS_MAX
+from faunadb.store.idempotency import oldest_request_us
 from support.node import Cluster, Host
 from support.node.cluster import query
 from support.node.helpers import SECONDS, stall_log, statuses
@@ -153,3 +154,72 @@ def test_full_backlog_rejects_new_writes(three: Cluster) -> None:
     assert 0 < len(early) < 25
     assert {200, TooManyPending} == set(statuses([outcomes[0] for outcomes in responses]))
     assert leader.member.leadership is not None
+
+
+@pytest.mark.parametrize(
+    ("text", "is_accepted"),
+    [
+        ("B.definition.delete()", True),
+        ('Database.byName("child")!.delete()', True),
+        ("B.definition.update({indexes: {byN: null}})", True),
+        ("B.definition.update({history_days: 0})", True),
+        ("B.definition.update({history_days: 7})", True),
+        ("B.definition.update({history_days: 8})", False),
+        ('B.definition.update({history_days: 0, indexes: {byM: {terms: [{field: "m"}]}}})', False),
+        ("B.definition.update({data: {note: 1}})", False),
+        ("A.create({})\nB.definition.delete()", False),
+        ('Collection.create({name: "C"})', False),
+    ],
+)
+def test_nearly_full_disk_accepts_schema_changes_that_let_data_go(
+    one: Host, text: str, *, is_accepted: bool
+) -> None:
+    one.data('Database.create({name: "child"})')
+    one.data(
+        'Collection.create({name: "B", history_days: 7, indexes: {byN: {terms: [{field: "n"}]}}})'
+    )
+    one.snapshots.accepts_writes = False
+
+    assert [200 if is_accepted else TooManyPending] == statuses([one.execute(text)])
+
+
+def test_write_waits_while_the_leader_gets_space_back(one: Host) -> None:
+    one.snapshots.is_reclaiming = True
+    outcomes = one.submit(query("A.create({})"))
+    one.cluster.tick(SECONDS)
+    early = list(outcomes)
+    one.snapshots.is_reclaiming = False
+    one.cluster.tick(5)
+
+    assert ([], [200]) == (early, statuses(outcomes))
+
+
+def test_follower_ignores_entries_while_it_gets_space_back(three: Cluster) -> None:
+    leader = three.leaders()[-1]
+    follower, term = three.others(leader)[0], leader.member.core.term
+    follower.snapshots.is_reclaiming = True
+    leader.data("A.create({})")
+    three.tick(3 * SECONDS)
+    assert follower.member.core.last.index < leader.member.core.last.index
+    follower.snapshots.is_reclaiming = False
+    three.tick(SECONDS)
+
+    assert follower.member.core.last == leader.member.core.last
+    assert term == leader.member.core.term
+
+
+def test_idempotency_records_expire_while_writes_are_refused(one: Host) -> None:
+    """Otherwise a volume that they have filled would stay full."""
+
+    def has_records() -> bool:
+        one.state.flush()
+        with one.kv.read() as reader:
+            return oldest_request_us(reader) is not None
+
+    one.data("A.create({})")
+    one.snapshots.accepts_writes = False
+    assert has_records()
+    one.cluster.now_s += 200
+    one.cluster.tick(2 * SECONDS)
+
+    assert not has_records()

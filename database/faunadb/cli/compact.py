@@ -1,0 +1,57 @@
+"""The `faunadb compact` command, which compacts the members' state files one after another."""
+
+import time
+from typing import Any
+
+import click
+
+from faunadb.cli.admin import call, endpoint_options, leader_status, member_endpoint
+from faunadb.server.exit_codes import fail
+
+POLL_S = 0.25
+PROGRESS_EVERY_S = 2.0
+MIB = 1024 * 1024
+
+
+@click.command()
+@endpoint_options
+@click.option("--local", is_flag=True, help="Compact only the member at --endpoint.")
+def compact(*, local: bool, **connection: Any) -> None:
+    """Return the free space in the state files to the volumes.
+
+    Compacts one member at a time, the leader last, and prints the progress. The members keep
+    serving reads and writes. A member does this by itself when its state file is mostly empty.
+    """
+    if local:
+        _compact_member(call(**connection, path="/cluster")["member_id"], connection)
+        return
+    status = leader_status(**connection)
+    for member in sorted(status["members"], key=lambda each: each["id"] == status["member_id"]):
+        endpoint = member_endpoint(connection["endpoint"], member["name"])
+        _compact_member(member["id"], connection | {"endpoint": endpoint, "server_name": None})
+
+
+def _compact_member(member_id: int, connection: dict[str, Any]) -> None:
+    first = report = call(**connection, path="/compaction", body={})
+    shown_s = -PROGRESS_EVERY_S
+    while report["state"] != "idle":
+        if time.monotonic() - shown_s >= PROGRESS_EVERY_S:
+            shown_s = time.monotonic()
+            click.echo(f"member {member_id}: {_progress(report)}")
+        time.sleep(POLL_S)
+        report = call(**connection, path="/compaction")
+    if report["completed"] <= first["completed"]:
+        reason = report["error"] or "the member has restarted; run the command again"
+        fail(1, "compaction_failed", f"member {member_id} was not compacted: {reason}")
+    before, after = _mib(first["state_bytes"]), _mib(report["state_bytes"])
+    click.echo(f"member {member_id}: compacted from {before} to {after}")
+
+
+def _progress(report: dict[str, Any]) -> str:
+    if report["state"] == "queued":
+        return "waiting for its turn"
+    return f"copied {_mib(report['copied_bytes'])} of about {_mib(report['expected_bytes'])}"
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes / MIB:.1f} MiB"

@@ -1,0 +1,237 @@
+"""Members on real file systems of the smallest supported size (safety rules 17, 21 and 30).
+
+History expires after a second here, instead of 25 minutes.
+"""
+
+import contextlib
+import json
+import subprocess
+import sys
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from faunadb.disk.space import MIB
+from support.process import short_history
+from support.process.cluster import PROGRAM, Cluster, MemberProcess, Response, cluster, wait_until
+
+pytestmark = pytest.mark.process
+VOLUME_BYTES = 128 * MIB
+BLOB = "x" * 100_000
+PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on a busy machine
+
+
+@contextlib.contextmanager
+def small_cluster(
+    folder: Path, voters: int, *, spares: int = 0, volume_bytes: int = VOLUME_BYTES
+) -> Iterator[Cluster]:
+    """Run a cluster in which each member has its own tmpfs. The `spares` are not added to it."""
+    numbers = range(1, voters + spares + 1)
+    root = folder / f"small-{uuid.uuid4().hex[:8]}"  # also names the log directory
+    with contextlib.ExitStack() as stack:
+        for number in numbers:
+            volume = root / f"data-{number}"
+            volume.mkdir(parents=True)
+            mount = ["mount", "-t", "tmpfs", "-o", f"size={volume_bytes}", "tmpfs", str(volume)]
+            subprocess.run(mount, check=True, timeout=60)
+            stack.callback(subprocess.run, ["umount", "--lazy", str(volume)], check=True)
+        programs = dict.fromkeys(numbers, (sys.executable, "-P", short_history.__file__))
+        members = stack.enter_context(
+            cluster(len(numbers), formed=False, programs=programs, folder=root)
+        )
+        Cluster(members.members[:voters], root, members.cluster_id).form()
+        yield members
+
+
+def query(member: MemberProcess, text: str, /, **arguments: object) -> Response:
+    body = json.dumps({"query": text, "arguments": arguments}).encode()
+    return member.post(body, 70.0, PATIENT)
+
+
+def fill(member: MemberProcess, text: str, **arguments: object) -> int:
+    """Repeat a write until the cluster refuses it, and return how often it succeeded."""
+    count = 0
+    while (response := query(member, text, **arguments)).status == 200:
+        count += 1
+    assert "only deletes are accepted" in response.body["error"]["message"]
+    return count
+
+
+def run_command(*arguments: str) -> str:
+    completed = subprocess.run(
+        [*PROGRAM, *arguments], capture_output=True, text=True, timeout=120, check=False
+    )
+    assert 0 == completed.returncode, completed.stderr
+    return completed.stdout
+
+
+def back_up(members: Cluster, store: Path) -> None:
+    store.mkdir()
+    run_command(
+        *("backup", "--members", members.leader().address.admin_endpoint.partition("//")[2]),
+        *("--tls-dir", str(members.folder / "tls" / "backup"), "--store", f"file://{store}"),
+        *("--cluster-id", members.cluster_id, "--backup-id", "full"),
+    )
+
+
+def wait_for_writes(members: Cluster) -> None:
+    wait_until(lambda: query(members.leader(), "Small.create({})").status == 200, "writes resume")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("voters", [1, 3])
+def test_bounded_data_runs_on_a_bounded_volume(tmp_path: Path, voters: int) -> None:
+    """A hot document is rewritten until the log has filled the volume twice."""
+    with small_cluster(tmp_path, voters) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "Hot", history_days: 0}).name')
+        query(leader, "Hot.create({id: 1, n: 0, blob: blob}).id", blob=BLOB)
+        for number in range(2 * VOLUME_BYTES // len(BLOB)):
+            assert number == query(leader, "Hot.byId(1)!.update({n: n}).n", n=number).data
+            if number % 50 == 0:  # keep the history bounded, however fast the machine is
+                wait_until(
+                    lambda: leader.status()["disk"]["available_bytes"] > 45 * MIB,
+                    "old versions are removed",
+                )
+        survivors = len(members.alive)
+        last = members.members[-1]
+        last.kill()
+        for marker in last.data_dir.glob("state-*/VALID"):
+            marker.unlink()  # as after a power loss: rebuild from the snapshot and the log
+        last.start()
+        wait_until(last.status, "the member has restarted")
+
+        assert (voters, number) == (survivors, query(last, "Hot.byId(1)!.n").data)
+
+
+@pytest.mark.parametrize("voters", [1, pytest.param(3, marks=pytest.mark.extended)])
+def test_full_cluster_can_be_recovered(tmp_path: Path, voters: int) -> None:
+    """Each way out works while writes are refused. Then writes and space come back unaided."""
+    with small_cluster(tmp_path, voters, spares=1) as members:
+        leader, spare = members.leader(), members.members[-1]
+        for text in (
+            'Collection.create({name: "Big", history_days: 30})',
+            'Big.definition.update({indexes: {byN: {terms: [{field: "n"}]}}})',
+            'Collection.create({name: "Small"})',
+            'Collection.create({name: "Other"})',
+            'Database.create({name: "child"})',
+        ):
+            assert query(leader, text).data
+        count = fill(leader, "Big.create({n: 1, blob: blob}).id", blob=BLOB)
+        wait_until(lambda: members.leader().status()["writes"] == "deletes_only", "it is reported")
+
+        back_up(members, tmp_path / "backups")
+        members.add_voters([spare])
+        assert count == query(spare, "Big.all().count()").data
+        for text in (
+            "Big.all().first()!.delete()",
+            "Big.definition.update({indexes: {byN: null}})",
+            "Other.definition.delete()",
+            'Database.byName("child")!.delete()',
+            "Big.all().forEach(.delete())",
+            "Big.definition.update({history_days: 0})",
+        ):
+            assert 429 == query(spare, "Small.create({})").status
+            assert 200 == query(spare, text).status, text
+        wait_for_writes(members)
+
+        def has_space_back() -> bool:
+            query(members.leader(), "Small.create({})")
+            disks = [member.status()["disk"] for member in members.members]
+            return all(disk["free_bytes"] > 0.8 * VOLUME_BYTES for disk in disks)
+
+        wait_until(has_space_back, "the state files, snapshots and logs have shrunk")
+        assert count * len(BLOB) > 30 * MIB
+        assert voters + 1 == len(members.alive)
+
+
+def test_compact_command_compacts_each_member_under_load(tmp_path: Path) -> None:
+    with small_cluster(tmp_path, 3) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "A", history_days: 0}).name')
+        query(leader, "Set.sequence(0, 100).forEach(n => A.create({id: n + 1, b: b}))", b=BLOB)
+        query(leader, "A.all().take(30).forEach(.delete())")
+        wait_until(
+            lambda: leader.admin("/compaction").body["expected_bytes"] < 7.5 * MIB,
+            "the deleted documents are removed",
+        )
+        leader = members.leader()
+        arguments = ["--endpoint", leader.address.admin_endpoint]
+        arguments += ["--tls-dir", str(leader.operator_tls)]
+        written = 0
+        with subprocess.Popen(
+            [*PROGRAM, "compact", *arguments], stdout=subprocess.PIPE, text=True
+        ) as command:
+            while command.poll() is None:
+                assert query(leader, "A.create({}).id").data
+                written += 1
+            lines = command.communicate()[0].splitlines()
+
+        assert (0, 3) == (command.returncode, sum("compacted from" in line for line in lines))
+        assert lines[-1].startswith(f"member {leader.address.id}: compacted")
+        for member in members.members:
+            assert member.status()["disk"]["state_bytes"] < 9.5 * MIB
+            assert 70 + written == query(member, "A.all().count()").data
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("voters", [1, 3])
+def test_largest_transaction_fits_on_the_smallest_volume(tmp_path: Path, voters: int) -> None:
+    """Further ones are refused once they would not fit, and no member runs out of space."""
+    with small_cluster(tmp_path, voters) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "A"}).name')
+        text, blob = "[1, 2].forEach(n => A.create({blob: blob}))", "x" * 8_000_000
+        responses = [query(leader, text, blob=blob) for _ in range(3)]
+
+        assert [200, 200, 429] == [response.status for response in responses], responses
+        assert "Split it into smaller transactions" in responses[2].body["error"]["message"]
+        assert query(leader, "A.create({}).id").data
+        members.wait_for_catch_up()
+        assert voters == len(members.alive)
+
+
+@pytest.mark.extended
+def test_all_small_documents_of_a_full_volume_can_be_deleted(tmp_path: Path) -> None:
+    """Their tombstones split every page, and nothing expires until history_days is lowered."""
+    with small_cluster(tmp_path, 1) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "A", history_days: 30}).name')
+        query(leader, 'Collection.create({name: "Small"}).name')
+        create = "Set.sequence(1, 1001).forEach(n => A.create({id: first + n, text: text}))"
+        count = 0
+        while query(leader, create, first=count, text="x" * 200).status == 200:
+            count += 1000
+        assert "deletes_only" == leader.status()["writes"]
+        for first in range(0, count, 1000):
+            delete = "Set.sequence(1, 1001).forEach(n => A.byId(first + n)!.delete())"
+            assert query(leader, delete, first=first).data is None
+        back_up(members, tmp_path / "backups")
+        assert query(leader, "A.definition.update({history_days: 0})").data
+        wait_for_writes(members)
+
+
+@pytest.mark.extended
+def test_two_gibibytes_hold_500_mebibytes_of_large_documents(tmp_path: Path) -> None:
+    with small_cluster(tmp_path, 1, volume_bytes=2048 * MIB) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "A"}).name')
+        count = fill(leader, "Set.sequence(0, 10).forEach(n => A.create({b: b}))", b=BLOB)
+
+        assert 10 * count * len(BLOB) >= 500 * MIB
+
+
+def test_restarts_use_no_log_space(tmp_path: Path) -> None:
+    with small_cluster(tmp_path, 1) as members:
+        (member,) = members.members
+        query(member, 'Collection.create({name: "A"}).name')
+        before = member.status()["disk"]["log_bytes"]
+        for _ in range(3):
+            member.kill()
+            member.start()
+            members.leader()
+            assert query(member, "A.create({}).id").data
+
+        assert member.status()["disk"]["log_bytes"] < before + MIB
