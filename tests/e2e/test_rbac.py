@@ -39,6 +39,7 @@ def test_granted_permissions_match_used_permissions(env: BackupEnv, tmp_path: Pa
     env.archive(enabled=True)
     env.archive(enabled=False)
     exercise_backups(env)
+    back_up_with_a_sidecar(env)
     declare_and_delete_database(env)
     restore_to_new_cluster(env)
     retry_an_automatic_restore(env)
@@ -110,6 +111,23 @@ def exercise_backups(env: BackupEnv) -> None:
 def delete(env: BackupEnv, backup: str) -> None:
     env.cluster.kubectl("delete", "faunabackup", backup, "-n", env.namespace, "--wait=false")
     env.await_gone(backup)
+
+
+def back_up_with_a_sidecar(env: BackupEnv) -> None:
+    """Take a backup whose pod has a container that never ends, and wait until the pod is gone."""
+    sidecar = {
+        "name": "agent",
+        "image": env.cluster.images["faunadb"],
+        "command": ["python3", "-c", "import signal; signal.pause()"],
+        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    }
+    template = {"spec": {"containers": [sidecar], "terminationGracePeriodSeconds": 1}}
+    env.cluster.api.merge(env.database.path, {"spec": {"podTemplates": {"backup": template}}})
+    env.backup("meshed")
+    env.await_phase("meshed", "Completed")
+    pods = f"/api/v1/namespaces/{env.namespace}/pods?labelSelector=fauna.dev/backup=meshed"
+    wait_for("the sidecar to end", lambda: not env.cluster.api.items(pods), seconds_max=TIMEOUT_S)
+    env.cluster.api.merge(env.database.path, {"spec": {"podTemplates": None}})
 
 
 def declare_and_delete_database(env: BackupEnv) -> None:
