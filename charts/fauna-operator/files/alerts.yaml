@@ -116,9 +116,9 @@ groups:
           summary: 'The leader {{ $labels.namespace }}/{{ $labels.pod }} reports clock skew on a member'
           runbook_url: RUNBOOKS/FaunaMemberClockSkew.md
       - alert: FaunaMemberDiskFull
-        expr: 'faunadb_disk_free_bytes < faunadb_db_size_bytes + faunadb_wal_size_bytes'
+        expr: 'faunadb_disk_available_bytes < 0.15 * faunadb_disk_total_bytes'
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: 'The volume of {{ $labels.namespace }}/{{ $labels.pod }} has too little free space for the next snapshot'
+          summary: 'The volume of {{ $labels.namespace }}/{{ $labels.pod }} is nearly full'
           runbook_url: RUNBOOKS/FaunaMemberDiskFull.md
