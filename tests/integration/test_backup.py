@@ -344,7 +344,7 @@ def test_failures_have_distinct_exit_codes_and_reasons(
     (wrong / "secret-access-key").write_text("nothing")
     wrong_cluster_args = [*backup_args(seeded_cluster, "b2", *store_options)]
     wrong_cluster_args[wrong_cluster_args.index("--cluster-id") + 1] = "0" * 32
-    url = ["--store", "gs://bucket/x"]
+    url = ["--store", "ftp://bucket/x"]
     cases = {
         "no_backup": (REFUSED, ["verify", *backup_id_args(seeded_cluster, "b9"), *store_options]),
         "no_member": (IO_ERROR, wrong_cluster_args),
