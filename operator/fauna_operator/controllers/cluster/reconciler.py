@@ -121,7 +121,8 @@ class ClusterReconciler(Reconciler):
             try:
                 await actor.perform(action)
             except Refused as refused:
-                self._record_rejection(action, str(refused))
+                if refused.code:  # from the API server; a name conflict is checked on every retry
+                    self._record_rejection(action, str(refused))
                 raise
             await self._events.record_action(desired, action)
         requeue_after_s = self._requeue_after_s(observed, decision)

@@ -555,7 +555,7 @@ def test_rollout_records_start_finish_and_pause_events() -> None:
     env.events.clear()
     image_broken(env)
     run(env)
-    assert ["RolloutStarted", "RolloutPaused", "StepBlocked"] == reasons(env)
+    assert ["RolloutStarted", "MemberCannotStart", "RolloutPaused", "StepBlocked"] == reasons(env)
 
 
 def test_quorum_loss_records_one_event() -> None:
