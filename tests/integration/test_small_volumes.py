@@ -8,7 +8,7 @@ import json
 import subprocess
 import sys
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -25,7 +25,13 @@ PATIENT = {"x-query-timeout-ms": "60000"}  # a write may wait for a snapshot on 
 
 @contextlib.contextmanager
 def small_cluster(
-    folder: Path, voters: int, *, spares: int = 0, volume_bytes: int = VOLUME_BYTES
+    folder: Path,
+    voters: int,
+    *,
+    spares: int = 0,
+    volume_bytes: int = VOLUME_BYTES,
+    program: Sequence[str] = (sys.executable, "-P", short_history.__file__),
+    environment: Mapping[str, str] | None = None,
 ) -> Iterator[Cluster]:
     """Run a cluster in which each member has its own tmpfs. The `spares` are not added to it."""
     numbers = range(1, voters + spares + 1)
@@ -37,9 +43,14 @@ def small_cluster(
             mount = ["mount", "-t", "tmpfs", "-o", f"size={volume_bytes}", "tmpfs", str(volume)]
             subprocess.run(mount, check=True, timeout=60)
             stack.callback(subprocess.run, ["umount", "--lazy", str(volume)], check=True)
-        programs = dict.fromkeys(numbers, (sys.executable, "-P", short_history.__file__))
         members = stack.enter_context(
-            cluster(len(numbers), formed=False, programs=programs, folder=root)
+            cluster(
+                len(numbers),
+                formed=False,
+                programs=dict.fromkeys(numbers, program),
+                environments=dict.fromkeys(numbers, environment or {}),
+                folder=root,
+            )
         )
         Cluster(members.members[:voters], root, members.cluster_id).form()
         yield members
