@@ -31,9 +31,9 @@ SAMPLES = ROOT / ".run" / "logs" / "soak.csv"
 VOLUME_BYTES = 256 * MIB
 DAYS, CYCLE_DAYS, ROUNDS_PER_DAY = 30, 5, 4
 ROUND_S = 86_400 // ROUNDS_PER_DAY
-# The real time that background work gets in place of the six hours. It exceeds the interval of the
-# members' clock reports, because a report that was in flight during the step is six hours old.
-IDLE_S = 1.2
+# The real time that background work gets in place of the six hours. A sweep for expired versions
+# takes about two seconds. A clock report that was in flight during the step is replaced within one.
+IDLE_S = 2.2
 # The work of one round.
 LARGE_UPDATES, COUNTERS, SESSIONS, JOBS, EVENTS = 30, 10, 100, 50, 200
 SCHEMA = (
