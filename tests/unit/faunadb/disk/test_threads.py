@@ -167,16 +167,19 @@ def test_idle_writer_confirms_its_last_write_once(
     directory = open_directory(files)
     recorder = CallbackRecorder()
     log = WalThread(directory.wal, run_now, recorder.persisted, recorder.on_fatal)
-    for index in range(1, 4):
-        monkeypatch.setattr(writer_thread, "CONFIRM_AFTER_S", HANG_S if index < 3 else 0.001)
-        log.submit(append(index))
-        recorder.wait(lambda count=index: len(recorder.tokens) == count)  # type: ignore[misc]
-    for _ in range(HANG_S * 100):
-        if sum(log.syncs.counts) > 3:
-            break
-        threading.Event().wait(0.01)
-    threading.Event().wait(0.05)  # time for frames that must not be written
-    log.close()
+    try:
+        for index in range(1, 4):
+            monkeypatch.setattr(writer_thread, "CONFIRM_AFTER_S", HANG_S if index < 3 else 0.001)
+            log.submit(append(index))
+            recorder.wait(lambda count=index: len(recorder.tokens) == count)  # type: ignore[misc]
+            assert index == 3 or directory.wal.needs_confirmation()
+        for _ in range(HANG_S * 100):
+            if sum(log.syncs.counts) > 3:
+                break
+            threading.Event().wait(0.01)
+        threading.Event().wait(0.05)  # time for frames that must not be written
+    finally:
+        log.close()
 
     assert (4, 3, []) == (sum(log.syncs.counts), len(recorder.tokens), recorder.fatal)
     directory.close()
