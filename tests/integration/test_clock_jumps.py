@@ -40,7 +40,13 @@ def wait_for_event(member: MemberProcess, event: str) -> None:
     wait_until(lambda: event in member.log.read_text(), f"{event} is logged")
 
 
+def wait_for_saved_time(members: Cluster) -> None:
+    files = [member.data_dir / CLOCK_FILE for member in members.members]
+    wait_until(lambda: all(each.exists() and each.stat().st_size for each in files), "CLOCK exists")
+
+
 def restart_all(members: Cluster, *, reboot: bool = False) -> MemberProcess:
+    wait_for_saved_time(members)
     members.kill_all()
     for member in members.members:
         if reboot:
@@ -95,6 +101,7 @@ def test_wrong_clock_after_reboot_and_the_way_back(tmp_path: Path) -> None:
         wait_for_event(member, "cluster_time_in_sync")
         assert member.query(EXISTS).data, "no query saw the wrong time, so it was revoked"
 
+        wait_for_saved_time(members)
         members.kill_all()
         clock.set_jump(YEAR_S)
         member = restart_all(members, reboot=True)
