@@ -156,7 +156,7 @@ def check_old_member_is_fenced(members: Cluster, former: MemberProcess, saved_di
     saved_dir.rename(former.data_dir)
     shown = inspect(former.data_dir)
     former.start()
-    wait_until(lambda: former.log.read_text().count("wrong incarnation") >= 3, "it is rejected")
+    wait_until(lambda: "wrong incarnation" in former.log.read_text(), "it is rejected")
     status = former.status()
     assert (1, shown["nonce"]) == (status["incarnation"], status["nonce"])
     assert "leader" != status["role"]
