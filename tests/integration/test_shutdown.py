@@ -24,7 +24,7 @@ from support.process.driver_load import driver_load
 
 pytestmark = pytest.mark.process
 
-SETTINGS = ("--shutdown-delay=2", "--shutdown-timeout=15", "--log-format=json")
+SETTINGS = ("--shutdown-delay=4", "--shutdown-timeout=15", "--log-format=json")
 
 
 class Service:
@@ -96,18 +96,18 @@ def test_official_drivers_see_no_error_when_members_stop_or_are_removed() -> Non
             driver_load(f"http://127.0.0.1:{proxy.port}", SECRET, "T.create({}).id") as results,
         ):
             await_writes(members)
+            proxy.target = second  # first, so that the test does not race with the shutdown delay
             leader.signal(signal.SIGTERM)
             wait_until(lambda: not is_ready(leader), "the readiness probe to fail")
-            proxy.target = second
             assert 0 == leader.exit_code()
 
             leader.start()
             wait_until(lambda: is_ready(leader), "the restarted member")
             if members.leader() is second:
                 second.admin("/cluster/transfer", {"to": third.address.id})
+            proxy.target = third
             second.admin("/cluster/drain", {})
             assert not is_ready(second)
-            proxy.target = third
             wait_until(lambda: second.status()["drain"] == "drained", "the drain")
             members.change_membership("remove", lambda _: {"id": second.address.id})
             second.kill()

@@ -19,7 +19,14 @@ async function send(pauseMs) {
   }
 }
 
+let finished = false;
 Promise.all([0, 0, 5, 50].map(send)).then(() => {
+  finished = true;
   client.close();
+});
+
+// The driver never settles a query whose connection closes without a response or an error.
+process.once("beforeExit", () => {
+  if (!finished) result.errors.push("a query received neither a response nor an error");
   console.log(JSON.stringify(result));
 });

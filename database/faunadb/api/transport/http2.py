@@ -70,6 +70,22 @@ class _StreamSink:
         self._connection.abort_stream(self._stream_id)
 
 
+class _GracefulConnection(h2.connection.H2Connection):
+    """An h2 connection that stays open after a graceful GOAWAY from the client (RFC 9113, 6.8).
+
+    h2 would discard the responses that are not flushed yet, and reject the frames that follow.
+    """
+
+    def _receive_goaway_frame(
+        self, frame: hyperframe.frame.GoAwayFrame
+    ) -> tuple[list[hyperframe.frame.Frame], list[h2.events.Event]]:
+        if frame.error_code != _ERROR.NO_ERROR:
+            return super()._receive_goaway_frame(frame)
+        event = h2.events.ConnectionTerminated()
+        event.error_code = _ERROR.NO_ERROR
+        return [], [event]
+
+
 class Http2:
     """The protocol state of one HTTP/2 connection. `server._Connection` feeds it data.
 
@@ -83,7 +99,7 @@ class Http2:
     ) -> None:
         self._state, self._limits, self._transport = state, state.limits, transport
         config = h2.config.H2Configuration(client_side=False, header_encoding=None)
-        self._h2 = h2.connection.H2Connection(config)
+        self._h2 = _GracefulConnection(config)
         self._streams: dict[int, _Stream] = {}
         self._unsent: dict[int, memoryview] = {}
         self._unsent_bytes = 0
@@ -183,15 +199,11 @@ class Http2:
                 self._on_goaway(event)
 
     def _on_goaway(self, event: h2.events.ConnectionTerminated) -> None:
-        """Keep sending pending responses after a graceful GOAWAY (RFC 9113, 6.8).
-
-        h2 treats the connection as closed at this point, so its state is reset to open.
-        """
+        """Close the connection, but after a graceful GOAWAY only when all responses are sent."""
         if event.error_code != _ERROR.NO_ERROR or not self._streams:
             self._close()
             return
         self._goaway_received = True
-        self._h2.state_machine.state = h2.connection.ConnectionState.SERVER_OPEN
 
     def _on_headers(self, event: h2.events.RequestReceived) -> None:
         fields = {

@@ -20,6 +20,7 @@ from fauna.client import Client
 from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
+from faunadb.api.transport.http2 import _GracefulConnection
 from support.http_server import ServerThread, query_body, running_server
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
@@ -525,6 +526,31 @@ def test_pending_requests_complete_after_client_goaway() -> None:
         server.release_held()
         client.receive_until(h2.events.StreamEnded)
         wait_until(lambda: server.http_server.state.connections == 0)
+
+
+def test_request_body_may_follow_client_goaway(server: ServerThread) -> None:
+    """A client that answers the server's GOAWAY can still be in the middle of a request."""
+    goaway = b"\0\0\x08\x07\0" + bytes(4 + 8)
+    with connected(server) as sock:
+        client = H2Client(sock)
+        client.begin()
+        client.flush()
+        client.send_query("1")
+        frames = client.h2.data_to_send()
+        headers_end = 9 + int.from_bytes(frames[:3], "big")
+
+        sock.sendall(frames[:headers_end] + goaway + frames[headers_end:])
+
+        client.receive_until(h2.events.StreamEnded)
+
+
+def test_goaway_keeps_a_response_that_is_not_flushed_yet() -> None:
+    connection = _GracefulConnection(h2.config.H2Configuration(client_side=False))
+    connection.initiate_connection()  # queues a frame, as a response does
+
+    connection.receive_data(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\x08\x07\0" + bytes(4 + 8))
+
+    assert connection.data_to_send()
 
 
 def test_response_respects_a_small_flow_control_window(server: ServerThread) -> None:
