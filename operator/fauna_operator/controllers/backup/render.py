@@ -205,7 +205,7 @@ def _job(
         names.CLUSTER: backup.spec.cluster_ref.name,
         names.BACKUP: backup.name,
         names.COMPONENT: component,
-        names.MANAGED_BY: "fauna-operator",
+        names.MANAGED_BY: names.OPERATOR,
     }
     usage_error = {"containerName": CONTAINER, "operator": "In", "values": [EX_USAGE]}
     disrupted = [{"type": "DisruptionTarget", "status": "True"}]

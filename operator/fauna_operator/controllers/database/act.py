@@ -135,7 +135,7 @@ class Actor:
         metadata: Object = {
             "name": name,
             "namespace": self.database.namespace,
-            "labels": {names.DATABASE: self.database.name, names.MANAGED_BY: MANAGER},
+            "labels": {names.DATABASE: self.database.name, names.MANAGED_BY: names.OPERATOR},
             "annotations": dict(annotations),
         }
         manifest: Object = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}

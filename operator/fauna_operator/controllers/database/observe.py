@@ -1,6 +1,5 @@
 """The reads of the FaunaDatabase controller: Kubernetes objects, then the database itself."""
 
-from base64 import b64decode
 from http import HTTPStatus
 
 import msgspec
@@ -215,7 +214,7 @@ def _text(value: bytes) -> str:
 
 
 def _parse_secret(item: Object) -> KeySecret:
-    metadata, data = item["metadata"], item.get("data") or {}
+    metadata, data = item["metadata"], secret_data(item)
     annotations = metadata.get("annotations", {})
     return KeySecret(
         name=metadata["name"],
@@ -224,8 +223,6 @@ def _parse_secret(item: Object) -> KeySecret:
         key_id=annotations.get(KEY_ID, "") if data.get(SECRET_ENTRY) else "",
         revision=annotations.get(KEY_REVISION, ""),
         address={
-            entry: _text(b64decode(data[entry]))
-            for entry in (ENDPOINT_ENTRY, CA_ENTRY)
-            if data.get(entry)
+            entry: _text(data[entry]) for entry in (ENDPOINT_ENTRY, CA_ENTRY) if data.get(entry)
         },
     )

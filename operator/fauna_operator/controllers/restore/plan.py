@@ -381,7 +381,7 @@ def _safety_backup_manifest(request: RestoreRequest, observed: Observation) -> M
         "metadata": {
             "name": request.status.safety_backup_name,
             "namespace": request.namespace,
-            "labels": {names.CLUSTER: request.cluster, names.MANAGED_BY: "fauna-operator"},
+            "labels": {names.CLUSTER: request.cluster, names.MANAGED_BY: names.OPERATOR},
             "annotations": {names.RESTORE: request.uid},  # never resumes an earlier safety backup
         },
         "spec": spec,
