@@ -14,6 +14,7 @@ from devcluster.api import Api, Refused
 from devcluster.commands import wait_for
 from devcluster.providers.local.layout import API_PORT
 from devcluster.providers.local.machine import Machine
+from devcluster.providers.local.pki import FRONT_PROXY
 
 ETCD = "http://127.0.0.1:2379"
 START_SECONDS_MAX = 180.0
@@ -77,6 +78,13 @@ class ControlPlane:
                 f"--kubelet-client-key={pki}/admin.key",
                 f"--kubelet-certificate-authority={pki}/ca.crt",
                 "--kubelet-preferred-address-types=InternalIP",  # names of nodes are not in DNS
+                f"--proxy-client-cert-file={pki}/{FRONT_PROXY}.crt",
+                f"--proxy-client-key-file={pki}/{FRONT_PROXY}.key",
+                f"--requestheader-client-ca-file={pki}/{FRONT_PROXY}-ca.crt",
+                f"--requestheader-allowed-names={FRONT_PROXY}",
+                "--requestheader-username-headers=X-Remote-User",
+                "--requestheader-group-headers=X-Remote-Group",
+                "--requestheader-extra-headers-prefix=X-Remote-Extra-",
                 "--service-account-issuer=https://kubernetes.default.svc",
                 f"--service-account-signing-key-file={pki}/sa.key",
                 f"--service-account-key-file={pki}/sa.pub",
@@ -98,6 +106,7 @@ class ControlPlane:
                 "--use-service-account-credentials",
                 "--leader-elect=false",
                 "--node-monitor-grace-period=20s",
+                "--horizontal-pod-autoscaler-sync-period=5s",
             ],
             "scheduler": [self.programs / "kube-scheduler", admin, "--leader-elect=false"],
             "coredns": [self.coredns, "-conf", self.machine.folder / "Corefile"],

@@ -1,7 +1,8 @@
 """The certificates and kubeconfigs of a local cluster.
 
-Each cluster has one CA, valid for 30 days. The `openssl` command creates the certificates and the
-kubeconfigs are JSON, so this module needs no library.
+Each cluster has a main CA and a CA for the API aggregation layer, both valid for 30 days. The
+`openssl` command creates the certificates and the kubeconfigs are JSON, so this module needs no
+library.
 """
 
 import base64
@@ -14,16 +15,20 @@ from devcluster.providers.local.layout import CONTROL, Layout
 
 DAYS = "30"
 KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
+# The API server's identity towards extension API servers. It has its own CA, because the holder of
+# such a certificate can act as any user.
+FRONT_PROXY = "front-proxy"
 SERVICE = "kubernetes.default.svc.cluster.local"
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A certificate to issue: its file name, subject and subject alternative names."""
+    """A certificate to issue: its file name, subject, subject alternative names and CA."""
 
     name: str
     subject: str
     subject_alt_names: tuple[str, ...]
+    ca: str = "ca"
 
 
 def identities(layout: Layout) -> tuple[Identity, ...]:
@@ -36,6 +41,7 @@ def identities(layout: Layout) -> tuple[Identity, ...]:
     return (
         Identity("apiserver", "/CN=kube-apiserver", server),
         Identity("admin", "/O=system:masters/CN=admin", ("DNS:admin",)),
+        Identity(FRONT_PROXY, f"/CN={FRONT_PROXY}", (f"DNS:{FRONT_PROXY}",), f"{FRONT_PROXY}-ca"),
         *(
             Identity(
                 node,
@@ -48,14 +54,15 @@ def identities(layout: Layout) -> tuple[Identity, ...]:
 
 
 def issue_all(layout: Layout) -> None:
-    """Create the CA, the certificates and the kubeconfigs."""
+    """Create the CAs, the certificates and the kubeconfigs."""
     folder = layout.folder / "pki"
     folder.mkdir(parents=True, exist_ok=True)
-    _openssl(
-        *("req", "-x509", *KEY, "-keyout", "ca.key", "-out", "ca.crt"),
-        *("-days", DAYS, "-subj", "/CN=fauna-local"),
-        folder=folder,
-    )
+    for ca in sorted({identity.ca for identity in identities(layout)}):
+        _openssl(
+            *("req", "-x509", *KEY, "-keyout", f"{ca}.key", "-out", f"{ca}.crt"),
+            *("-days", DAYS, "-subj", f"/CN=fauna-local-{ca}"),
+            folder=folder,
+        )
     _openssl("genrsa", "-out", "sa.key", "2048", folder=folder)
     _openssl("rsa", "-in", "sa.key", "-pubout", "-out", "sa.pub", folder=folder)
     for identity in identities(layout):
@@ -92,7 +99,7 @@ def kubeconfig(layout: Layout, name: str) -> str:
 
 
 def _issue(identity: Identity, folder: Path) -> None:
-    name = identity.name
+    name, ca = identity.name, identity.ca
     extensions = folder / f"{name}.ext"
     extensions.write_text(
         f"subjectAltName={','.join(identity.subject_alt_names)}\nextendedKeyUsage=serverAuth,clientAuth\n"
@@ -103,7 +110,7 @@ def _issue(identity: Identity, folder: Path) -> None:
         folder=folder,
     )
     _openssl(
-        *("x509", "-req", "-in", f"{name}.csr", "-CA", "ca.crt", "-CAkey", "ca.key"),
+        *("x509", "-req", "-in", f"{name}.csr", "-CA", f"{ca}.crt", "-CAkey", f"{ca}.key"),
         *("-CAcreateserial", "-days", DAYS, "-extfile", extensions.name, "-out", f"{name}.crt"),
         folder=folder,
     )
