@@ -4,9 +4,9 @@
 #   docker build --target fauna-operator -t fauna-operator .
 #
 # Both run as an unprivileged user and add neither pip nor a compiler to the base image. The
-# dependencies are a separate layer that depends only on pyproject.toml and constraints.txt, so a
-# code change rebuilds in seconds. WORKSHOP_IMAGE is the build image and BASE_IMAGE is the runtime
-# image. They must have the same Python at the same path. The runtime image needs no shell.
+# dependencies are wheels pinned by hash. They are a separate layer, so a code change rebuilds in
+# seconds. WORKSHOP_IMAGE is the build image and BASE_IMAGE is the runtime image. They must have
+# the same Python at the same path. The runtime image needs no shell.
 ARG WORKSHOP_IMAGE=docker.io/library/python:3.11-slim-bookworm
 ARG BASE_IMAGE=docker.io/library/python:3.11-slim-bookworm
 
@@ -20,23 +20,21 @@ ENV PIP_INDEX_URL=${PIP_INDEX_URL} \
     PIP_NO_CACHE_DIR=1 \
     PIP_ROOT_USER_ACTION=ignore
 WORKDIR /work
-RUN python3 -m venv /opt/pip && /opt/pip/bin/pip install --quiet --upgrade pip==26.0
-COPY pyproject.toml constraints.txt ./
+COPY requirements/build.txt ./
+RUN python3 -m venv /opt/pip \
+ && /opt/pip/bin/pip install --quiet --require-hashes --only-binary :all: -r build.txt \
+ && python3 -m venv --without-pip /opt/fauna
 
 FROM workshop AS server-dependencies
-RUN python3 -m venv --without-pip /opt/fauna
-RUN python3 -c "import tomllib; print(*tomllib.load(open('pyproject.toml', 'rb'))['project']['dependencies'], sep='\n')" > wanted.txt \
- && /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --only-binary :all: -c constraints.txt -r wanted.txt
+COPY requirements/faunadb.txt ./
+RUN /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --require-hashes --only-binary :all: -r faunadb.txt
 
 FROM workshop AS operator-dependencies
-RUN python3 -m venv --without-pip /opt/fauna
-RUN python3 -c "import tomllib; print(*tomllib.load(open('pyproject.toml', 'rb'))['project']['optional-dependencies']['operator'], sep='\n')" > wanted.txt \
- && /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet -c constraints.txt -r wanted.txt
+COPY requirements/fauna-operator.txt ./
+RUN /opt/pip/bin/pip --python /opt/fauna/bin/python install --quiet --require-hashes --only-binary :all: -r fauna-operator.txt
 
 FROM workshop AS code
-RUN python3 -m venv --without-pip /opt/fauna \
- && /opt/pip/bin/pip install --quiet -c constraints.txt hatchling
-COPY README.md LICENSE* ./
+COPY pyproject.toml README.md LICENSE* ./
 COPY database database
 COPY operator operator
 RUN /opt/pip/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheel . \

@@ -10,8 +10,8 @@ NAME ?= versus_etcd
 export PYTHONDONTWRITEBYTECODE = 1
 export PYTHONPATH = $(CURDIR)/database:$(CURDIR)/operator:$(CURDIR)/tools:$(CURDIR)/tests
 
-.PHONY: help run down dev requirements tools test-fast test test-extended check unit process e2e \
-	images manifest chart docs references sim mutation fuzz fuzz-guided bench
+.PHONY: help run down dev lock requirements tools test-fast test test-extended check unit process e2e \
+	images sbom manifest chart docs references sim mutation fuzz fuzz-guided bench
 
 help: ## list the commands
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -24,13 +24,17 @@ down: ## remove the local Kubernetes cluster
 
 dev: $(VENV)/.installed ## create the virtual environment for development
 
-$(VENV)/.installed: pyproject.toml constraints.txt
+$(VENV)/.installed: pyproject.toml requirements/dev.txt
 	@$(PYTHON) -m ensurepip --version >/dev/null 2>&1 || (apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-venv python3-pip)
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@echo "dev: installing the packages of constraints.txt"
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt hatchling editables
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation -c constraints.txt -e '.[operator,test,docs]'
+	@echo "dev: installing the packages of requirements/dev.txt"
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.txt
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps -e .
 	@touch $@
+
+lock: ## regenerate requirements/*.txt after a change to pyproject.toml or constraints.txt
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt uv
+	@$(BIN)/python tools/lock_requirements.py
 
 requirements:
 	@$(PYTHON) -m devcluster check
@@ -42,6 +46,9 @@ RELEASE_OPTIONS = --registry='$(REGISTRY)' --tag='$(TAG)'
 
 images: ## build both images and push them to REGISTRY=host/path; TAG and PLATFORMS are optional
 	@$(PYTHON) -m devcluster.release images $(RELEASE_OPTIONS) --platforms='$(PLATFORMS)'
+
+sbom: ## write an SPDX software bill of materials into dist/ for each image in REGISTRY
+	@$(PYTHON) -m devcluster.release sbom $(RELEASE_OPTIONS)
 
 manifest: ## write dist/fauna-operator.yaml for kubectl apply, with the images in REGISTRY
 	@$(PYTHON) -m devcluster.release manifest $(RELEASE_OPTIONS)

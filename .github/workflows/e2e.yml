@@ -32,7 +32,7 @@ jobs:
         with:
           python-version: "3.11" # the version in the product images
           cache: pip
-          cache-dependency-path: constraints.txt
+          cache-dependency-path: requirements/dev.txt
       - uses: ./.github/actions/tools
         with:
           cache-name: kind

@@ -62,6 +62,7 @@ jobs:
           make chart manifest
           python -m pip wheel --no-deps --wheel-dir dist .
       - run: make images PLATFORMS=linux/amd64,linux/arm64
+      - run: make sbom
       - name: Push the chart and the wheel
         working-directory: dist
         run: |

@@ -1,11 +1,13 @@
-"""`make images` against a registry on the loopback interface."""
+"""`make images` and `make sbom` against a registry on the loopback interface."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
 import httpx
 import pytest
+from packaging.utils import canonicalize_name
 
 from devcluster.commands import run, wait_for
 from devcluster.paths import REPOSITORY
@@ -22,7 +24,7 @@ MANIFESTS = (
 )
 
 
-def test_make_images_pushes_both_images(tmp_path: Path) -> None:
+def test_make_images_pushes_both_images_and_make_sbom_lists_their_packages(tmp_path: Path) -> None:
     if not shutil.which("docker-registry"):
         run("apt-get", "install", "-y", "--no-install-recommends", "docker-registry")
     address, config = f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "config.yaml"
@@ -43,3 +45,11 @@ def test_make_images_pushes_both_images(tmp_path: Path) -> None:
             manifest = registry.get(f"{name}/manifests/{VERSION}", headers={"Accept": MANIFESTS})
             image = registry.get(f"{name}/blobs/{manifest.json()['config']['digest']}").json()
             assert [name] == image["config"]["Entrypoint"]
+
+        run("make", "sbom", f"REGISTRY={address}/team", folder=REPOSITORY, seconds_max=BUILD_S_MAX)
+
+    for name in ("faunadb", "fauna-operator"):
+        sbom = json.loads((REPOSITORY / "dist" / f"{name}-{VERSION}.spdx.json").read_text())
+        listed = {canonicalize_name(package["name"]) for package in sbom["packages"]}
+        locked = (REPOSITORY / "requirements" / f"{name}.txt").read_text()
+        assert {"libc6", *re.findall(r"^(\S+)==", locked, re.MULTILINE)} <= listed

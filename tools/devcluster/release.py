@@ -1,10 +1,11 @@
-"""The release artifacts: both images, the packaged chart and the single-file manifest.
+"""The release artifacts: both images, their SBOMs, the packaged chart and the single-file manifest.
 
-Usage: `python -m devcluster.release images|manifest|chart --registry REGISTRY`, or the targets of
-the same names in the Makefile. This module needs only the standard library.
+Usage: `python -m devcluster.release images|sbom|manifest|chart --registry REGISTRY`, or the targets
+of the same names in the Makefile. This module needs only the standard library.
 """
 
 import argparse
+import os
 import re
 import shutil
 import subprocess
@@ -13,12 +14,14 @@ import tempfile
 import tomllib
 from pathlib import Path
 
+from devcluster.builders import BUILD_SECONDS_MAX
 from devcluster.commands import run
 from devcluster.failures import CommandFailed, Unavailable, WaitTimeout
 from devcluster.images import TARGETS, ensure_images, pip_index, push
 from devcluster.paths import REPOSITORY
+from devcluster.progress import stage
 from devcluster.select_provider import docker_answers
-from devcluster.tool_versions import HELM
+from devcluster.tool_versions import HELM, SYFT
 from devcluster.tools import ensure
 
 NAME = "fauna-operator"
@@ -61,6 +64,25 @@ def push_images(registry: str, tag: str, platforms: str) -> list[str]:
     return list(references.values())
 
 
+def write_sboms(registry: str, tag: str, folder: Path) -> list[Path]:
+    """Write an SPDX document for each pushed image and return the paths.
+
+    A document lists the Debian and Python packages of the image for this machine's platform.
+    """
+    syft = shutil.which("syft") or ensure(SYFT)
+    environment = {**os.environ, "SYFT_CHECK_FOR_APP_UPDATE": "false"}
+    paths = {target: folder / f"{target}-{tag}.spdx.json" for target in TARGETS}
+    for target, path in paths.items():
+        with stage(f"listing the packages of {target}"):
+            run(
+                *(syft, "scan", f"registry:{registry}/{target}:{tag}"),
+                *("--quiet", "--output", f"spdx-json={path}"),
+                environment=environment,
+                seconds_max=BUILD_SECONDS_MAX,
+            )
+    return list(paths.values())
+
+
 def manifest(registry: str, tag: str) -> str:
     """Return a manifest that installs an operator for all namespaces into `NAMESPACE`."""
     return NAMESPACE_MANIFEST + run(
@@ -89,7 +111,7 @@ def _helm() -> str | Path:
 def main(arguments: list[str]) -> int:
     """Produce one kind of artifact and print its name. Returns the exit status."""
     parser = argparse.ArgumentParser(prog="devcluster.release", description=__doc__)
-    parser.add_argument("artifact", choices=("images", "manifest", "chart"))
+    parser.add_argument("artifact", choices=("images", "sbom", "manifest", "chart"))
     parser.add_argument("--registry", default="")
     parser.add_argument("--tag", default="")
     parser.add_argument("--platforms", default="")
@@ -105,7 +127,9 @@ def main(arguments: list[str]) -> int:
             print(*push_images(registry, tag, options.platforms), sep="\n")
             return 0
         options.output.mkdir(parents=True, exist_ok=True)
-        if options.artifact == "chart":
+        if options.artifact == "sbom":
+            print(*write_sboms(registry, tag, options.output), sep="\n")
+        elif options.artifact == "chart":
             print(package_chart(registry, tag, options.output))
         else:
             path = options.output / f"{NAME}.yaml"

@@ -151,12 +151,17 @@ HELM_FROM_SOURCE = Recipe(
     "helm", "3.22.1", ("helm.sh/helm/v3/cmd/helm@v3.22.1",), needs=(GO,), result="helm"
 )
 HELM_PREBUILT = Recipe("helm-prebuilt", "3.19.0", ("kubernetes-helm=3.19.0",), result="helm")
+SYFT_FROM_SOURCE = Recipe(  # lists the packages in an image
+    "syft", "1.44.0", ("github.com/anchore/syft/cmd/syft@v1.44.0",), needs=(GO,), result="syft"
+)
+SYFT_PREBUILT = Recipe("syft-prebuilt", "1.44.0", ("syft=1.44.0",), result="syft")
 
 PREBUILT = {
     KUBERNETES_FROM_SOURCE: KUBERNETES_PREBUILT,
     KUBECTL_FROM_SOURCE: KUBECTL_PREBUILT,
     COREDNS_FROM_SOURCE: COREDNS_PREBUILT,
     HELM_FROM_SOURCE: HELM_PREBUILT,
+    SYFT_FROM_SOURCE: SYFT_PREBUILT,
 }
 
 
@@ -174,6 +179,7 @@ KUBERNETES = preferred(KUBERNETES_FROM_SOURCE)  # its folder holds KUBERNETES_PR
 KUBECTL = preferred(KUBECTL_FROM_SOURCE)
 COREDNS = preferred(COREDNS_FROM_SOURCE)
 HELM = preferred(HELM_FROM_SOURCE)
+SYFT = preferred(SYFT_FROM_SOURCE)
 KUBECONFORM = Recipe(
     "kubeconform",
     "0.7.0",

@@ -30,6 +30,7 @@ from devcluster.tool_versions import (
     METRICS_SERVER,
     PAUSE,
     PREBUILT,
+    SYFT,
     TEST_PACKAGES,
     WORKSHOP,
     Builder,
@@ -38,7 +39,7 @@ from devcluster.tool_versions import (
 )
 
 LOCAL_PROVIDER_ONLY = frozenset({COREDNS, PAUSE, BASE, WORKSHOP})
-EXTENDED_ONLY = frozenset({METRICS_SERVER})  # built by the first test that needs it
+EXTENDED_ONLY = frozenset({METRICS_SERVER, SYFT})  # installed on first use
 
 GO_TRASH_PREFIX = "go-work.old-"
 

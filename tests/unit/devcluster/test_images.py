@@ -12,13 +12,14 @@ from devcluster.images import sources, tag_of
 from devcluster.paths import REPOSITORY
 from devcluster.providers.local.node import reference_in
 
-COPIED = ("Dockerfile", ".dockerignore", "pyproject.toml", "constraints.txt", "README.md")
+COPIED = ("Dockerfile", ".dockerignore", "pyproject.toml", "requirements/faunadb.txt", "README.md")
 
 
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
+    (tmp_path / "requirements").mkdir()
     for name in COPIED:
-        shutil.copy(REPOSITORY / name, tmp_path)
+        shutil.copy(REPOSITORY / name, tmp_path / name)
     for package in ("database/faunadb", "database/fauna_client", "operator/fauna_operator"):
         (tmp_path / package).mkdir(parents=True)
         (tmp_path / package / "__init__.py").write_text('"""A package."""\n')
@@ -60,7 +61,7 @@ def test_changing_another_file_keeps_the_tag(repository: Path, changed: str) -> 
 def test_every_path_copied_by_the_dockerfile_is_a_build_input() -> None:
     lines = (REPOSITORY / "Dockerfile").read_text().splitlines()
     copied = {
-        word.rstrip("*")
+        word.rstrip("*").partition("/")[0]
         for line in lines
         if line.startswith("COPY ") and "--from" not in line
         for word in line.split()[1:-1]
@@ -74,7 +75,7 @@ def test_build_context_holds_only_packages_and_their_metadata() -> None:
     tops = {path.relative_to(REPOSITORY).parts[0] for path in sources(REPOSITORY)}
 
     assert tops <= {
-        *("Dockerfile", "LICENSE", "README.md", "constraints.txt", "pyproject.toml"),
+        *("Dockerfile", "LICENSE", "README.md", "requirements", "pyproject.toml"),
         *("database", "operator"),
     }
 
