@@ -29,6 +29,7 @@ from faunadb.api.feeds import feed_response
 from faunadb.api.limits import Limits
 from faunadb.api.ports import Database
 from faunadb.api.responses import JSON_TYPE, Headers, Response, error_response
+from faunadb.cache import SizedCache
 from faunadb.errors import FaunaError, TooManyPending, Unavailable
 from faunadb.fql.wire.event_cursors import decode_position, encode_position
 from faunadb.model.codec import QueryResponse
@@ -40,6 +41,7 @@ REPLAYED_MAX = 128  # a stream that would replay more events fails
 CHANGES_AT_ONCE = 16
 SLICE_S = 0.002
 PAGE_CACHE_MAX = 64  # pages cached until the next transaction is applied
+PAGE_CACHE_BYTES_MAX = 4 * 1024 * 1024
 READ_MS = 60_000
 _NO_STATS = (
     b'{"read_ops":0,"storage_bytes_read":0,"compute_ops":0,"processing_time_ms":0,'
@@ -102,7 +104,7 @@ class Streams:
         self._opening = 0
         self._ready: dict[Stream, None] = {}
         self._scheduled = self._stopping = False
-        self._page_cache: dict[object, QueryResponse] = {}
+        self._page_cache = SizedCache[object, QueryResponse](PAGE_CACHE_BYTES_MAX, PAGE_CACHE_MAX)
         self._page_cache_ts = 0
 
     @property
@@ -162,8 +164,9 @@ class Streams:
     def read(self, query: Query, done: Callable[[Outcome], None]) -> None:
         """Evaluate an event query locally. Identical queries on the same state share one result."""
         ts = self.database.applied_ts()
-        if ts != self._page_cache_ts or len(self._page_cache) >= PAGE_CACHE_MAX:
-            self._page_cache, self._page_cache_ts = {}, ts
+        if ts != self._page_cache_ts:
+            self._page_cache.clear()
+            self._page_cache_ts = ts
         key = (query.caller, query.feed) if query.feed and query.feed.changes else None
         cached = self._page_cache.get(key)
         if cached is not None:
@@ -172,7 +175,7 @@ class Streams:
 
         def on_outcome(outcome: Outcome) -> None:
             if key is not None and isinstance(outcome, QueryResponse) and ts == self._page_cache_ts:
-                self._page_cache[key] = outcome
+                self._page_cache.put(key, outcome, len(outcome.data))
             done(outcome)
 
         self.database.read_here(query, on_outcome)
@@ -229,7 +232,8 @@ class Stream:
 
     def on_changes(self, changes: Sequence[Change]) -> None:
         if not self._ended:
-            self._changes.extend(changes)
+            room = self._streams.limits.stream_changes_max + 1 - len(self._changes)
+            self._changes.extend(changes[:room])  # one change too many makes the stream fail
             self._streams.ready(self)
 
     def on_state_replaced(self) -> None:

@@ -6,8 +6,9 @@ Global names are resolved at run time, so the compiled code works with any schem
 Note: the compiler generates no Python source, and user text never reaches `eval`.
 """
 
-from functools import lru_cache, partial
+from functools import partial
 
+from faunadb.cache import code_bytes, memoized, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.compiler.lower import lambda_code, lower
 from faunadb.fql.compiler.scope import THIS, Scope, placeholder_name
@@ -21,9 +22,6 @@ from faunadb.fql.syntax.parser import parse_expression, parse_lambda, parse_quer
 from faunadb.model.schema import Schema
 
 assert STANDARD_LIBRARY
-# Entries in each cache of compiled stored code: function bodies, computed fields, check
-# constraints, default values and the callbacks in cursors.
-STORED_CODES_MAX = 4096
 
 
 def compile_query(
@@ -77,7 +75,11 @@ def _nesting_error() -> QueryError:
     )
 
 
-@lru_cache(STORED_CODES_MAX)
+def _stored_bytes(database: int, text: str, source: str = "") -> int:
+    return code_bytes(text) + text_bytes(source)
+
+
+@memoized(_stored_bytes)
 def _stored_uses(database: int, text: str) -> Uses:
     return uses_of(parse_lambda(text))
 
@@ -91,17 +93,17 @@ def _function(node: Lambda | ShortLambda, captures: tuple[str, ...], text: str,
     return lambda_code(node.parameters, node.variadic, node.body, lambda: text, scope)
 
 
-@lru_cache(STORED_CODES_MAX)
+@memoized(_stored_bytes)
 def _stored_function(database: int, text: str, source: str) -> LambdaCode:
     return _function(parse_lambda(text), (), text, source)
 
 
-@lru_cache(STORED_CODES_MAX)
+@memoized(_stored_bytes)
 def _stored_expression(database: int, text: str, source: str) -> LambdaCode:
     return lambda_code((), None, parse_expression(text), lambda: text, Scope((), source))
 
 
-@lru_cache(STORED_CODES_MAX)
+@memoized(lambda _, text, captures, source: code_bytes(text) + text_bytes(source, *captures))
 def _stored_closure(database: int, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
     node = parse_expression(text, short=True)
     while not isinstance(node, Lambda | ShortLambda):
@@ -123,12 +125,15 @@ class StoredCodeCompiler:
         self.expression = partial(_stored_expression, database)
         self.closure = partial(_stored_closure, database)
 
+    def check(self, text: str) -> None:
+        """Allow any text. `within_budget` adds the limits of the event loop."""
+
 
 def compiler_of(schema: Schema) -> Compiler:
     """Return the compiler for the stored FQL text of the database that `schema` describes."""
     return _compiler_for_database(schema.scope)
 
 
-@lru_cache(STORED_CODES_MAX)
+@memoized(lambda _: 1024)
 def _compiler_for_database(database: int) -> Compiler:
     return StoredCodeCompiler(database)

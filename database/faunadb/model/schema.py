@@ -159,7 +159,8 @@ class Schema(msgspec.Struct, frozen=True):
     """The definitions of one database at one schema version.
 
     `version` is the timestamp of the last schema change in microseconds, or 0 if there is none.
-    `names` maps every name and alias to its collection or function.
+    `names` maps every name and alias to its collection or function. `size_bytes` is an estimate of
+    the memory that the schema takes.
     """
 
     scope: int  # The number of the database.
@@ -168,6 +169,7 @@ class Schema(msgspec.Struct, frozen=True):
     functions: Mapping[int, FunctionDefinition]
     names: Mapping[str, CollectionDefinition | FunctionDefinition]
     roles: Mapping[str, Fields] = {}
+    size_bytes: int = 0
 
 
 EMPTY_SCHEMA = Schema(ROOT, 0, {}, {}, {})

@@ -61,7 +61,7 @@ from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.metadata import Lease, StateMetadata
 from faunadb.store.overlay import Overlay
-from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
+from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
 
 HASHES_KEPT_MAX = 64
@@ -109,7 +109,6 @@ class AppliedState:
         self._applied = Index(self._machine.record.applied[1])
         assert not self._unflushed, "flush before replacing the store"
         self._schemas = SchemaCache()
-        self._latest_schemas: dict[int, Schema] = {}  # keyed by database
         self.subscriptions.state_replaced()
         self._change_cache.forget()
 
@@ -213,7 +212,7 @@ class AppliedState:
             if isinstance(outcome, Applied):
                 ts, writes = outcome.transaction.ts, outcome.transaction.writes
                 if changes_schema(writes):
-                    self._latest_schemas.clear()
+                    self._schemas.forget_latest()
                 self.subscriptions.applied(ts, writes)
                 self._change_cache.applied(ts, writes)
             elif isinstance(outcome, Hashed):
@@ -412,9 +411,9 @@ class AppliedState:
 
     def _schema_for(self, caller: Caller) -> Schema | None:
         """Return the latest schema of the caller's database, as `_schema_at` does."""
-        if caller.claim is None and not caller.path and ROOT in self._latest_schemas:
-            return self._latest_schemas[ROOT]
-        return self._schema_at(caller, self.last_ts)
+        is_root = caller.claim is None and not caller.path
+        schema = self._schemas.cached_latest(ROOT) if is_root else None
+        return schema or self._schema_at(caller, self.last_ts)
 
     def _schema_at(self, caller: Caller, ts: int) -> Schema | None:
         """Return the schema of the caller's database, or None if the caller cannot access it.
@@ -437,12 +436,7 @@ class AppliedState:
         """Return a database's schema at `ts`. This is usually the latest schema, which is
         cached.
         """
-        schema = self._latest_schemas.get(scope)
-        if schema is None:
-            if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
-                self._latest_schemas.clear()
-            stored_ts = self._machine.record.last_ts
-            schema = self._latest_schemas[scope] = self._schemas.at(reader, scope, stored_ts)
+        schema = self._schemas.latest(reader, scope, self._machine.record.last_ts)
         return schema if schema.version <= ts else self._schemas.at(reader, scope, ts)
 
     def _lease(self, process: bytes) -> Lease | None:

@@ -16,7 +16,6 @@ from typing import Protocol
 from faunadb.errors import FaunaError
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import Payload, QueryResponse, RemoveVersions, Transaction
-from faunadb.model.schema import Schema
 from faunadb.node.leader import Evaluated, KnownRequest
 from faunadb.node.query.engine import QueryEngine
 from faunadb.node.query.internal_error import INTERNAL_ERRORS
@@ -33,7 +32,7 @@ from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.metadata import read_metadata
 from faunadb.store.mvcc_gc import RemovalPlanner
 from faunadb.store.overlay import Overlay
-from faunadb.store.schema import SCHEMAS_CACHED_MAX, SchemaCache
+from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import QueryView
 
 # Time limits for one scan for expired history and one step of an index build. They block the event
@@ -88,10 +87,6 @@ class LeaderTip:
         self._clock = clock
         self._when_stored = when_stored  # workers see only what is in the store
         self._schemas = SchemaCache()
-        self._latest_schemas: dict[
-            int, Schema
-            # Keyed by database. Only `append` changes the tip, so only `append` invalidates this.
-        ] = {}
         self._removals = RemovalPlanner(
             lambda reader, scope, ts: self._schemas.at(self._metered(reader), scope, ts)
         )
@@ -177,7 +172,7 @@ class LeaderTip:
             self._overlay.append((self._term, self._overlay.last[1] + 1), None)
         self._overlay.append((self._term, index), payload)
         if isinstance(payload, Transaction) and changes_schema(payload.writes):
-            self._latest_schemas.clear()
+            self._schemas.forget_latest()
 
     def find(self, query: Query) -> KnownRequest | None:
         assert query.request is not None
@@ -202,7 +197,7 @@ class LeaderTip:
 
     def _root(self, reader: Reader, schema_reader: Reader, ts: int) -> QueryView:
         """Return a view of the tip, in the root database. Both readers must read the tip."""
-        schema_of = partial(self._schema, schema_reader, ts)
+        schema_of = partial(self._schemas.latest, schema_reader, ts=ts)
         known_dead = self._overlay.dead_ranges
         return self._engine.view(reader, schema_of, ts, self._generate_id, known_dead=known_dead)
 
@@ -220,15 +215,6 @@ class LeaderTip:
             self._open_view = _TipView(self._kv, self._overlay)
             self._overlay.prune(self._open_view.applied_index)
         return self._open_view
-
-    def _schema(self, reader: Reader, ts: int, scope: int) -> Schema:
-        """Return the latest schema of a database. `ts` must be later than every appended entry."""
-        schema = self._latest_schemas.get(scope)
-        if schema is None:
-            if len(self._latest_schemas) >= SCHEMAS_CACHED_MAX:
-                self._latest_schemas.clear()
-            schema = self._latest_schemas[scope] = self._schemas.at(reader, scope, ts)
-        return schema
 
 
 class _TipView:

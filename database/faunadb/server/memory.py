@@ -24,6 +24,7 @@ WORKER_BYTES_MIN = 96 * MIB  # an idle worker uses 40 MiB
 WORKER_BYTES_MAX = 768 * MIB
 EXTRA_WORKER_BYTES = 256 * MIB  # there are more than two workers only if each gets this much
 WORKERS_COUNT_MAX = 8
+CACHE_BYTES_MAX = 128 * MIB
 TLS_CONNECTION_BYTES = 512 * 1024
 CONNECTIONS_MIN, CONNECTIONS_MAX = 64, 4096
 TRIM_INTERVAL_S = 10.0
@@ -50,6 +51,11 @@ def worker_limits(cpus_count: int, cgroups: Cgroups = _OWN_CGROUPS) -> WorkerLim
     count = max(1, min(cpus_count, cgroups.cpus_count(), fitting, WORKERS_COUNT_MAX))
     each_bytes = total_bytes // max(2, count)
     return WorkerLimits(count, max(WORKER_BYTES_MIN, min(WORKER_BYTES_MAX, each_bytes)))
+
+
+def cache_bytes_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:
+    """Return the size of each of the member's two caches of compiled code."""
+    return min(CACHE_BYTES_MAX, cgroups.memory_bytes() // 32)
 
 
 def encrypted_connections_max(cgroups: Cgroups = _OWN_CGROUPS) -> int:

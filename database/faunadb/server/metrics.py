@@ -18,6 +18,7 @@ from prometheus_client.core import (
 )
 
 from faunadb.api.transport.server_state import ServerState
+from faunadb.cache import MEMO
 from faunadb.histogram import BUCKET_BOUNDS_S, Histogram
 from faunadb.node.admin.models import DiskReport
 from faunadb.raft.events import Role
@@ -115,6 +116,11 @@ def _member_metrics(running: RunningMember) -> Iterator[Metric]:
     )
     yield _gauge(
         "queries_pending", "Queries waiting for evaluation or commit.", member.router.pending_count
+    )
+    yield _gauge(
+        "code_cache_bytes",
+        "Estimated memory of the cached queries and stored code.",
+        running.engine.programs.size_bytes + MEMO.size_bytes,
     )
     yield _gauge(
         "members_diverged",

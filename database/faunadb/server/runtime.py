@@ -20,6 +20,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from faunadb.cache import MEMO
 from faunadb.disk.boot_id import current_boot
 from faunadb.disk.directory import DataDirectory
 from faunadb.disk.flusher import Flusher
@@ -44,7 +45,7 @@ from faunadb.server.collation_check import log_collation_mismatches
 from faunadb.server.exit_codes import IDENTITY_OR_CORRUPTION, IO_ERROR, fail
 from faunadb.server.log import InternalErrorLog, Logger
 from faunadb.server.log_reader_thread import LogReaderThread
-from faunadb.server.memory import worker_limits
+from faunadb.server.memory import cache_bytes_max, worker_limits
 from faunadb.server.settings import MemberSettings
 from faunadb.server.snapshot_manager import SnapshotManager, Transfer
 from faunadb.server.system import SystemClock, SystemRandom
@@ -92,10 +93,18 @@ class RunningMember:
             workers_max=worker_limits(len(os.sched_getaffinity(0))).processes,
             ended=self._release_stale_readers,
         )
-        programs_max = settings.tuning.query_cache_entries
+        MEMO.bytes_max = cache_bytes_max()
+        self.engine = QueryEngine(
+            key,
+            incarnation,
+            random.bytes,
+            InternalErrorLog(logger),
+            programs_max=settings.tuning.query_cache_entries,
+            programs_bytes_max=MEMO.bytes_max,
+        )
         self.state = AppliedState(
             self.directory.state,
-            QueryEngine(key, incarnation, random.bytes, InternalErrorLog(logger), programs_max),
+            self.engine,
             self.workers,
             clock,
             process,

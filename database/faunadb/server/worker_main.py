@@ -21,6 +21,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from faunadb.cache import MEMO
 from faunadb.disk.lmdb_engine import LmdbEngine
 from faunadb.disk.ports import DATA_NAME
 from faunadb.errors import FaunaError, InvalidRequest, TooManyPending
@@ -45,6 +46,7 @@ from faunadb.store.keyspace.ids import IdSource
 from faunadb.store.schema import SchemaCache
 from faunadb.store.transaction import SchemaOf
 
+_CACHE_BYTES_MAX = 8 * 1024 * 1024  # of each cache between jobs; the rest is for the next job
 _PR_SET_PDEATHSIG = 1
 _RUN_SLICE_S = 0.015  # run time between two sleeps
 _SLEEP_RATIO = 1 / 3  # sleep time as a fraction of CPU time
@@ -56,12 +58,20 @@ def run_worker(data_dir: Path, incarnation: bytes, parent: int, logger: Logger) 
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:
         return
-    data_bytes_max = STACK_BYTES_DEEP + worker_limits(len(os.sched_getaffinity(parent))).bytes_max
+    bytes_max = worker_limits(len(os.sched_getaffinity(parent))).bytes_max
+    data_bytes_max = STACK_BYTES_DEEP + bytes_max
+    MEMO.bytes_max = bytes_max // 2  # while a job runs; it must not compile its code repeatedly
     resource.setrlimit(resource.RLIMIT_DATA, (data_bytes_max, data_bytes_max))
     sys.setrecursionlimit(RECURSION_LIMIT_DEEP)
     threading.stack_size(STACK_BYTES_DEEP)
     cursor_key = sys.stdin.buffer.read(KEY_BYTES)
-    language = QueryEngine(cursor_key, incarnation, SystemRandom().bytes, InternalErrorLog(logger))
+    language = QueryEngine(
+        cursor_key,
+        incarnation,
+        SystemRandom().bytes,
+        InternalErrorLog(logger),
+        programs_bytes_max=_CACHE_BYTES_MAX,
+    )
     worker = _Worker(data_dir, language)
     thread = threading.Thread(target=worker.serve)
     thread.start()
@@ -121,6 +131,9 @@ class _Worker:
                 done = _error_result(error)
             sink.write(encode_frame(done))
             sink.flush()
+            del job, done
+            MEMO.shrink(_CACHE_BYTES_MAX)
+            self._schemas.shrink(_CACHE_BYTES_MAX)
 
     def _evaluate(self, job: Job) -> JobResult:
         engine = self._open(job.state)

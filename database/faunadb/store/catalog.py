@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
+from faunadb.errors import QueryError
 from faunadb.model.migration_steps import Step
 from faunadb.model.schema import (
     SYSTEM_INDEXED,
@@ -30,8 +31,18 @@ from faunadb.store.index_backfill import backfill_step
 from faunadb.store.index_builds import end_build, next_build
 from faunadb.store.index_entries import Compute, Entry
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.schema import bumps_schema, collection_definition
+from faunadb.store.schema import (
+    SCHEMA_BYTES_MAX,
+    bumps_schema,
+    collection_definition,
+    definition_bytes,
+)
 from faunadb.store.staging import discard_staged, staged_version
+
+_SCHEMA_TOO_LARGE = (
+    f"The schema of a database is limited to {SCHEMA_BYTES_MAX >> 22} MiB, where collections count "
+    "twice and roles four times. Delete or shorten definitions, or use several databases."
+)
 
 
 class DocumentView(Protocol):
@@ -122,6 +133,16 @@ class CatalogWriter(Generic[ViewT]):
         if state is None:
             state = self._written[prefix] = WrittenDocument(buffer.current(prefix), {}, [])
         state.deleted = raw is None
+        before = buffer.own.get(prefix) or state.base
+        growth = definition_bytes(coll, raw or b"") - definition_bytes(
+            coll, before.raw if before else b""
+        )
+        buffer.schema_growth_bytes += growth
+        if (
+            growth > 0
+            and self._view.schema.size_bytes + buffer.schema_growth_bytes > SCHEMA_BYTES_MAX
+        ):
+            raise QueryError("value_too_large", _SCHEMA_TOO_LARGE)
         never_stored = raw is None and (state.base is None or state.base.deleted)
         state.replace(
             buffer, prefix, None if never_stored else Entry(raw or mvcc.DELETED, None), {}

@@ -17,8 +17,14 @@ from operator import itemgetter
 from faunadb.store.changes import ORDINAL_MAX, Change, EventPosition, KeyRange, assign_ordinals
 
 KEYS_MAX = 100_000  # About 12 MB.
+KEY_BYTES = 80  # The average key length that this estimate allows for.
 BATCH_KEYS_MAX = 100  # Keys per call, rounded up to whole transactions. Feed pages are small.
 IDLE_TRANSACTIONS_MAX = 100_000  # Transactions without a request before the cache is dropped.
+
+
+def _weight(keys: list[bytes]) -> int:
+    """Count the keys of a transaction. Long keys count more, and so does a transaction without."""
+    return max(1, len(keys), sum(map(len, keys)) // KEY_BYTES)
 
 
 class ChangeCache:
@@ -40,10 +46,10 @@ class ChangeCache:
             return
         keys = [key for key, raw in writes if raw is not None]
         self._written.append((ts, keys))
-        self._key_count += len(keys)
+        self._key_count += _weight(keys)
         while self._key_count > self._keys_max:
             self._since, evicted = self._written.popleft()
-            self._key_count -= len(evicted)
+            self._key_count -= _weight(evicted)
 
     def changes(
         self,

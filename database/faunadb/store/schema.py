@@ -21,6 +21,7 @@ from typing import Any
 
 import msgspec
 
+from faunadb.cache import SizedCache
 from faunadb.model.codec import encode_value
 from faunadb.model.migration_steps import StoredMigration, decode_steps
 from faunadb.model.schema import (
@@ -44,7 +45,17 @@ from faunadb.store.keyspace.ports import Reader
 
 BACKING, FLOOR, STEPS, STAGED = "$backing", "$floor", "$steps", "$staged"
 SCHEMAS_CACHED_MAX = 256
+SCHEMA_BYTES_MAX = 16 * 1024 * 1024  # The limit on `Schema.size_bytes`.
+# Garbage collection needs two versions of one schema at the same time.
+SCHEMAS_CACHED_BYTES_MAX = 2 * SCHEMA_BYTES_MAX + 1024 * 1024
+# The memory that a parsed definition takes for each of its stored bytes.
+_EXPANSION: Mapping[int, int] = {
+    SystemCollection.FUNCTION: 4,
+    SystemCollection.COLLECTION: 8,
+    SystemCollection.ROLE: 16,
+}
 _HIDDEN = frozenset((BACKING, FLOOR, STEPS, STAGED))
+_Key = tuple[int, int]  # (database, schema version)
 UNCOMMITTED_US = 2**63 - 1  # The timestamp of a migration that is staged or not yet committed.
 
 
@@ -60,31 +71,66 @@ class Shape(msgspec.Struct, frozen=True):
 
 
 class SchemaCache:
-    """A cache of schemas by (database, version), cleared when it reaches `SCHEMAS_CACHED_MAX`.
+    """A cache of schemas by (database, version), which is bounded in entries and in bytes.
 
     If the reader raises an exception during a load, the next call continues that load. The event
     loop can therefore load a schema of any size in bounded steps.
     """
 
     def __init__(self) -> None:
-        self._schemas: dict[tuple[int, int], Schema] = {}
-        self._loads: dict[tuple[int, int], _SchemaLoad] = {}
+        self._schemas = SizedCache[_Key, Schema](SCHEMAS_CACHED_BYTES_MAX, SCHEMAS_CACHED_MAX)
+        self._loads = SizedCache[_Key, _SchemaLoad](SCHEMA_BYTES_MAX, SCHEMAS_CACHED_MAX)
+        self._latest: dict[int, int] = {}  # The newest version of each database.
 
     def at(self, reader: Reader, scope: int, ts: int) -> Schema:
         """Return the schema of database `scope` in the snapshot at `ts` microseconds."""
-        version = schema_version(reader, scope, ts)
-        schema = self._schemas.get((scope, version))
-        if schema is None:
-            if len(self._schemas) + len(self._loads) >= SCHEMAS_CACHED_MAX:
-                self.clear()
-            load = self._loads.setdefault((scope, version), _SchemaLoad(scope, version))
-            schema = self._schemas[scope, version] = load.finish(reader)
-            del self._loads[scope, version]
-        return schema
+        return self._load(reader, (scope, schema_version(reader, scope, ts)))
+
+    def latest(self, reader: Reader, scope: int, ts: int) -> Schema:
+        """Return the newest schema of a database, usually without a read.
+
+        `ts` must not precede any transaction in `reader`, and the caller must call `forget_latest`
+        after every schema change.
+        """
+        version = self._latest.get(scope)
+        if version is None:
+            if len(self._latest) >= SCHEMAS_CACHED_MAX:
+                self._latest.clear()
+            version = self._latest[scope] = schema_version(reader, scope, ts)
+        return self._load(reader, (scope, version))
+
+    def cached_latest(self, scope: int) -> Schema | None:
+        """Return the result of `latest` if that needs no read, and otherwise None."""
+        return self._schemas.get((scope, self._latest.get(scope, -1)))
+
+    def forget_latest(self) -> None:
+        self._latest.clear()
+
+    def shrink(self, size_bytes: int) -> None:
+        """Evict schemas until they take at most `size_bytes`."""
+        self._schemas.shrink(size_bytes)
 
     def clear(self) -> None:
         self._schemas.clear()
         self._loads.clear()
+        self._latest.clear()
+
+    def _load(self, reader: Reader, key: _Key) -> Schema:
+        schema = self._schemas.get(key)
+        if schema is None:
+            load = self._loads.pop(key) or _SchemaLoad(*key)
+            try:
+                schema = load.finish(reader)
+            except BaseException:
+                self._loads.put(key, load, load.size_bytes)
+                raise
+            self._schemas.put(key, schema, schema.size_bytes)
+        return schema
+
+
+def definition_bytes(coll: int, raw: bytes) -> int:
+    """Return what a stored version in the collection `coll` adds to `Schema.size_bytes`."""
+    return 0 if raw == mvcc.DELETED else _EXPANSION.get(coll, 0) * len(raw)
 
 
 def bumps_schema(coll: int) -> bool:
@@ -112,6 +158,7 @@ class _SchemaLoad:
         self._collections: dict[int, CollectionDefinition] = {}
         self._functions: dict[int, FunctionDefinition] = {}
         self._roles: dict[str, Fields] = {}
+        self.size_bytes = 0
 
     def finish(self, reader: Reader) -> Schema:
         """Parse the remaining definitions and return the schema."""
@@ -121,12 +168,15 @@ class _SchemaLoad:
         for doc_id, data in self._remaining(reader, SystemCollection.COLLECTION):
             collections[doc_id] = collection_definition(doc_id, data)
         for _, data in self._remaining(reader, SystemCollection.ROLE):
+            data.pop("data", None)  # Arbitrary values could take far more memory than estimated.
             roles[str(data["name"])] = data
         names: dict[str, CollectionDefinition | FunctionDefinition] = {}
         definitions: list[CollectionDefinition | FunctionDefinition] = list(functions.values())
         for definition in definitions + list(collections.values()):
             names |= {name: definition for name in (definition.alias, definition.name) if name}
-        return Schema(self._scope, self._version, collections, functions, names, roles)
+        return Schema(
+            self._scope, self._version, collections, functions, names, roles, self.size_bytes
+        )
 
     def _remaining(self, reader: Reader, coll: int) -> Iterator[tuple[int, Fields]]:
         first = keys.collection_prefix(self._scope, coll)
@@ -134,6 +184,7 @@ class _SchemaLoad:
         for found in mvcc.scan_newest(reader, self._positions.get(coll, first), end, self._version):
             if found.live_at(self._version):
                 yield keys.entry_doc_id(found.prefix), mvcc.decode_fields(found.raw, found.ts)
+                self.size_bytes += definition_bytes(coll, found.raw)
             self._positions[coll] = keys.after(found.prefix)
         self._positions[coll] = end
 

@@ -77,6 +77,7 @@ def _mention_span(text: str, item: Span, error: SchemaError) -> Span:
     body = text.find("{", *item)
     if mentioned is not None and body >= 0:
         found = re.compile(rf"(?<!\w){re.escape(mentioned[1])}(?!\w)").search(text, body, item[1])
+        re.purge()  # the module's cache is bounded only in entries
         if found is not None:
             return found.span()
     return item

@@ -33,6 +33,7 @@ from faunadb.fql.catalog.validate import (
     check_unique_name,
 )
 from faunadb.fql.catalog.validate_collection import check_collection
+from faunadb.fql.catalog.validate_schema import charge_schema_change
 from faunadb.fql.documents.field_types import check_value, parsed_type
 from faunadb.fql.documents.writes import (
     authorize_explicit_id,
@@ -185,6 +186,8 @@ def validate_definition(
     """Return the fields as they will be stored. Raises `constraint_failure` if they are invalid."""
     if coll in NAMED_COLLECTIONS and len(str(stored)) > DEFINITION_CHARS_ON_LOOP_MAX:
         rt.charge(STEPS_OFF_LOOP)
+    if coll == SystemCollection.COLLECTION:
+        charge_schema_change(rt)
     reject_reserved_fields(stored, RESERVED_FIELDS - {"data"}, action, subject)
     failures = check_value(rt, parsed_type(DEFINITION_TYPES[SystemCollection(coll)]), stored, ())
     before: Fields = {} if old is None else old.data

@@ -5,11 +5,11 @@
 Note: a missing field is checked as null. Stored objects never contain null fields.
 """
 
-from functools import lru_cache
 from typing import Any
 
 import msgspec
 
+from faunadb.cache import code_bytes, memoized
 from faunadb.errors import QueryError
 from faunadb.fql.documents.type_errors import find_field_mismatches, find_mismatches
 from faunadb.fql.runtime.budget import TYPE_ERROR_STEPS
@@ -24,13 +24,17 @@ from faunadb.fql.syntax.unparse import unparse
 from faunadb.model.schema import CollectionDefinition
 
 Fields = dict[str, Any]
-TYPES_CACHED_MAX = 4096
 
 
-@lru_cache(TYPES_CACHED_MAX)
+@memoized(code_bytes)
 def parsed_type(text: str) -> Type:
     """Parse a field's type, with caching. It was validated when the definition was written."""
     return parse_schema_type(text)
+
+
+def _stored_type(rt: Runtime, text: str) -> Type:
+    rt.compiler.check(text)
+    return parsed_type(text)
 
 
 def check_fields(
@@ -41,8 +45,8 @@ def check_fields(
     """
     if not definition.fields:
         return []
-    field_types = {field.name: parsed_type(field.signature) for field in definition.fields}
-    wildcard = None if definition.wildcard is None else parsed_type(definition.wildcard)
+    field_types = {field.name: _stored_type(rt, field.signature) for field in definition.fields}
+    wildcard = None if definition.wildcard is None else _stored_type(rt, definition.wildcard)
     mismatches = find_field_mismatches(rt, field_types, wildcard, stored, ())
     rt.charge(TYPE_ERROR_STEPS * len(mismatches))
     return [
@@ -78,7 +82,7 @@ def with_defaults(rt: Runtime, definition: CollectionDefinition, provided: Field
     filled = dict(provided)
     for field in definition.fields:
         field_path = (field.name,)
-        field_type = parsed_type(field.signature)
+        field_type = _stored_type(rt, field.signature)
         if field.name not in provided and field.default is not None:
             source = f"*field:{definition.name}:{field.name}*"
             filled[field.name] = default_value(rt, field.default, source, field_path)

@@ -19,12 +19,17 @@ def check_compilable(text: str, budget: Budget) -> None:
     """Raise `OverBudget` if compiling `text` would take too long on the event loop."""
     if budget.check_time is None:
         return
-    if len(text) > PUNCTUATION_ON_LOOP_MAX and (
-        len(text) > CHARS_ON_LOOP_MAX
-        or len(text.translate(_DELETE_WORD_CHARS)) > PUNCTUATION_ON_LOOP_MAX
-    ):
+    if is_long(text):
         raise OverBudget("time")
     budget.check_time()
+
+
+def is_long(text: str) -> bool:
+    """Return whether `text` is too long to compile on the event loop."""
+    return len(text) > PUNCTUATION_ON_LOOP_MAX and (
+        len(text) > CHARS_ON_LOOP_MAX
+        or len(text.translate(_DELETE_WORD_CHARS)) > PUNCTUATION_ON_LOOP_MAX
+    )
 
 
 def within_budget(compiler: Compiler, budget: Budget) -> Compiler:
@@ -49,3 +54,6 @@ class _CheckedCompiler:
     def closure(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
         check_compilable(text, self._budget)
         return self._compiler.closure(text, captures, source)
+
+    def check(self, text: str) -> None:
+        check_compilable(text, self._budget)

@@ -320,6 +320,9 @@ class Compiler(Protocol):
     def closure(self, text: str, captures: tuple[str, ...], source: str) -> LambdaCode:
         """Compile a lambda from a cursor, which captures the variables `captures`."""
 
+    def check(self, text: str) -> None:
+        """Raise `OverBudget` if the caller may not parse the stored `text` itself."""
+
 
 class Runtime(msgspec.Struct, eq=False):
     """The mutable state of one running query."""

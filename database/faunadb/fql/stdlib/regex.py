@@ -9,8 +9,8 @@ process that can be killed.
 
 import re
 from collections.abc import Iterator
-from functools import lru_cache
 
+from faunadb.cache import memoized
 from faunadb.fql.runtime.budget import STEPS_OFF_LOOP
 from faunadb.fql.runtime.display import checked_string
 from faunadb.fql.runtime.errors import invalid_argument, not_supported, out_of_bounds, too_large
@@ -31,7 +31,12 @@ class Pattern:
         self.search = compiled.match if contiguous else compiled.search
 
 
-@lru_cache(512)
+def _pattern_bytes(pattern: str) -> int:
+    r"""Estimate the memory of a compiled pattern. `\p{L}` alone expands to 600 ranges."""
+    return 1024 + 256 * len(pattern) + 32 * 1024 * (pattern.count("\\") + pattern.count("["))
+
+
+@memoized(_pattern_bytes)
 def compile_pattern(pattern: str) -> Pattern:
     """Translate and compile a pattern, or raise `QueryError` if it is invalid or unsupported."""
     if len(pattern) > PATTERN_CHARS_MAX:
@@ -46,6 +51,8 @@ def compile_pattern(pattern: str) -> Pattern:
         if text.startswith("look-behind"):
             raise not_supported("A variable-length look-behind") from None
         raise invalid_regex(text[:1].upper() + text[1:], len(pattern)) from None
+    finally:
+        re.purge()  # the module's own cache is bounded only in entries
 
 
 def _find_all(pattern: Pattern, text: str) -> Iterator[re.Match[str]]:

@@ -62,6 +62,7 @@ _ESCAPE = re.compile(
 )
 _ESCAPED = dict(zip("\\0'\"`nrvtbf#", "\\\0'\"`\n\r\v\t\b\f#", strict=True))
 _HEREDOC = re.compile(r"<<[-+][ \t]*([A-Za-z_][A-Za-z0-9_']*)(?:[ \t]*+[\n\r]++)+")
+_HEREDOC_END = re.compile(r"[ \t]*+([A-Za-z0-9_']++)")
 _HEREDOC_TEXT = re.compile(rf"(?:[^#\n\r{_FORBIDDEN}]++|#(?!\{{))*")
 _HEREDOC_LINE = re.compile(rf"[^\n\r{_FORBIDDEN}]+")
 _LINE_ENDS = re.compile(r"[\n\r]+")
@@ -296,9 +297,8 @@ class _Scanner:
 
     def _raw_heredoc(self, start: int, delimiter: str, position: int) -> int:
         text = self.text
-        ending = _heredoc_end(delimiter)
         lines: list[str] = []
-        while (end := ending.match(text, position)) is None:
+        while (end := _heredoc_end(text, position, delimiter)) is None:
             line = _HEREDOC_LINE.match(text, position)
             line_end = _LINE_ENDS.match(text, line.end()) if line else None
             if line_end is None:
@@ -313,11 +313,10 @@ class _Scanner:
     def _heredoc_lines(self, template: _OpenTemplate, position: int, *, at_line_start: bool) -> int:
         """Read an interpolated heredoc up to its next expression or its end."""
         text, tokens = self.text, self.tokens
-        ending = _heredoc_end(template.delimiter)
         segments: list[tuple[bool, str]] = []
         start = position
         while True:
-            end = ending.match(text, position) if at_line_start else None
+            end = _heredoc_end(text, position, template.delimiter) if at_line_start else None
             found = _HEREDOC_TEXT.match(text, position)
             assert found is not None, "the pattern also matches nothing"
             line_end = _LINE_ENDS.match(text, found.end())
@@ -372,8 +371,9 @@ def escape(text: str, position: int) -> tuple[str, int]:
     return chr(point), found.end()
 
 
-def _heredoc_end(delimiter: str) -> re.Pattern[str]:
-    return re.compile(rf"[ \t]*{delimiter}(?![A-Za-z0-9_'])")
+def _heredoc_end(text: str, position: int, delimiter: str) -> re.Match[str] | None:
+    found = _HEREDOC_END.match(text, position)
+    return found if found and found[1] == delimiter else None
 
 
 def _indent(text: str, start: int = 0) -> int:

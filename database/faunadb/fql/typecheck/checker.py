@@ -11,11 +11,13 @@ nodes is replaced by `Any`.
 
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cache
 from typing import Any
 
 import msgspec
 
+from faunadb.cache import code_bytes, memoized
+from faunadb.fql.runtime.budget import Budget
+from faunadb.fql.runtime.compile_budget import check_compilable
 from faunadb.fql.syntax.diagnostics import Diagnostic, Hint, HintKind, InvalidQuery
 from faunadb.fql.syntax.nodes import (
     Array,
@@ -119,10 +121,15 @@ class TypeCheckResult(msgspec.Struct, frozen=True):
     warnings: tuple[Diagnostic, ...]
 
 
-def type_query(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
-    """Infer the type of a query, or raise `InvalidQuery` with all type errors found."""
+def type_query(
+    request: DecodedQuery, schema: Schema, budget: Budget | None = None
+) -> TypeCheckResult:
+    """Infer the type of a query, or raise `InvalidQuery` with all type errors found.
+
+    Raises `OverBudget` if `budget` does not allow parsing a signature from the schema.
+    """
     tree = parse_query(request.text, placeholders=len(request.values))
-    checker = _TypeChecker(schema, request.values)
+    checker = _TypeChecker(schema, request.values, budget or Budget())
     try:
         found = checker.infer(
             tree, {n: checker.value_type(v) for n, v in request.arguments.items()}
@@ -138,7 +145,12 @@ def type_query(request: DecodedQuery, schema: Schema) -> TypeCheckResult:
     return TypeCheckResult(unparse(found), tuple(checker.warnings))
 
 
-@cache
+def _stored_type(text: str, budget: Budget) -> Type:
+    check_compilable(text, budget)
+    return _parse_type_text(text)
+
+
+@memoized(code_bytes)
 def _parse_type_text(text: str) -> Type:
     """Parse a type, and return `Any` if the text is not a single valid type."""
     try:
@@ -256,8 +268,9 @@ def _union_pair(one: Type, other: Type) -> Type:
 class _TypeChecker:
     """Infers the types of one query's expressions and collects errors and warnings."""
 
-    def __init__(self, schema: Schema, values: Sequence[Any]) -> None:
+    def __init__(self, schema: Schema, values: Sequence[Any], budget: Budget) -> None:
         self.schema = schema
+        self.budget = budget
         self.values = values
         self.errors: list[Diagnostic] = []
         self.warnings: list[Diagnostic] = []
@@ -318,7 +331,7 @@ class _TypeChecker:
             return None
         if isinstance(found, CollectionDefinition):
             return TypeName(f"{name}Collection", _NO_SPAN)
-        return ANY if found.signature is None else _parse_type_text(found.signature)
+        return ANY if found.signature is None else _stored_type(found.signature, self.budget)
 
     # ------------------------------------------------------------ expressions
 
@@ -508,7 +521,11 @@ class _TypeChecker:
         coll = self.schema.names.get(widened.name) if isinstance(widened, TypeName) else None
         if isinstance(coll, CollectionDefinition):
             return next(
-                (_parse_type_text(field.signature) for field in coll.fields if field.name == name),
+                (
+                    _stored_type(field.signature, self.budget)
+                    for field in coll.fields
+                    if field.name == name
+                ),
                 ANY,
             )
         if widened in _SCALARS or widened == NULL:

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from functools import cache
 from string import Template
 
+from faunadb.cache import memoized, text_bytes
 from faunadb.fql.runtime.registry import DECLARATIONS
 from faunadb.fql.stdlib import STANDARD_LIBRARY
 from faunadb.model.schema import CollectionDefinition
@@ -70,7 +71,11 @@ def _members(owner: str, coll: str = "") -> Members:
     }
 
 
-@cache
+def _members_bytes(name: str) -> int:
+    return 64 * text_bytes(name)  # each signature may repeat the name
+
+
+@memoized(_members_bytes)
 def instance_members(name: str) -> Members | None:
     """Return the members of a value of a built-in type, or None if `name` is not such a type."""
     return _members(f"{name}#") if name in INSTANCES else None
@@ -82,7 +87,7 @@ def global_members() -> Members:
     return _members("")
 
 
-@cache
+@memoized(_members_bytes)
 def module_members(name: str) -> Members | None:
     """Return the members of a built-in module or system collection, or None for other names."""
     if name in MODULES or name in DEFINITION_TYPES or name in SECRET_TYPES:
@@ -90,7 +95,7 @@ def module_members(name: str) -> Members | None:
     return None
 
 
-@cache
+@memoized(_members_bytes)
 def collection_members(name: str) -> Members:
     """Return the members of the user collection `name`, not including its indexes."""
     return _members("Collection#", name)
@@ -109,7 +114,7 @@ def index_members(name: str, coll: CollectionDefinition) -> Members:
     return found
 
 
-@cache
+@memoized(_members_bytes)
 def document_members(coll: str) -> Members:
     """Return the built-in members of a document of the user or system collection `coll`."""
     members = _members("Document#", coll)

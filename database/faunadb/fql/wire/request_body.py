@@ -21,11 +21,11 @@ import itertools
 import json
 import sys
 from collections import Counter
-from functools import lru_cache
 from typing import Any, NoReturn
 
 import msgspec
 
+from faunadb.cache import memoized, text_bytes
 from faunadb.errors import InvalidRequest
 from faunadb.fql.syntax.diagnostics import Diagnostic, InvalidQuery
 from faunadb.fql.syntax.lexer import placeholder_text
@@ -39,7 +39,6 @@ from faunadb.fql.wire.tagged import (
     decode_tagged,
 )
 
-PLAIN_TEXTS_CACHED_MAX = 256  # Bounds the cache. On the event loop, each text is at most 64 KiB.
 # Python's default. The higher limit that is set for query evaluation would let deeply nested JSON
 # waste 20 ms before it fails.
 _RECURSION_LIMIT = 1000
@@ -127,7 +126,7 @@ def _decode_fast_path(body: bytes | memoryview) -> DecodedQuery | None:
     return None if text is None else DecodedQuery(text, tuple(values), {})
 
 
-@lru_cache(PLAIN_TEXTS_CACHED_MAX)
+@memoized(lambda pieces: text_bytes(*pieces))
 def _plain_text(pieces: tuple[str | None, ...]) -> str | None:
     """Join the fragments, with a placeholder for each None. Return None if one contains NUL."""
     if any(piece is not None and "\0" in piece for piece in pieces):

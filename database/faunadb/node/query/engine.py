@@ -13,6 +13,7 @@ from functools import lru_cache, partial
 
 import msgspec
 
+from faunadb.cache import CACHE_BYTES_DEFAULT
 from faunadb.errors import Forbidden, QueryError, Unauthorized
 from faunadb.fql.auth.access_providers import jwt_payload
 from faunadb.fql.auth.authenticate import authenticate
@@ -82,7 +83,9 @@ class QueryEngine:
         incarnation: bytes,
         random_bytes: Callable[[int], bytes],
         on_internal_error: Callable[[Exception], object],
+        *,
         programs_max: int = PROGRAMS_CACHED_MAX,
+        programs_bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
         make_context = partial(
             Context, cursor_key=cursor_key, incarnation=incarnation, random_bytes=random_bytes
@@ -91,7 +94,7 @@ class QueryEngine:
             lambda role, hints: make_context(role=role, hints=hints)
         )
         self.on_internal_error = on_internal_error
-        self.programs = ProgramCache(on_internal_error, programs_max)
+        self.programs = ProgramCache(on_internal_error, programs_max, programs_bytes_max)
 
     @staticmethod
     def view(

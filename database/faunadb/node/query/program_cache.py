@@ -8,12 +8,12 @@ Note: whether a program is read-only depends on the schema, for example on the b
 functions that it calls. The schema version must therefore be part of every cache key.
 """
 
-from collections import OrderedDict
 from collections.abc import Callable
 from typing import Any
 
 import msgspec
 
+from faunadb.cache import CACHE_BYTES_DEFAULT, SizedCache, code_bytes, text_bytes
 from faunadb.errors import QueryError
 from faunadb.fql.compile import compile_query
 from faunadb.fql.runtime.budget import Budget
@@ -30,7 +30,9 @@ from faunadb.node.query.request import Query
 from faunadb.node.query.responses import error_response
 
 PROGRAMS_CACHED_MAX = 4096
-PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point; at most 16 MiB of bodies
+PREPARED_KEPT_MAX = 256  # covers reads waiting for a read point
+PREPARED_BYTES_MAX = 16 * 1024 * 1024
+_PREPARED_BYTES_PER_BODY_BYTE = 400  # the decoded values, and a program that may have been evicted
 BODY_BYTES_ON_LOOP_MAX = 64 * 1024  # decoding a larger body would exceed the step budget
 
 _FORMATS = {form.value: form for form in Format}
@@ -58,12 +60,17 @@ class ProgramCache:
         self,
         on_internal_error: Callable[[Exception], object],
         programs_max: int = PROGRAMS_CACHED_MAX,
+        bytes_max: int = CACHE_BYTES_DEFAULT,
     ) -> None:
         self._on_internal_error = on_internal_error
-        self._programs_max = programs_max
-        self._programs: OrderedDict[_ProgramKey, Program] = OrderedDict()  # least recent first
+        self._programs = SizedCache[_ProgramKey, Program](bytes_max, programs_max)
         # Keyed by `id(body)`. Each entry references its body, so the ID cannot be reused.
-        self._prepared: OrderedDict[int, _Entry] = OrderedDict()
+        self._prepared = SizedCache[int, _Entry](PREPARED_BYTES_MAX, PREPARED_KEPT_MAX)
+
+    @property
+    def size_bytes(self) -> int:
+        """The estimated memory of the compiled programs."""
+        return self._programs.size_bytes
 
     def prepare(
         self,
@@ -82,7 +89,7 @@ class ProgramCache:
         typecheck = typechecked if query.typecheck_unspecified else query.typecheck
         key = (query.format, typecheck, schema.scope, schema.version)
         body = query.body
-        cached = self._prepared.pop(id(body), None)
+        cached = self._prepared.pop(id(body))
         if cached is not None and cached[1] == key:
             return cached[2]
         try:
@@ -93,9 +100,9 @@ class ProgramCache:
             prepared = INTERNAL_ERROR_RESPONSE
         if is_large(query):
             return prepared  # large queries run in a worker, which prepares them only once
-        if len(self._prepared) >= PREPARED_KEPT_MAX:
-            self._prepared.popitem(last=False)
-        self._prepared[id(body)] = body, key, prepared
+        size_bytes = _PREPARED_BYTES_PER_BODY_BYTE * len(body)
+        if size_bytes < PREPARED_BYTES_MAX // 4:  # otherwise it would evict too many others
+            self._prepared.put(id(body), (body, key, prepared), size_bytes)
         return prepared
 
     def clear(self) -> None:
@@ -115,7 +122,7 @@ class ProgramCache:
             request = decode_request(query.body, form)
             text = request.text
             program = self._compile(text, schema, tuple(request.arguments), budget)
-            checked = type_query(request, schema) if typecheck else None
+            checked = type_query(request, schema, budget) if typecheck else None
         except QueryError as error:
             text = error.text if isinstance(error, InvalidTemplateValue) else text
             return error_response(error, summary(error, SourceText(text)), form, schema.version)
@@ -128,11 +135,10 @@ class ProgramCache:
         key, programs = (text, names, schema.scope, schema.version), self._programs
         program = programs.get(key)
         if program is None:
-            program = programs[key] = compile_query(text, schema, names, budget)
-            if len(programs) > self._programs_max:
-                programs.popitem(last=False)
-        else:
-            programs.move_to_end(key)
+            program = compile_query(text, schema, names, budget)
+            size_bytes = code_bytes(text) + text_bytes(*names)
+            if size_bytes < programs.bytes_max // 4:
+                programs.put(key, program, size_bytes)
         return program
 
 

@@ -8,10 +8,12 @@ queued responses are dropped, because the peer then resends its requests.
 from collections import deque
 from collections.abc import Callable
 
-from faunadb.node.routing.messages import NodeMessage
+from faunadb.node.routing.messages import Forwarded, NodeMessage
 from faunadb.raft.entries import MemberId
 
 QUEUED_MAX = 8192  # the number of queries that one member may have in flight
+QUEUED_BYTES_MAX = 32 * 1024 * 1024
+SMALL_BYTES = 1024  # smaller responses are limited only by their number
 RETRY_FOR_S = 10.0
 
 Send = Callable[[MemberId, NodeMessage], bool]
@@ -23,6 +25,7 @@ class ReplyQueue:
     def __init__(self, send: Send, now_s: Callable[[], float]) -> None:
         self._send, self._now_s = send, now_s
         self._queue: deque[tuple[MemberId, NodeMessage, float]] = deque()
+        self._queued_bytes = 0  # recounted on every tick
 
     @property
     def queued_count(self) -> int:
@@ -32,7 +35,11 @@ class ReplyQueue:
         """Send `message`, or queue it for up to `RETRY_FOR_S`. It is dropped if the queue is
         full.
         """
-        if not self._send(to, message) and len(self._queue) < QUEUED_MAX:
+        if self._send(to, message) or len(self._queue) >= QUEUED_MAX:
+            return
+        size_bytes = _size_bytes(message)
+        if size_bytes <= SMALL_BYTES or self._queued_bytes + size_bytes <= QUEUED_BYTES_MAX:
+            self._queued_bytes += size_bytes
             self._queue.append((to, message, self._now_s() + RETRY_FOR_S))
 
     def forget(self, member: MemberId) -> None:
@@ -41,6 +48,7 @@ class ReplyQueue:
 
     def tick(self) -> None:
         """Retry the queued responses in order, skipping a member after its first failed send."""
+        self._queued_bytes = 0
         if not self._queue:
             return
         now_s, queue = self._now_s(), self._queue
@@ -50,4 +58,10 @@ class ReplyQueue:
             if now_s >= expires_s or (to not in blocked and self._send(to, message)):
                 continue
             blocked.add(to)
+            self._queued_bytes += _size_bytes(message)
             self._queue.append((to, message, expires_s))
+
+
+def _size_bytes(message: NodeMessage) -> int:
+    response = message.response if isinstance(message, Forwarded) else None
+    return 0 if response is None else len(response.data) + 4 * len(response.summary)

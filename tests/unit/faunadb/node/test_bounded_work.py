@@ -411,3 +411,56 @@ def test_call_graph_is_analysed_once_for_each_function(monkeypatch: pytest.Monke
     assert isinstance(leader.execute("g16()"), QueryResponse)
     assert isinstance(leader.execute("g16() + 1"), QueryResponse)
     assert len(parsed) <= 18
+
+
+@pytest.mark.parametrize(
+    ("text", "typecheck"),
+    [
+        ("Wide.create({n: 1}).n", False),
+        ("if (false) Wide.byId(1)!.n else 1", True),
+        ("Wide.definition.update({fields: {n: {signature: 'Any'}}})\n1", False),
+        ("Collection.create({name: 'Other'})\n1", False),
+    ],
+)
+def test_large_field_type_is_never_parsed_on_event_loop(text: str, *, typecheck: bool) -> None:
+    leader = start()
+    signature = "Int | {" + ",".join(f"a{n}: Int?" for n in range(2000)) + "}"
+    run(leader, f"Collection.create({{name: 'Wide', fields: {{n: {{signature: '{signature}'}}}}}})")
+
+    leader.submit(query(text, typecheck=typecheck))
+    leader.cluster.pump()
+
+    assert 1 == len(leader.workers.jobs)
+
+
+def test_long_computed_field_cannot_be_indexed() -> None:
+    """An index build would compile it on the event loop."""
+    leader = start()
+    body = "doc => [" + "1," * 5000 + "2].length"
+    fields = (
+        f"computed_fields: {{n: {{body: '{body}'}}}}, indexes: {{i: {{terms: [{{field: 'n'}}]}}}}"
+    )
+    outcomes = leader.submit(query(f"Collection.create({{name: 'C', {fields}}})"))
+    leader.cluster.pump()
+    leader.workers.evaluate()()
+    leader.cluster.pump()
+
+    assert [400] == statuses(outcomes)
+    assert "is limited to 65536 characters" in str(outcomes[0])
+
+
+def test_schema_size_is_limited_and_can_always_shrink() -> None:
+    leader = start()
+    text = "Set.sequence(0, 20).fold('x', (s, n) => s + s)"  # 1 MiB
+
+    def status(fql: str) -> object:
+        outcomes = leader.submit(query(fql + "\n1"))
+        leader.cluster.pump()
+        while leader.workers.jobs:
+            leader.workers.evaluate()()
+            leader.cluster.pump()
+        return statuses(outcomes)[0]
+
+    create = "Function.create({{name: 'f{}', body: '() => 1', data: {{text: {}}}}})"
+    assert [200, 200, 200, 400] == [status(create.format(n, text)) for n in range(4)]
+    assert 200 == status("Function.byName('f0')!.delete()\n" + create.format(4, text))

@@ -1,0 +1,120 @@
+"""Caches that are bounded in bytes, for entries whose size a client chooses.
+
+A limit on the number of entries bounds nothing if one entry can take megabytes. The owner of a
+cache therefore estimates the memory of each entry, and the estimate must not be too low.
+
+Functions of client-supplied text use `memoized`. They share one cache, `MEMO`, which the process
+sizes at startup (`server/memory.py`).
+
+Note: `MEMO` is not locked. A process evaluates queries on one thread only.
+"""
+
+import string
+import sys
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from functools import wraps
+from typing import Any, Generic, TypeVar, TypeVarTuple
+
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
+Arguments = TypeVarTuple("Arguments")
+
+CACHE_BYTES_DEFAULT = 32 * 1024 * 1024
+ENTRY_BYTES = 400  # the cache's own bookkeeping for one entry
+_BYTES_PER_CHAR = 12  # up to three copies, with up to four bytes for each character
+_BYTES_PER_TOKEN = 900  # a syntax node and the closures that it compiles to
+_DELETE_WORD_CHARS = dict.fromkeys(map(ord, string.ascii_letters + string.digits + "_"))
+
+
+class SizedCache(Generic[K, V]):
+    """A cache that evicts the least recently used entries beyond `bytes_max` or `entries_max`.
+
+    The newest entry is kept even if it alone exceeds `bytes_max`, because its user would otherwise
+    rebuild it for every lookup. Values must not be None.
+    """
+
+    __slots__ = ("_entries", "_entries_max", "bytes_max", "size_bytes")
+
+    def __init__(self, bytes_max: int, entries_max: int = sys.maxsize) -> None:
+        self.bytes_max, self._entries_max = bytes_max, entries_max
+        self.size_bytes = 0
+        self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()  # least recent first
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def get(self, key: K) -> V | None:
+        entry = self._entries.get(key)
+        if entry is None:
+            return None
+        self._entries.move_to_end(key)
+        return entry[0]
+
+    def put(self, key: K, value: V, size_bytes: int) -> None:
+        """Add or replace an entry. `size_bytes` covers the key and the value."""
+        self.pop(key)
+        if not self._entries_max:
+            return
+        size_bytes += ENTRY_BYTES
+        self._evict(self.bytes_max - size_bytes, self._entries_max - 1)
+        self._entries[key] = value, size_bytes
+        self.size_bytes += size_bytes
+
+    def pop(self, key: K) -> V | None:
+        entry = self._entries.pop(key, None)
+        if entry is None:
+            return None
+        self.size_bytes -= entry[1]
+        return entry[0]
+
+    def shrink(self, size_bytes: int) -> None:
+        """Evict entries until at most `size_bytes` are in use."""
+        self._evict(size_bytes, self._entries_max)
+
+    def clear(self) -> None:
+        self.shrink(0)
+
+    def _evict(self, size_bytes: int, count: int) -> None:
+        entries = self._entries
+        while entries and (self.size_bytes > size_bytes or len(entries) > count):
+            self.size_bytes -= entries.popitem(last=False)[1][1]
+
+
+MEMO: SizedCache[Hashable, Any] = SizedCache(CACHE_BYTES_DEFAULT)
+
+
+def memoized(
+    size_of: Callable[..., int],
+) -> Callable[[Callable[[*Arguments], V]], Callable[[*Arguments], V]]:
+    """Cache the results of a pure function in `MEMO`, except None and exceptions.
+
+    `size_of` is called with the function's arguments, and returns the bytes that they and the
+    result take.
+    """
+
+    def decorate(function: Callable[[*Arguments], V]) -> Callable[[*Arguments], V]:
+        @wraps(function)
+        def lookup(*arguments: *Arguments) -> V:
+            key = function, arguments
+            result: V | None = MEMO.get(key)
+            if result is None:
+                result = function(*arguments)
+                if result is not None:
+                    MEMO.put(key, result, size_of(*arguments))
+            return result
+
+        return lookup
+
+    return decorate
+
+
+def text_bytes(*texts: str | None) -> int:
+    """Estimate the memory of some strings and of a result that is made of their parts."""
+    return sum([128 + _BYTES_PER_CHAR * len(text or "") for text in texts])
+
+
+def code_bytes(text: str) -> int:
+    """Estimate the memory of FQL text together with its syntax tree or compiled form."""
+    separators = len(text.replace("  ", " ").translate(_DELETE_WORD_CHARS))
+    return text_bytes(text) + _BYTES_PER_TOKEN * (2 + separators)
