@@ -35,6 +35,7 @@ from faunadb.api.limits import Limits  # noqa: E402
 from faunadb.api.routes import Routes  # noqa: E402
 from faunadb.api.streams import Streams  # noqa: E402
 from faunadb.api.transport.http1 import Http1  # noqa: E402
+from faunadb.api.transport.intake import Intake  # noqa: E402
 from faunadb.api.transport.server import HttpServer  # noqa: E402, F401 - import as the server does
 from faunadb.api.transport.server_state import ServerState  # noqa: E402
 from faunadb.disk.lmdb_engine import LmdbEngine  # noqa: E402
@@ -83,7 +84,8 @@ class Client:
 
     def __init__(self, server_state: ServerState) -> None:
         transport: Any = self
-        self.http = Http1(server_state, transport, lambda _: None)
+        self.intake = Intake(server_state.input, transport, lambda: None)
+        self.intake.parser = self.http = Http1(server_state, transport, self.intake, lambda _: None)
         self.responses = 0
         self.idle = True
 

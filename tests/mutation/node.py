@@ -114,10 +114,32 @@ MUTATIONS = (
     Mutation(
         name="client timestamp far in the future is accepted",
         file="node/cluster/clock.py",
-        old="if last_txn_ts > max(self.last_us, now_us + LAST_TXN_TS_AHEAD_MAX_US):",
+        old="if last_txn_ts > now_us + LAST_TXN_TS_AHEAD_MAX_US:",
         new="if False:",
         test=f"{TESTS}/cluster/test_clock.py::test_client_timestamp_may_be_at_most_one_minute_ahead",
         fails_with="Failed",
+    ),
+    Mutation(
+        name="client timestamp advances cluster time",
+        file="node/leader.py",
+        old="check_client_timestamp(last_txn_ts, now_us)",
+        new="check_client_timestamp(last_txn_ts, now_us); self._counter.issue(last_txn_ts)",
+        test=f"{TESTS}/cluster/test_clock.py::test_last_txn_ts_never_advances_cluster_time",
+    ),
+    Mutation(
+        name="check of a secret issues a timestamp",
+        file="node/routing/router.py",
+        old="count = sum(not self._pending[read].query.is_probe for read in reads)",
+        new="count = len(reads)",
+        test="tests/unit/faunadb/api/auth/test_gate.py::test_rejected_secret_leaves_no_log_entry",
+    ),
+    Mutation(
+        name="leader logs a request with an invalid secret",
+        file="node/leader.py",
+        old="if evaluated.response.http_status == Unauthorized.http_status:",
+        new="if False:",
+        test="tests/unit/faunadb/api/auth/test_gate.py"
+        "::test_write_that_the_leader_rejects_leaves_no_log_entry",
     ),
     Mutation(
         name="read timestamp exceeds the committed ceiling",
@@ -272,7 +294,7 @@ MUTATIONS = (
     Mutation(
         name="listener ignores its connection limit",
         file="net/listener.py",
-        old="is_full = self._is_full()",
+        old="is_full = len(self._accepted) >= self._connections_max",
         new="is_full = False",
         test="tests/unit/faunadb/net/test_listener.py"
         "::test_connection_over_the_limit_is_refused_until_another_closes",

@@ -21,7 +21,7 @@ from faunadb.fql.wire.tagged import Format, encode_result
 from faunadb.model.codec import QueryResponse
 from faunadb.node.admin.models import ClientCluster, ClientMember
 from faunadb.node.query.feed_request import FeedRequest, OpenedStream
-from faunadb.node.query.request import Outcome, Query, Reply
+from faunadb.node.query.request import Caller, Outcome, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber, Subscriptions
 from faunadb.store.changes import ORDINAL_MAX, KeyRange, collection_key_range
 from faunadb.store.keyspace.keys import document_prefix, suffix
@@ -33,7 +33,8 @@ class FakeDatabase:
     """A database that echoes each query's text and values, and records the queries.
 
     Set `outcome` to return a fixed result instead. Set `held` to a list to defer the replies until
-    `ServerThread.release_held`.
+    `ServerThread.release_held`. Every well-formed key is valid unless `knows_keys` is False. Only
+    a probe can then decide, and `outcome` can make it fail.
     """
 
     def __init__(self) -> None:
@@ -44,6 +45,7 @@ class FakeDatabase:
         self.history: list[tuple[int, int, int]] = []
         self.applied = 1000
         self.padding = 0
+        self.knows_keys = True
         self.scopes = {"node", "read", "write", "all"}
         self.cluster: ClientCluster | None = ClientCluster(
             "ab" * 16, 1, 0, (ClientMember(1, "dev", "http://dev:8443", "voter", leader=True),), 7
@@ -55,6 +57,9 @@ class FakeDatabase:
             self.held.append(reply)
         else:
             reply(self.outcome if self.outcome is not None else self.evaluate(query))
+
+    def accepts(self, caller: Caller) -> bool:
+        return self.knows_keys
 
     def evaluate(self, query: Query) -> Outcome:
         if query.feed is not None:

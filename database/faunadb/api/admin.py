@@ -7,16 +7,19 @@ Note: the TLS handshake requests a client certificate but does not require one. 
 enforces the requirement on every other path, including unknown ones.
 """
 
+import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
+from time import monotonic
 from typing import Any, TypeVar
 
 import msgspec
 from aiohttp import web
 
 from faunadb.api.ports import Administration, SnapshotStream
-from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener
+from faunadb.net.http_listener import Certificate, HttpLimits, HttpListener
+from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX
 from faunadb.net.tls import certificate_cluster_ids, certificate_roles, split_name
 from faunadb.node.admin.models import (
     AdminError,
@@ -28,6 +31,7 @@ from faunadb.node.admin.models import (
 )
 
 BODY_BYTES_MAX = 64 * 1024
+BODY_S = 30.0  # time to receive a request body
 _ANONYMOUS = frozenset({"/livez", "/readyz", "/metrics"})
 _ALLOWED = {"backup": frozenset({"/cluster", "/snapshot", "/log"})}  # GET paths by role
 _STATUS: dict[str, int] = {
@@ -63,9 +67,9 @@ class AdminServer:
         connections_max: int = INTERNAL_CONNECTIONS_MAX,
     ) -> None:
         self._administration, self._cluster_id = administration, cluster_id
-        self._connections_max = connections_max
-        self._runner: web.AppRunner | None = None
-        self._listener: Listener | None = None
+        self._limits = HttpLimits(connections_max)
+        self._listener: HttpListener | None = None
+        self._scraping = asyncio.Lock()
 
     async def start(self, host: str, port: int, context: ssl.SSLContext) -> int:
         """Start listening and return the bound port. Raises OSError."""
@@ -84,21 +88,16 @@ class AdminServer:
         app.router.add_get("/metrics", self._metrics, allow_head=False)
         app.router.add_get("/livez", self._livez)
         app.router.add_get("/readyz", self._readyz)
-        self._runner = web.AppRunner(app, access_log=None, shutdown_timeout=1.0)
-        await self._runner.setup()
-        assert self._runner.server is not None
-        listener = Listener(self._runner.server, context, self._connections_max, evicts=True)
-        bound = await listener.start(host, port)
-        self._listener = listener
-        return bound
+        self._listener = HttpListener(app, self._limits, self._is_of_this_cluster)
+        return await self._listener.start(host, port, context)
 
     async def close(self) -> None:
         listener, self._listener = self._listener, None
         if listener is not None:
-            listener.close()
-            await listener.wait_closed()
-        if self._runner is not None:
-            await self._runner.cleanup()
+            await listener.close()
+
+    def _is_of_this_cluster(self, certificate: Certificate) -> bool:
+        return self._cluster_id in certificate_cluster_ids(certificate)
 
     # ------------------------------------------------------------ middleware
 
@@ -124,7 +123,7 @@ class AdminServer:
             return
         transport = request.transport
         certificate = transport.get_extra_info("peercert") if transport is not None else None
-        if self._cluster_id not in certificate_cluster_ids(certificate):
+        if not self._is_of_this_cluster(certificate):
             raise _CertificateRequired
         for role in certificate_roles(certificate):
             if request.method != "GET" or request.path not in _ALLOWED.get(role, ()):
@@ -200,9 +199,14 @@ class AdminServer:
         await response.write_eof()
         return response
 
-    async def _metrics(self, _: web.Request) -> web.Response:
+    async def _metrics(self, request: web.Request) -> web.Response:
+        """Render one scrape at a time, and rest afterwards, because anyone can request one."""
+        async with self._scraping:
+            began_s = monotonic()
+            body = b"" if request.transport is None else self._administration.metrics()
+            await asyncio.sleep(2 * (monotonic() - began_s))
         return web.Response(
-            body=self._administration.metrics(),
+            body=body,
             headers={"content-type": "text/plain; version=0.0.4; charset=utf-8"},
         )
 
@@ -231,7 +235,10 @@ class _RoleForbidden(AdminError):
 async def _read_body(request: web.Request, kind: type[_Body]) -> _Body:
     """Decode the JSON request body. Raises `AdminError` if it is invalid."""
     try:
-        return msgspec.json.decode(await request.read() or b"{}", type=kind)
+        async with asyncio.timeout(BODY_S):
+            return msgspec.json.decode(await request.read() or b"{}", type=kind)
+    except TimeoutError:
+        raise AdminError("invalid_request", f"the body did not arrive in {BODY_S:g} s") from None
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise AdminError("invalid_request", f"invalid request body: {error}") from None
 

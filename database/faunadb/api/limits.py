@@ -15,12 +15,16 @@ class Limits:
     requests_in_flight_max: int = 8192  # matches the router's limit
     requests_per_connection_max: int = 256  # HTTP/2 streams or pipelined HTTP/1.1 requests
     bodies_bytes_max: int = 48 * MIB  # buffered request bodies of all connections
+    small_request_bytes: int = 16 * 1024  # such bodies have a reserve and need no verified secret
+    anonymous_bytes_max: int = 16 * MIB  # all connections that have not presented a valid secret
     responses_bytes_max: int = 64 * MIB  # unsent responses of one HTTP/2 connection
     unsent_bytes_max: int = 256 * MIB  # all connections; beyond it, slow readers are dropped
     resets_max: int = 1000  # cancelled streams of one HTTP/2 connection ("rapid reset")
+    anonymous_frames_max: int = 1000  # HTTP/2 frames before the first valid secret
     query_s: float = 600.0  # caps the timeout that a client requests for a query
     idle_s: float = 75.0  # a keep-alive connection without a request
     request_s: float = 30.0  # time to receive an entire request; stops slowloris attacks
+    upload_bytes_per_s_min: int = 4096  # at this rate, an authenticated body may take longer
     write_s: float = 30.0  # time for which a client may stop reading its response
     streams_max: int = 10_000  # open event streams; Fauna allows 50,000 on a multi-core node
     stream_changes_max: int = 4096  # queued changes per stream, about 32 KiB

@@ -28,7 +28,7 @@ from faunadb.node.admin.models import (
     OpenRequest,
     TransferLeaderRequest,
 )
-from faunadb.node.query.request import Query, Reply
+from faunadb.node.query.request import Caller, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber
 from faunadb.store.changes import KeyRange
 
@@ -48,6 +48,10 @@ class Database(Protocol):
 
     def submit(self, query: Query, reply: Reply) -> None:
         """Evaluate `query` and call `reply` once with the outcome. Never raises."""
+        ...
+
+    def accepts(self, caller: Caller) -> bool:
+        """Return whether the member's own state, which may be stale, authenticates `caller`."""
         ...
 
     def read_here(self, query: Query, reply: Reply) -> None:

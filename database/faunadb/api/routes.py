@@ -1,18 +1,21 @@
 """Request routing for the client port, independent of the HTTP version.
 
 Each request is handled by one synchronous call. Its response is passed to `respond` exactly once,
-either immediately or later. Fauna endpoints that are not implemented return 400 `disabled_feature`.
+either immediately or later. Except for `/ping`, no handler runs before `Gate` has checked the
+request's secret. Fauna endpoints that are not implemented return 400 `disabled_feature`.
 """
 
 from collections.abc import Callable
+from copy import copy
 from math import ceil
 from time import monotonic
 from urllib.parse import parse_qs
 
 import msgspec
 
+from faunadb.api.auth.gate import Gate
 from faunadb.api.auth.header import Authenticator, scope_request_id, verify_caller
-from faunadb.api.auth.jwt import JwtAuthenticator, KeyProvider
+from faunadb.api.auth.jwt import KeyProvider
 from faunadb.api.cors import preflight, with_cors_headers
 from faunadb.api.environment import ENVIRONMENT_REQUEST, environment_response
 from faunadb.api.feeds import feed_query, feed_response, stream_query
@@ -55,7 +58,8 @@ class Request(msgspec.Struct):
     target: str
     headers: dict[str, str]
     body: bytes
-    jwt_caller: Caller | FaunaError | None = None  # result of JWT authentication, if any
+    caller: Caller | FaunaError | None = None  # the result of `Gate`; None until it is known
+    on_authenticated: Callable[[], None] | None = None  # called if `Routes` accepts the secret
 
 
 Respond = Callable[[Response | StreamingResponse], None]
@@ -73,8 +77,8 @@ class Routes:
         query_s: float = Limits.query_s,
     ) -> None:
         self._timeout_ms_max = round(query_s * 1000)
-        self._database, self._authenticator = database, authenticator
-        self._jwt_authenticator = JwtAuthenticator(database, keys)
+        self._database = database
+        self.gate = Gate(database, authenticator, keys)
         self.streams = streams
         self._handlers = {
             "/query/1": self._query, "/feed/1": self._feed, "/stream/1": self._stream,
@@ -89,16 +93,17 @@ class Routes:
             return
         origin = request.headers.get("origin")
         send = respond if origin is None else lambda a: respond(with_cors_headers(a, origin))
-        jwt = self._authenticator.jwt(request.headers.get("authorization"))
-        if jwt is None:
+        if request.caller is not None or path == "/ping":
             self._route(path, query_string, request, send)
             return
 
-        def on_authenticated(caller: Caller | FaunaError) -> None:
-            request.jwt_caller = caller
+        def on_result(caller: Caller | FaunaError) -> None:
+            request.caller = caller
+            if isinstance(caller, Caller) and request.on_authenticated is not None:
+                request.on_authenticated()
             self._route(path, query_string, request, send)
 
-        self._jwt_authenticator.authenticate(jwt, on_authenticated)
+        self.gate.authenticate(request.headers.get("authorization"), on_result)
 
     def _route(self, path: str, query_string: str, request: Request, respond: Respond) -> None:
         if path not in _METHODS:
@@ -124,11 +129,11 @@ class Routes:
 
     def _caller(self, request: Request) -> Caller:
         """Return the request's caller. Raises `FaunaError` if its credentials are rejected."""
-        if isinstance(request.jwt_caller, FaunaError):
-            raise request.jwt_caller
-        return request.jwt_caller or self._authenticator.caller(
-            request.headers.get("authorization")
-        )
+        assert request.caller is not None, "`handle` authenticates before it routes"
+        if isinstance(request.caller, FaunaError):
+            # Raising the stored error would tie the request and its body into a reference cycle.
+            raise copy(request.caller)
+        return request.caller
 
     def _schema(self, request: Request, path: str, query_string: str, respond: Respond) -> None:
         try:
@@ -169,17 +174,17 @@ class Routes:
             caller = self._caller(request)
             query = stream_query(request.body, Options(), caller)
         except FaunaError as error:
-            respond(feed_response(error))
+            respond(self.streams.rejection(error))
             return
         self.streams.start(query, respond)
 
     def _query(self, request: Request, respond: Respond) -> None:
         headers = request.headers
         try:
+            caller = self._caller(request)
             options = read_options(headers)
             if not request.body:
                 raise InvalidRequest("No request body provided")
-            caller = self._caller(request)
         except FaunaError as error:
             respond(error_response(error))
             return

@@ -135,6 +135,13 @@ class Streams:
 
         self.database.submit(query, on_opened)
 
+    @staticmethod
+    def rejection(error: FaunaError) -> "Response | StreamingResponse":
+        """Return the response to a request whose stream was not opened because of `error`."""
+        if isinstance(error, TooManyPending):
+            return StreamingResponse(_AbortedStream())
+        return feed_response(error)
+
     def ready(self, stream: "Stream") -> None:
         """Schedule `stream` to advance in an upcoming time slice."""
         self._ready[stream] = None

@@ -23,6 +23,7 @@ from faunadb.backup.archiver import ArchiveLimits, Archiver
 from faunadb.backup.log_source import LogSource
 from faunadb.backup.manifest import MIB, check_cluster_id
 from faunadb.backup.object_store import InvalidStoreConfig, ObjectStore, StoreFailed, open_store
+from faunadb.net.http_listener import HttpLimits, HttpListener
 from faunadb.server.exit_codes import IO_ERROR, USAGE, fail, primary_exception
 from faunadb.server.log import Logger
 from faunadb.server.settings import Address
@@ -65,8 +66,9 @@ async def _archive(
     tls_dir: Path = options["tls_dir"]
     async with LogSource(members, tls_dir, options["cluster_id"]) as source:
         archive = Archiver(options["cluster_id"], objects, source, limits, logger.event)
-        runner = await _listen(archive, listen)
-        logger.event("status_server_started", address=runner.addresses[0])
+        listener = HttpListener(_status_application(archive), HttpLimits())
+        port = await listener.start(listen.host, listen.port)
+        logger.event("status_server_started", address=(listen.host, port))
         try:
             async with asyncio.TaskGroup() as group:
                 archive_task = group.create_task(archive.run())
@@ -77,7 +79,7 @@ async def _archive(
                 archive_task.cancel()
                 retention_task.cancel()
         finally:
-            await runner.cleanup()
+            await listener.close()
         try:
             await asyncio.wait_for(archive.finish(), FINAL_FLUSH_TIMEOUT_S)
         except (StoreFailed, TimeoutError) as error:
@@ -98,7 +100,7 @@ async def _apply_retention(
     await trim_periodically(objects, cluster_id, logger.event)
 
 
-async def _listen(archive: Archiver, listen: Address) -> web.AppRunner:
+def _status_application(archive: Archiver) -> web.Application:
     async def ready(_: web.Request) -> web.Response:
         status = archive.status()
         text = "ready" if archive.is_ready else status.problem or f"{status.lag_s} s behind"
@@ -111,7 +113,4 @@ async def _listen(archive: Archiver, listen: Address) -> web.AppRunner:
     app = web.Application()
     app.router.add_get("/readyz", ready)
     app.router.add_get("/status", status)
-    runner = web.AppRunner(app, access_log=None, shutdown_timeout=1.0)
-    await runner.setup()
-    await web.TCPSite(runner, listen.host or None, listen.port, reuse_address=True).start()
-    return runner
+    return app

@@ -9,6 +9,8 @@ Note: a member must make its IDENTITY file durable before it reveals its nonce, 
 never replies.
 """
 
+import asyncio
+
 from faunadb.errors import Malformed
 from faunadb.net.channel import Channel
 from faunadb.net.frames import WIRE_VERSION, Frame, FrameType, Hello, decode_hello
@@ -34,10 +36,9 @@ class JoinListener:
         self.salt = b""  # empty until a valid hello arrives
         self._channels: set[Channel] = set()
         self._listener = Listener(
-            lambda: Channel(self),
+            lambda _: Channel(self),
             credentials.peer_server,
             connections_max,
-            evicts=True,
             handshake_s=HANDSHAKE_TIMEOUT_S,
         )
 
@@ -56,6 +57,7 @@ class JoinListener:
 
     def on_open(self, channel: Channel) -> None:
         self._channels.add(channel)
+        asyncio.get_running_loop().call_later(HANDSHAKE_TIMEOUT_S, channel.abort)
 
     def on_frame(self, channel: Channel, frame: Frame) -> None:
         if frame.kind is not FrameType.HELLO:

@@ -1,12 +1,12 @@
-"""The TCP listener of every port, which limits the file descriptors that connections can use.
+"""The TCP listener of every port, which decides which connections are admitted.
 
 A socket counts from the moment it is accepted, including its TLS handshake. asyncio's own server
 accepts any number of sockets, so unauthenticated clients could take the descriptors that the WAL
-needs (see `docs/internals/safety.md`).
+needs (safety rule 28 in `docs/internals/safety.md`).
 
-At the limit, the client port closes new connections. The admin and peer ports instead evict a
-connection that has not presented a certificate, so that idle connections cannot lock out probes,
-the operator or other members.
+A connection is anonymous until its protocol reports a valid secret or certificate. At the limit, a
+new connection displaces an anonymous one, so that idle connections cannot lock out clients, probes,
+the operator or other members. It is refused only if all connections are authenticated.
 """
 
 import asyncio
@@ -14,8 +14,9 @@ import contextlib
 import errno
 import socket
 import ssl
-from collections import Counter
 from collections.abc import Callable
+from functools import partial
+from typing import Any
 
 BACKLOG = 1024
 HANDSHAKE_S = 10.0
@@ -24,33 +25,66 @@ ACCEPT_RETRY_S = 0.1  # pause after a failed accept, such as for too many open f
 CLOSING_MAX = 8  # evicted sockets that may exceed the limit until the event loop closes them
 INTERNAL_CONNECTIONS_MAX = 128  # the default limit of the admin port and of the peer port
 
+OnAuthenticated = Callable[[], None]
+
+
+class _Socket(socket.socket):
+    """An accepted socket that reports when its transport has released it."""
+
+    def __init__(self, fileno: int, host: str, on_closed: "Callable[[_Socket], None]") -> None:
+        super().__init__(fileno=fileno)
+        self.host, self._on_closed = host, on_closed
+        self.transport: Any = None  # set after the TLS handshake
+        self.is_disconnected = False
+
+    def close(self) -> None:  # called by asyncio
+        self._release()
+        super().close()
+
+    def detach(self) -> int:  # called by uvloop, which closes the descriptor itself
+        self._release()
+        return super().detach()
+
+    def _release(self) -> None:
+        self.transport = None
+        self._on_closed(self)
+
+    def disconnect(self) -> None:
+        """End the connection. Its transport owns the descriptor and closes it."""
+        self.is_disconnected = True
+        if self.transport is not None:
+            self.transport.abort()  # it would not notice a shutdown while reading is paused
+        else:
+            with contextlib.suppress(OSError):  # already closed or reset
+                self.shutdown(socket.SHUT_RDWR)
+
 
 class Listener:
     """Accepts connections from `start` until `close`, after which `wait_closed` must be awaited.
 
-    `protocol` creates the protocol of each connection. The owner closes established connections.
-    `on_refused` is called for each connection that is closed because of the limit.
+    `protocol` creates the protocol of each connection. It receives a function that it must call
+    once the peer is authenticated. The owner closes established connections. `on_refused` is called
+    for each connection that is closed because of the limit.
     """
 
     def __init__(
         self,
-        protocol: Callable[[], asyncio.BaseProtocol],
+        protocol: Callable[[OnAuthenticated], asyncio.BaseProtocol],
         tls: ssl.SSLContext | None,
         connections_max: int,
         *,
-        evicts: bool = False,
         handshake_s: float = HANDSHAKE_S,
         on_refused: Callable[[], None] = lambda: None,
     ) -> None:
         self._protocol, self._tls, self._connections_max = protocol, tls, connections_max
-        self._evicts, self._on_refused = evicts, on_refused
+        self._on_refused = on_refused
         self._handshake_s = handshake_s if tls is not None else None
         self._loop = asyncio.get_running_loop()
         self._group = asyncio.TaskGroup()
         self._listening: list[socket.socket] = []
-        self._accepted: set[socket.socket] = set()  # closed sockets are removed at the limit
-        self._connecting: set[socket.socket] = set()
-        self._evictable: dict[socket.socket, str] = {}  # the remote hosts, oldest first
+        self._accepted: set[_Socket] = set()
+        self._connecting: set[_Socket] = set()
+        self._anonymous: dict[str, dict[_Socket, None]] = {}  # by remote host, oldest first
 
     async def start(self, host: str, port: int) -> int:
         """Listen on every address of `host` and return the bound port. Raises OSError.
@@ -86,7 +120,7 @@ class Listener:
             self._loop.remove_reader(self._listening[-1].fileno())
             self._listening.pop().close()
         for accepted in self._connecting:
-            _disconnect(accepted)
+            accepted.disconnect()
 
     async def wait_closed(self) -> None:
         """Wait for the handshakes that `close` has ended."""
@@ -106,54 +140,53 @@ class Listener:
                 self._loop.remove_reader(listening.fileno())
                 self._loop.call_later(ACCEPT_RETRY_S, self._resume, listening)
                 return
-            is_full = self._is_full()
+            is_full = len(self._accepted) >= self._connections_max
             if is_full:
                 self._on_refused()
             if is_full and not self._evict():
                 accepted.close()
             else:
-                self._admit(accepted, address[0])
+                self._admit(accepted.detach(), address[0])
             if is_full:
                 return  # let the event loop close sockets and advance handshakes
 
-    def _is_full(self) -> bool:
-        if len(self._accepted) >= self._connections_max:
-            self._accepted = {each for each in self._accepted if each.fileno() >= 0}
-            self._evictable = {s: host for s, host in self._evictable.items() if s.fileno() >= 0}
-        return len(self._accepted) >= self._connections_max
-
     def _evict(self) -> bool:
         """Disconnect the oldest anonymous connection of the host that has the most of them."""
-        if not self._evictable or len(self._accepted) >= self._connections_max + CLOSING_MAX:
+        if not self._anonymous or len(self._accepted) >= self._connections_max + CLOSING_MAX:
             return False
-        ((busiest, _),) = Counter(self._evictable.values()).most_common(1)
-        oldest = next(each for each, host in self._evictable.items() if host == busiest)
-        del self._evictable[oldest]
-        _disconnect(oldest)
+        of_busiest_host = max(self._anonymous.values(), key=len)
+        oldest = next(iter(of_busiest_host))
+        self._exempt_from_eviction(oldest)
+        oldest.disconnect()
         return True
 
-    def _admit(self, accepted: socket.socket, host: str) -> None:
+    def _exempt_from_eviction(self, accepted: _Socket) -> None:
+        of_host = self._anonymous.get(accepted.host, {})
+        of_host.pop(accepted, None)
+        if not of_host:
+            self._anonymous.pop(accepted.host, None)
+
+    def _on_closed(self, accepted: _Socket) -> None:
+        self._accepted.discard(accepted)
+        self._exempt_from_eviction(accepted)
+
+    def _admit(self, fileno: int, host: str) -> None:
+        accepted = _Socket(fileno, host, self._on_closed)
         self._accepted.add(accepted)
         self._connecting.add(accepted)
-        if self._evicts:
-            self._evictable[accepted] = host
+        self._anonymous.setdefault(host, {})[accepted] = None
         self._group.create_task(self._connect(accepted))
 
-    async def _connect(self, accepted: socket.socket) -> None:
+    async def _connect(self, accepted: _Socket) -> None:
+        protocol = partial(self._protocol, partial(self._exempt_from_eviction, accepted))
         try:
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            transport, _ = await self._loop.connect_accepted_socket(
-                self._protocol, accepted, ssl=self._tls, ssl_handshake_timeout=self._handshake_s
+            accepted.transport, _ = await self._loop.connect_accepted_socket(
+                protocol, accepted, ssl=self._tls, ssl_handshake_timeout=self._handshake_s
             )
-            if self._evicts and not transport.is_closing() and transport.get_extra_info("peercert"):
-                self._evictable.pop(accepted, None)
+            if accepted.is_disconnected:
+                accepted.disconnect()
         except OSError:  # failed handshake; includes ssl.SSLError and TimeoutError
             accepted.close()
         finally:
             self._connecting.discard(accepted)
-
-
-def _disconnect(accepted: socket.socket) -> None:
-    """End a connection. Its transport owns the descriptor, and closes it when it reads EOF."""
-    with contextlib.suppress(OSError):  # already closed or reset
-        accepted.shutdown(socket.SHUT_RDWR)

@@ -38,7 +38,7 @@ from faunadb.net.frames import (
     make_hello,
     validate_hello,
 )
-from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener
+from faunadb.net.listener import INTERNAL_CONNECTIONS_MAX, Listener, OnAuthenticated
 from faunadb.net.tls import (
     Credentials,
     certificate_cluster_ids,
@@ -131,10 +131,9 @@ class PeerNetwork:
     async def start(self, host: str, port: int) -> int:
         """Start listening for peers and return the bound port. Raises OSError."""
         self._server = Listener(
-            lambda: Channel(_InboundLink(self)),
+            lambda on_authenticated: Channel(_InboundLink(self, on_authenticated)),
             self.credentials.peer_server,
             self.settings.inbound_max,
-            evicts=True,
             handshake_s=self.settings.hello_timeout_s,
         )
         return await self._server.start(host, port)
@@ -488,8 +487,8 @@ class _OutboundLink:
 class _InboundLink:
     """A connection that a peer dialed, for receiving messages or one snapshot."""
 
-    def __init__(self, network: PeerNetwork) -> None:
-        self._network = network
+    def __init__(self, network: PeerNetwork, on_authenticated: OnAuthenticated) -> None:
+        self._network, self._on_authenticated = network, on_authenticated
         self._channel: Channel | None = None
         self._hello: Hello | None = None
         self._frames = snapshot_transfer.FrameQueue()
@@ -546,6 +545,7 @@ class _InboundLink:
             channel.close()
             return
         self._hello = hello
+        self._on_authenticated()
         network.record_hello(hello)
         network.connect_if_unknown(hello)
         channel.allow_large_frames()

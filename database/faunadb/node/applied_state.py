@@ -262,6 +262,25 @@ class AppliedState:
         lease = self._lease(self._process)
         return lease.worker if lease is not None else 0
 
+    def accepts(self, caller: Caller, now_us: int) -> bool:
+        ts = max(self.last_ts, now_us)
+        try:
+            with self._kv.read() as stored:
+                reader = MeteredReader(stored, self._clock.monotonic_s)
+                schema_of = partial(self._schema, reader, ts)
+                root = self._engine.view(reader, schema_of, ts, _defer_id_to_worker)
+                entered = self._engine.enter(Query(b"", caller=caller), root, reader.budget)
+                return not isinstance(entered, QueryResponse)
+        except OverBudget:
+            pass  # The role predicates are too expensive here, so check only the secret.
+        except INTERNAL_ERRORS as error:
+            self._engine.on_internal_error(error)
+            return False
+        try:
+            return self._schema_at(caller, ts) is not None
+        except OverBudget:
+            return False
+
     def is_read_only(self, query: Query) -> bool:
         try:
             schema = self._schema_for(query.caller)

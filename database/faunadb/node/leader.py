@@ -31,6 +31,7 @@ from faunadb.errors import (
     InvalidRequest,
     OutcomeUnknown,
     TooManyPending,
+    Unauthorized,
 )
 from faunadb.fql.runtime.budget import OverBudget
 from faunadb.model.codec import (
@@ -43,7 +44,12 @@ from faunadb.model.codec import (
     Transaction,
     encode_payload,
 )
-from faunadb.node.cluster.clock import CEILING_AHEAD_US, ClusterClock, TimestampCounter
+from faunadb.node.cluster.clock import (
+    CEILING_AHEAD_US,
+    ClusterClock,
+    TimestampCounter,
+    check_client_timestamp,
+)
 from faunadb.node.cluster.disk_admission import DiskAdmission
 from faunadb.node.cluster.read_index import ReadIndexBatcher
 from faunadb.node.query.request import Query
@@ -264,15 +270,16 @@ class Leader:
     def read_point(
         self, count: int, last_txn_ts: int, done: Callable[[int, Index], object]
     ) -> None:
-        """Issue `count` consecutive read timestamps, all greater than `last_txn_ts`.
+        """Issue `count` consecutive read timestamps.
 
         Calls `done(first_ts, index)` once leadership is confirmed. A `first_ts` of 0 means that the
         caller must retry. Raises `InvalidRequest` if `last_txn_ts` is too far in the future.
+        With a `count` of 0, nothing is issued or proposed, and `first_ts` is the current time.
         """
-        if not self._advance_past(last_txn_ts):
+        if not self._accepts_client_timestamp(last_txn_ts):
             done(0, Index(0))
             return
-        first = self._issue_read_timestamps(count)
+        first = self._issue_read_timestamps(count) if count else self.time_us
         index = self.last
         self.read_index.join(
             lambda confirmed: self._finish_read_point(done, first, index, confirmed=confirmed)
@@ -451,7 +458,7 @@ class Leader:
         the dead ranges that made the query too slow, and an evaluation at the tip cannot conflict.
         """
         try:
-            if not self._advance_past(query.last_txn_ts):
+            if not self._accepts_client_timestamp(query.last_txn_ts):
                 done(NotLeader())
                 return
             ts = self._counter.issue(self._cluster_clock.now_us())
@@ -501,7 +508,10 @@ class Leader:
     def _finish_write(
         self, query: Query, evaluated: Evaluated, ts: int, deadline_s: float, done: Done
     ) -> None:
-        if not evaluated.writes and not _needs_idempotency_record(query):
+        if evaluated.response.http_status == Unauthorized.http_status:
+            # It reveals no timestamp, and must not cause a log entry (safety rule 10).
+            self._reply_when_confirmed(evaluated.response, done)
+        elif not evaluated.writes and not _needs_idempotency_record(query):
             self._ensure_ceiling_above(ts)
             self._reply_when_confirmed(self._tip.fill_txn_time(evaluated.response, ts), done)
         elif _is_too_large(evaluated.response):
@@ -584,10 +594,10 @@ class Leader:
             self._ceiling_us = ts + CEILING_AHEAD_US
             self.propose(RaiseCeiling(self._ceiling_us))
 
-    def _advance_past(self, last_txn_ts: int) -> bool:
-        """Make all later timestamps greater than `last_txn_ts`, which a client has already seen.
+    def _accepts_client_timestamp(self, last_txn_ts: int) -> bool:
+        """Validate `last_txn_ts`, the latest timestamp that a client claims to have seen.
 
-        Return False if that cannot be validated because the cluster time is still unknown. The
+        Return False if it cannot be validated because the cluster time is still unknown. The
         timestamp may be legitimate, and may even come from a newer leader. Raises `InvalidRequest`
         if it is too far in the future.
         """
@@ -595,7 +605,7 @@ class Leader:
             now_us = self._cluster_clock.now_us()
             if now_us is None:
                 return False
-            self._counter.raise_to(last_txn_ts, now_us)
+            check_client_timestamp(last_txn_ts, now_us)
         return True
 
 

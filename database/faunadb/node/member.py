@@ -28,7 +28,7 @@ from faunadb.node.cluster.snapshot_scheduler import GRANTED, SnapshotScheduler, 
 from faunadb.node.cluster.steady_time import SteadyTime
 from faunadb.node.effects import EffectRunner
 from faunadb.node.leader import Leader, Tip
-from faunadb.node.query.request import NotReadOnly, Outcome, Query, Reply
+from faunadb.node.query.request import Caller, NotReadOnly, Outcome, Query, Reply
 from faunadb.node.routing.error_codec import encode_refusal
 from faunadb.node.routing.messages import (
     NODE_MESSAGE_KIND,
@@ -159,6 +159,10 @@ class State(Protocol):
 
     def has_lease(self, process: bytes) -> bool:
         """Return whether `process` has leased a worker number for generating document IDs."""
+        ...
+
+    def accepts(self, caller: Caller, now_us: int) -> bool:
+        """Return whether the stored state, which may be stale, authenticates `caller`."""
         ...
 
     def is_read_only(self, query: Query) -> bool:
@@ -333,6 +337,10 @@ class Member:
     def submit(self, query: Query, reply: Reply) -> None:
         """Accept a client's query. `reply` is called exactly once."""
         self.router.submit(query, reply)
+
+    def accepts(self, caller: Caller) -> bool:
+        """Return whether this member's own state, which may be stale, authenticates `caller`."""
+        return self.state.accepts(caller, self.now_us())
 
     def change_membership(
         self, make_request: Callable[[int], ChangeRequested], done: Callable[[ChangeResult], None]

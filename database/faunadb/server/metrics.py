@@ -44,6 +44,16 @@ class _Collector:
             "Client connections that were closed because the limit was reached.",
             value=float(http_state.connections_refused_total),
         )
+        yield _gauge(
+            "anonymous_buffered_bytes",
+            "Memory held for client connections that have not presented a valid secret.",
+            http_state.input.anonymous_bytes,
+        )
+        yield CounterMetricFamily(
+            "faunadb_anonymous_connections_dropped",
+            "Client connections without a valid secret that were closed to free memory.",
+            value=float(http_state.input.dropped_total),
+        )
         yield _gauge("streams", "Open event streams.", http_state.streams.count)
         yield _gauge(
             "requests_in_flight",

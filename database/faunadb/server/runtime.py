@@ -33,7 +33,7 @@ from faunadb.node.applied_state import AppliedState
 from faunadb.node.driver import MemberDriver
 from faunadb.node.member import Member
 from faunadb.node.query.engine import QueryEngine
-from faunadb.node.query.request import Query, Reply
+from faunadb.node.query.request import Caller, Query, Reply
 from faunadb.node.query.subscriptions import Subscriber
 from faunadb.node.workers.pool import WorkerPool
 from faunadb.ports import Identity, Peers
@@ -269,6 +269,12 @@ class MemberDatabase:
             )
         else:
             self.running.node.submit(query, reply)
+
+    def accepts(self, caller: Caller) -> bool:
+        results: list[bool] = []
+        if (node := self.node) is not None:
+            node.act(lambda: results.append(node.member.accepts(caller)))
+        return any(results)
 
     def read_here(self, query: Query, reply: Reply) -> None:
         running = self.running

@@ -69,6 +69,11 @@ class Authenticator:
         return Caller(role="", path=secret.database, claim=claim, requested_role=secret.role or "")
 
 
+def is_root_with_built_in_role(caller: Caller) -> bool:
+    """Return whether `caller` is valid whatever the database contains."""
+    return caller.claim is None and not caller.path and caller.role in BUILT_IN_ROLES
+
+
 def verify_caller(
     database: Database, caller: Caller, done: Callable[[Outcome | None], None]
 ) -> None:
@@ -78,7 +83,7 @@ def verify_caller(
     `responses.query_response`. The root secret with a built-in role and no path is accepted
     immediately. Any other caller is verified by running the query `null`.
     """
-    if caller.claim is None and not caller.path and caller.role in BUILT_IN_ROLES:
+    if is_root_with_built_in_role(caller):
         done(None)
         return
 

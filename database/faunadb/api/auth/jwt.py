@@ -20,14 +20,13 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.hazmat.primitives.hashes import SHA256, SHA384, SHA512
 
-from faunadb.api.ports import Database
 from faunadb.errors import FaunaError
 from faunadb.fql.auth.access_providers import audience_database, jwt_secret_claim, parse_jwt_claims
 from faunadb.fql.auth.credentials import decode_base64url
 from faunadb.fql.auth.database_scope import unauthorized
 from faunadb.fql.schema_api.endpoints import SchemaRequest
 from faunadb.model.codec import QueryResponse
-from faunadb.node.query.request import Caller, Outcome, Query
+from faunadb.node.query.request import Caller, Outcome, Query, Reply
 
 _HASHES = {"RS256": SHA256(), "RS384": SHA384(), "RS512": SHA512()}
 AuthCallback = Callable[[Caller | FaunaError], None]
@@ -89,10 +88,10 @@ def parse_token(text: str) -> Token | None:
 
 
 class JwtAuthenticator:
-    """Verifies JWT signatures and converts the tokens to callers."""
+    """Verifies JWT signatures and converts the tokens to callers. `submit` runs a query."""
 
-    def __init__(self, database: Database, keys: KeyProvider) -> None:
-        self._database, self._keys = database, keys
+    def __init__(self, submit: Callable[[Query, Reply], None], keys: KeyProvider) -> None:
+        self._submit, self._keys = submit, keys
 
     def authenticate(self, text: str, done: AuthCallback) -> None:
         """Verify the token `text`, and call `done` once with the caller or an error."""
@@ -110,7 +109,7 @@ class JwtAuthenticator:
                 self._verify_signature(token, _jwks_uri(outcome), done)
 
         request = SchemaRequest("keys", name=token.issuer, kind=str(token.database))
-        self._database.submit(Query(b"", schema=request), on_provider)
+        self._submit(Query(b"", schema=request, is_probe=True), on_provider)
 
     def _verify_signature(self, token: Token, uri: str, done: AuthCallback) -> None:
         def on_key(key: RSAPublicKey | FaunaError) -> None:

@@ -6,8 +6,9 @@ previous one. Protocol errors are queued as ready-made responses to keep their o
 An `Upgrade: h2c` offer is accepted only for event streams. HTTP/2 sends each event in its own
 frame, and Fauna's JVM driver reads only one event from each chunk of data that it receives.
 
-Note: httptools hides exceptions raised in its callbacks. The callbacks therefore only collect data.
-Requests are handled after `feed_data` returns, where a failed assertion is visible.
+Note: httptools hides exceptions raised in its callbacks. The callbacks therefore only collect data
+and look up the secret. Requests are handled after `feed_data` returns, where a failed assertion is
+visible.
 """
 
 import asyncio
@@ -23,8 +24,10 @@ from faunadb.api.responses import Headers, Response, channel_error
 from faunadb.api.routes import Request
 from faunadb.api.streams import StreamingResponse, StreamProducer
 from faunadb.api.transport.http2 import Http2, InvalidUpgradeSettings
+from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
+from faunadb.api.transport.upload import HEADER_OVERHEAD_BYTES, Upload
 
 _REASONS = {
     200: b"OK",
@@ -42,6 +45,7 @@ _REASONS = {
     500: b"Internal Server Error",
     503: b"Service Unavailable",
 }
+_PIECE_BYTES = 4096
 _LINE_BYTES = 32  # overhead counted per header line, as in HTTP/2
 _ABSOLUTE = re.compile(r"^https?://[^/?]*/?", re.IGNORECASE)  # absolute-form (RFC 9112, 3.2.2)
 _THROTTLE_S = 0.002  # pause between reads of a rejected upload, to throttle its sender
@@ -67,18 +71,22 @@ def _header_name(name: bytes) -> str:
 class Http1:
     """The protocol state of one HTTP/1.1 connection.
 
-    `server._Connection` feeds it data until it calls `switch` to upgrade to HTTP/2.
+    `intake` feeds it data until it calls `switch` to upgrade to HTTP/2.
     """
 
     def __init__(
-        self, state: ServerState, transport: asyncio.Transport, switch: Callable[[Http2], None]
+        self,
+        state: ServerState,
+        transport: asyncio.Transport,
+        intake: Intake,
+        switch: Callable[[Http2], None],
     ) -> None:
         self._state, self._limits, self._transport = state, state.limits, transport
-        self._switch = switch
+        self._intake, self._switch = intake, switch
         self._next_h2c_settings: str | None = None  # h2c offer of the request about to be reparsed
         self._h2c_settings: str | None = None  # h2c offer of the most recent request
         self._parser = httptools.HttpRequestParser(self)
-        self._queue: deque[tuple[Request | Response, bool]] = deque()
+        self._queue: deque[tuple[Upload | Response, bool]] = deque()
         self._responding = False  # a request has been dispatched and has no response yet
         self._pumping = False
         self._paused = self._throttled = self._reading_paused = False
@@ -90,18 +98,32 @@ class Http1:
         self._stalled_since_s: float | None = None
         self._stream: StreamProducer | None = None  # the streaming response in progress
         self._unsent_bytes = 0
+        self._upload: Upload | None = None  # the request whose body is being received
         self._start_message()
 
     def _start_message(self) -> None:
         self._target = b""
         self._headers: dict[str, str] = {}
-        self._body: bytes | bytearray = b""
         self._header_bytes = self._body_bytes = self._unfinished_bytes = 0
         self._in_headers = True
         self._wants_continue = False
         self._rejection: Response | None = None
 
     # ------------------------------------------------------------ input
+
+    @property
+    def buffered_bytes(self) -> int:
+        head_bytes = self._header_bytes + HEADER_OVERHEAD_BYTES * len(self._headers)
+        return head_bytes + self._unfinished_bytes + self._unsent_bytes
+
+    def piece_end(self, data: bytes, start: int) -> int:
+        """Return the end of the next piece, which completes the headers of at most two requests."""
+        if self._finished:
+            return len(data)
+        end = start + _PIECE_BYTES
+        first = data.find(b"\r\n\r\n", start, end)
+        second = data.find(b"\r\n\r\n", first + 4, end) if first >= 0 else -1
+        return second + 4 if second >= 0 else end
 
     def feed(self, data: bytes) -> None:
         """Process bytes received from the client."""
@@ -139,11 +161,25 @@ class Http1:
             self._unfinished_bytes += len(data)  # bounds a partial line buffered in the parser
         if self._limits.header_bytes_max < max(self._unfinished_bytes, self._header_bytes):
             self._fail(_BAD_REQUEST)
+        if self._upload is not None and self._upload.must_verify:
+            self._upload.verify(self._on_verified)
+        else:
+            self._send_continue()
+        return rest
+
+    def _send_continue(self) -> None:
         if self._wants_continue:
             self._wants_continue = False
             if not self._queue:
                 self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        return rest
+
+    def _on_verified(self, is_accepted: bool) -> None:  # noqa: FBT001 - a callback
+        assert self._upload is not None
+        if is_accepted:
+            self._send_continue()
+        else:
+            self._fail(self._upload)
+            self._pump()
 
     def _progress(self) -> tuple[int, bool, int]:
         """Return a value that changes when the parser completes headers or reads body data."""
@@ -157,8 +193,10 @@ class Http1:
         if not self._queue or self._parser.get_method() == b"CONNECT":
             self._fail(_BAD_REQUEST)
             return b""
-        request, keep_alive = self._queue.pop()
-        assert isinstance(request, Request)
+        upload, keep_alive = self._queue.pop()
+        assert isinstance(upload, Upload)
+        upload.release()
+        request = upload.request
         if request.headers.get("upgrade", "").lower() == "h2c":
             self._next_h2c_settings = request.headers.get("http2-settings")
         self._parser = httptools.HttpRequestParser(self)
@@ -170,14 +208,17 @@ class Http1:
         lines = [f"{request.method} {request.target} HTTP/1.1", *(f"{k}: {v}" for k, v in kept)]
         return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
-    def _fail(self, response: Response) -> None:
-        """Queue an error response after the pending requests, and stop parsing input."""
+    def _fail(self, last: Response | Upload) -> None:
+        """Queue an error or a rejected request after the pending ones, and stop parsing input."""
         if not self._finished:
-            self._state.release_body(self._body_bytes)
-            self._body_bytes, self._body = 0, b""
-            self._queue.append((response, False))
+            self._abandon_upload()
+            self._queue.append((last, False))
             self._finished = True
-            self._request_began_s = None
+
+    def _abandon_upload(self) -> None:
+        if self._upload is not None:
+            self._upload.release()
+        self._upload = self._request_began_s = None
 
     # ------------------------------------------------------------ parser callbacks
 
@@ -206,43 +247,36 @@ class Http1:
         self._in_headers, self._unfinished_bytes = False, 0
         if self._header_bytes > self._limits.header_bytes_max:
             self._rejection = _BAD_REQUEST
-            return
-        length = self._headers.get("content-length", "0")
-        if length.isdecimal() and int(length[:20]) > self._limits.request_bytes_max:
-            self._rejection = self._state.too_large
-        elif self._headers.get("expect", "").lower() == "100-continue":
-            self._wants_continue = True
-
-    def on_body(self, body: bytes) -> None:
-        if self._rejection is not None or self._finished:
-            return
-        if self._body_bytes + len(body) > self._limits.request_bytes_max:
-            self._rejection = self._state.too_large
-        elif not self._state.reserve_body(len(body)):
-            self._rejection = self._state.too_many
-        else:
-            if not self._body:
-                self._body = body  # most bodies arrive in one chunk
-            elif isinstance(self._body, bytes):
-                self._body = bytearray(self._body + body)
-            else:  # append now, because a list of tiny chunks would use far more memory
-                self._body += body
-            self._body_bytes += len(body)
-            self._unfinished_bytes = 0
-
-    def on_message_complete(self) -> None:
-        self._request_began_s = None
-        self._in_headers, self._header_bytes = True, 0
         if self._rejection is not None or self._finished:
             return
         method = self._parser.get_method().decode("latin-1")
         target = self._target.decode("latin-1")
         if target[:1] != "/":
             target = _ABSOLUTE.sub("/", target)
-        request = Request(method, target, self._headers, bytes(self._body))
-        self._queue.append((request, self._parser.should_keep_alive()))
-        self._wants_continue = False
-        self._body_bytes, self._body = 0, b""
+        request = Request(method, target, self._headers, b"")
+        assert self._request_began_s is not None
+        upload = self._upload = Upload(self._state, self._intake, request, self._request_began_s)
+        if upload.is_too_large:
+            self._rejection = self._state.too_large
+        elif self._queue or self._responding or not upload.is_trusted:
+            self._rejection = upload.reserve_headers()  # the connection limit bounds the others
+        self._wants_continue = self._headers.get("expect", "").lower() == "100-continue"
+
+    def on_body(self, body: bytes) -> None:
+        if self._rejection is None and self._upload is not None:
+            self._rejection = self._upload.add(body)
+            self._body_bytes += len(body)
+            self._unfinished_bytes = 0
+
+    def on_message_complete(self) -> None:
+        self._request_began_s = None
+        self._in_headers, self._header_bytes = True, 0
+        if self._rejection is not None or self._upload is None:
+            return
+        self._upload.finish()
+        self._queue.append((self._upload, self._parser.should_keep_alive()))
+        self._upload, self._wants_continue = None, False
+        self._target, self._headers, self._body_bytes = b"", {}, 0
 
     # ------------------------------------------------------------ request dispatch
 
@@ -260,12 +294,12 @@ class Http1:
                 self._handle(request, keep_alive=keep_alive)
         self._pumping = False
 
-    def _handle(self, request: Request, *, keep_alive: bool) -> None:
-        method, size = request.method, len(request.body)
+    def _handle(self, upload: Upload, *, keep_alive: bool) -> None:
+        request, method = upload.request, upload.request.method
         trace = response_traceparent(request.headers.get("traceparent"))
 
         def respond(response: Response | StreamingResponse) -> None:
-            self._state.release_body(size)
+            upload.release()
             if not isinstance(response, StreamingResponse):
                 self._respond(response, method, keep_alive=keep_alive, trace=trace)
             elif not self._upgrade_to_http2(response, request):
@@ -279,7 +313,7 @@ class Http1:
         if self._h2c_settings is None or busy or self._transport.is_closing():
             return False
         try:
-            http2 = Http2(self._state, self._transport, self._h2c_settings)
+            http2 = Http2(self._state, self._transport, self._intake, self._h2c_settings)
         except InvalidUpgradeSettings:
             return False
         self._transport.write(_SWITCHING)
@@ -344,7 +378,7 @@ class Http1:
         self._idle_since_s = self._state.now_s()
         if not keep:
             # A client may send all of a valid upload before it reads that it should retry.
-            is_retryable = response is self._state.too_many
+            is_retryable = response.status == self._state.too_many.status
             self._close(self._limits.request_s if is_retryable else self._limits.linger_s)
         elif self._queue or self._reading_paused:
             self._pump()
@@ -373,14 +407,17 @@ class Http1:
             if self._transport.can_write_eof():  # not possible over TLS
                 self._transport.write_eof()
             self._idle_since_s = self._state.now_s() - self._limits.idle_s + linger_s
+            self._update_reading()
         else:
             self._transport.close()
 
     def _drop(self) -> None:
-        """Discard the queued requests."""
-        held = sum(len(one.body) for one, _ in self._queue if isinstance(one, Request))
-        self._state.release_body(held)
-        self._queue.clear()
+        """Discard the queued requests and the one that is being received."""
+        self._abandon_upload()
+        while self._queue:
+            dropped, _ = self._queue.pop()
+            if isinstance(dropped, Upload):
+                dropped.release()
 
     # ------------------------------------------------------------ backpressure, timeouts, closing
 
@@ -402,35 +439,32 @@ class Http1:
     def _update_reading(self) -> None:
         full = len(self._queue) >= self._limits.requests_per_connection_max
         wait = self._paused or self._throttled or full
-        if wait == self._reading_paused or self._transport.is_closing():
+        if wait == self._reading_paused:
             return
         self._reading_paused = wait
         if wait:
-            self._transport.pause_reading()
+            self._intake.hold(self)
         else:
-            self._transport.resume_reading()
+            self._intake.release(self)
 
-    def eof(self) -> bool:
-        """Handle the client's half-close. Return whether responses are still pending."""
-        waiting = self._stream is None and (self._responding or bool(self._queue))
-        self._state.release_body(self._body_bytes)
-        self._body_bytes = 0
+    def eof(self) -> None:
+        """Handle the client's half-close. The connection closes after the pending responses."""
+        self._abandon_upload()
         self._finished = self._eof_received = True
-        self._request_began_s = None
-        return waiting
+        if self._stream is not None or not (self._responding or self._queue):
+            self._transport.close()
 
     def expire(self, now_s: float) -> None:
         """Enforce the write, request and idle timeouts. Called once a second."""
         self._count_unsent()
-        began, limits = self._request_began_s, self._limits
+        began = self._request_began_s if self._upload is None else self._upload.began_s
+        limits, is_idle = self._limits, now_s - self._idle_since_s > self._limits.idle_s
         if self._stalled_since_s is not None and now_s - self._stalled_since_s > limits.write_s:
             self._transport.abort()
         elif began is not None and now_s - began > limits.request_s:
             self._fail(_REQUEST_TIMEOUT)
             self._pump()
-        elif not self._responding and (
-            now_s - self._idle_since_s > limits.idle_s or self._state.draining
-        ):
+        elif not self._responding and ((is_idle and began is None) or self._state.draining):
             self._transport.close()
 
     def lost(self) -> None:
@@ -439,7 +473,6 @@ class Http1:
             self._stream.lost()
         self._state.unsent_bytes -= self._unsent_bytes
         self._unsent_bytes = 0
-        self._state.release_body(self._body_bytes)
-        self._body_bytes = 0
         self._finished = True
         self._drop()
+        self._parser = httptools.HttpRequestParser(None)  # ends the reference cycle

@@ -4,11 +4,15 @@ library.
 Responses produced in one iteration of the event loop are sent in a single write. Response bodies
 wait in `_unsent` until the client's flow-control window allows them.
 
+Input is parsed one frame at a time, so that `Intake` can interrupt a flood. Frame and header block
+sizes are checked before h2 buffers them, and h2 limits the size of the decoded headers.
+
 Note: resetting a stream does not cancel its query. The request counts as in flight until the query
 finishes, so a client cannot accumulate work by opening and resetting streams.
 """
 
 import asyncio
+from functools import partial
 
 import h2.config
 import h2.connection
@@ -23,11 +27,17 @@ import msgspec
 from faunadb.api.responses import Response
 from faunadb.api.routes import Request
 from faunadb.api.streams import StreamingResponse, StreamProducer
+from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
 from faunadb.api.transport.tracing import response_traceparent
+from faunadb.api.transport.upload import Upload
 
 PREFACE_BYTES = 24
 _FRAME_BYTES_MAX = 16_384  # the protocol's default maximum frame size
+_FRAME_HEAD_BYTES = 9
+_HEADERS, _CONTINUATION, _END_HEADERS = 1, 9, 4  # two frame types and their flag
+_STREAM_BYTES = 2048  # the memory of an open stream, apart from its request
+_ENCODER_TABLE_BYTES_MAX = 64 * 1024  # for response headers, whatever size the client allows
 _WINDOW_BYTES = 1024 * 1024  # flow-control window for request bodies
 # A graceful GOAWAY that rejects no request, because some may be in transit (RFC 9113, 6.8).
 _GOAWAY = hyperframe.frame.GoAwayFrame(last_stream_id=2**31 - 1).serialize()
@@ -40,14 +50,10 @@ class InvalidUpgradeSettings(Exception):
 
 
 class _Stream(msgspec.Struct):
-    """A request that is being received or, if `began_s` is None, is waiting for its response."""
+    """A request without a complete response. `upload` is None once it has been received."""
 
-    headers: dict[str, str]
-    method: str
-    target: str
-    began_s: float | None
-    body: bytearray
-    body_bytes: int = 0  # bytes reserved for the headers and the body until dispatch
+    traceparent: str  # of the response
+    upload: Upload | None = None
 
 
 class _StreamSink:
@@ -76,6 +82,12 @@ class _GracefulConnection(h2.connection.H2Connection):
     h2 would discard the responses that are not flushed yet, and reject the frames that follow.
     """
 
+    MAX_CLOSED_STREAMS = 1024  # h2 would remember 65,536, which take 6 MiB
+
+    def discard(self) -> None:
+        """End h2's reference cycle, so that its buffers are freed with the connection."""
+        self._frame_dispatch_table.clear()
+
     def _receive_goaway_frame(
         self, frame: hyperframe.frame.GoAwayFrame
     ) -> tuple[list[hyperframe.frame.Frame], list[h2.events.Event]]:
@@ -87,7 +99,7 @@ class _GracefulConnection(h2.connection.H2Connection):
 
 
 class Http2:
-    """The protocol state of one HTTP/2 connection. `server._Connection` feeds it data.
+    """The protocol state of one HTTP/2 connection. `intake` feeds it data.
 
     For an upgrade from HTTP/1.1, `h2c_settings` is the HTTP2-Settings header (RFC 7540, 3.2.1). The
     constructor writes nothing itself, so the caller can first send the 101 response and then call
@@ -95,9 +107,14 @@ class Http2:
     """
 
     def __init__(
-        self, state: ServerState, transport: asyncio.Transport, h2c_settings: str | None = None
+        self,
+        state: ServerState,
+        transport: asyncio.Transport,
+        intake: Intake,
+        h2c_settings: str | None = None,
     ) -> None:
         self._state, self._limits, self._transport = state, state.limits, transport
+        self._intake = intake
         config = h2.config.H2Configuration(client_side=False, header_encoding=None)
         self._h2 = _GracefulConnection(config)
         self._streams: dict[int, _Stream] = {}
@@ -105,9 +122,12 @@ class Http2:
         self._unsent_bytes = 0
         self._producers: dict[int, StreamProducer] = {}  # streaming responses by stream ID
         self._in_flight = 0
-        self._resets = 0
-        # Frame boundary tracking for `_is_overlong`: bytes to skip, and a partial length field.
-        self._skip, self._head = PREFACE_BYTES, b""
+        self._resets = self._anonymous_frames = 0
+        self._frame_bytes_left = PREFACE_BYTES  # of the current frame, after its header
+        self._frame_head = b""  # the incomplete header of the next frame
+        self._frame_bytes = self._block_bytes = 0  # of the current frame and header block
+        self._ends_block = True
+        self._block_began_s: float | None = None
         self._closed = False
         self._goaway_received = self._goaway_sent = False
         self._paused = False
@@ -140,19 +160,54 @@ class Http2:
 
     def start_upgraded_stream(self, request: Request, streaming: StreamingResponse) -> None:
         """Start the response to the request that carried the upgrade, which becomes stream 1."""
-        self._streams[1] = _Stream(
-            request.headers, request.method, request.target, None, bytearray()
-        )
+        self._streams[1] = _Stream(response_traceparent(request.headers.get("traceparent")))
         self._begin_streaming(1, streaming)
 
     # ------------------------------------------------------------ input
 
-    def feed(self, data: bytes) -> None:
-        """Process bytes received from the client."""
+    @property
+    def buffered_bytes(self) -> int:
+        input_bytes = self._block_bytes + (self._frame_bytes if self._frame_bytes_left else 0)
+        output_bytes = self._unsent_bytes + self._transport.get_write_buffer_size()
+        return input_bytes + output_bytes + _STREAM_BYTES * len(self._streams)
+
+    def piece_end(self, data: bytes, start: int) -> int:
+        """Return the end of the current frame, or of `data`. Close if the frame is refused."""
+        if not self._frame_bytes_left and not self._closed:
+            end = start + _FRAME_HEAD_BYTES - len(self._frame_head)
+            self._frame_head += data[start:end]
+            if len(self._frame_head) < _FRAME_HEAD_BYTES:
+                return len(data)
+            head, self._frame_head, start = self._frame_head, b"", end
+            self._begin_frame(int.from_bytes(head[:3], "big"), kind=head[3], flags=head[4])
         if self._closed:
-            return
-        if self._is_overlong(data):
+            return len(data)
+        count = min(self._frame_bytes_left, len(data) - start)
+        self._frame_bytes_left -= count
+        if self._ends_block and not self._frame_bytes_left:
+            self._block_bytes, self._block_began_s = 0, None
+        return start + count
+
+    def _begin_frame(self, length: int, *, kind: int, flags: int) -> None:
+        self._frame_bytes = self._frame_bytes_left = length
+        if kind in (_HEADERS, _CONTINUATION):
+            self._block_bytes += length
+            self._block_began_s = self._block_began_s or self._state.now_s()
+            self._ends_block = bool(flags & _END_HEADERS)
+        self._anonymous_frames += not self._intake.is_authenticated
+        if length > _FRAME_BYTES_MAX:
             self._close(_ERROR.FRAME_SIZE_ERROR)
+        elif (
+            self._block_bytes > self._limits.header_bytes_max
+            or self._anonymous_frames > 2 * self._limits.anonymous_frames_max
+        ):
+            self._close(_ERROR.ENHANCE_YOUR_CALM)
+        elif self._anonymous_frames > self._limits.anonymous_frames_max:
+            self._send_goaway()  # a health checker reconnects without losing a request
+
+    def feed(self, data: bytes) -> None:
+        """Process the piece of input that `piece_end` has delimited."""
+        if self._closed:
             return
         try:
             events = self._h2.receive_data(data)
@@ -162,25 +217,25 @@ class Http2:
         for event in events:
             if not self._closed:
                 self._on_event(event)
-        self._flush()
+        if events:
+            self._verify_secret(events[0])
+        self._schedule_flush()
 
-    def _is_overlong(self, data: bytes) -> bool:
-        """Return whether a frame declares an excessive length. h2 would buffer it before
-        checking.
-        """
-        at, size = self._skip, len(data)
-        while at < size:
-            head = self._head + data[at : at + 3 - len(self._head)]
-            at += len(head) - len(self._head)
-            self._head = head
-            if len(head) == 3:
-                length = int.from_bytes(head, "big")
-                if length > _FRAME_BYTES_MAX:
-                    return True
-                self._head = b""
-                at += 6 + length
-        self._skip = at - size
-        return False
+    def _verify_secret(self, event: h2.events.Event) -> None:
+        """Verify the secret of the event's request, if its body is about to become large."""
+        if isinstance(event, h2.events.RequestReceived | h2.events.DataReceived):
+            stream_id = event.stream_id or 0
+            upload = self._upload(stream_id)
+            if upload is not None and upload.must_verify:
+                upload.verify(partial(self._on_verified, stream_id))
+
+    def _on_verified(self, stream_id: int, is_accepted: bool) -> None:  # noqa: FBT001 - a callback
+        if not is_accepted:
+            self._dispatch(stream_id)
+
+    def _upload(self, stream_id: int) -> Upload | None:
+        stream = self._streams.get(stream_id)
+        return None if stream is None else stream.upload
 
     def _on_event(self, event: h2.events.Event) -> None:
         match event:
@@ -189,14 +244,21 @@ class Http2:
             case h2.events.DataReceived():
                 self._on_data(event)
             case h2.events.StreamEnded():
-                self._on_request_complete(event.stream_id or 0)
+                self._dispatch(event.stream_id or 0)
             case h2.events.StreamReset():
                 self._on_reset(event.stream_id)
             case h2.events.WindowUpdated() | h2.events.RemoteSettingsChanged():
+                self._limit_encoder_table()
                 for stream_id in list(self._unsent):
                     self._send_body(stream_id)
             case h2.events.ConnectionTerminated():
                 self._on_goaway(event)
+
+    def _limit_encoder_table(self) -> None:
+        encoder = self._h2.encoder
+        if encoder.header_table_size > _ENCODER_TABLE_BYTES_MAX:
+            encoder.table_size_changes.clear()
+            encoder.header_table_size = _ENCODER_TABLE_BYTES_MAX
 
     def _on_goaway(self, event: h2.events.ConnectionTerminated) -> None:
         """Close the connection, but after a graceful GOAWAY only when all responses are sent."""
@@ -210,64 +272,48 @@ class Http2:
             bytes(name).decode("latin-1"): bytes(value).decode("latin-1")
             for name, value in event.headers or ()
         }
-        stream = _Stream(
-            headers=fields,
-            method=fields.get(":method", ""),
-            target=fields.get(":path", ""),
-            began_s=self._state.now_s(),
-            body=bytearray(),
-        )
         stream_id = event.stream_id or 0
-        self._streams[stream_id] = stream
-        head_bytes = sum(len(name) + len(value) for name, value in fields.items())
         if self._in_flight >= self._limits.requests_per_connection_max:
             self._reset(stream_id, _ERROR.REFUSED_STREAM)
-        elif self._state.reserve_body(head_bytes):
-            stream.body_bytes = head_bytes
-        else:
-            self._refuse(stream_id, self._state.too_many)
+            self._on_reset(stream_id)  # h2 will not report the client's own reset of this stream
+            return
+        request = Request(fields.get(":method", ""), fields.get(":path", ""), fields, b"")
+        upload = Upload(self._state, self._intake, request, self._state.now_s())
+        self._streams[stream_id] = _Stream(response_traceparent(fields.get("traceparent")), upload)
+        rejection = self._state.too_large if upload.is_too_large else upload.reserve_headers()
+        if rejection is not None:
+            self._refuse(stream_id, rejection)
 
     def _on_data(self, event: h2.events.DataReceived) -> None:
         stream_id = event.stream_id or 0
         length = event.flow_controlled_length or 0
         self._h2.acknowledge_received_data(length, stream_id)
-        stream = self._streams.get(stream_id)
-        data = event.data or b""
-        if stream is None or stream.began_s is None or not data:
-            return
-        if stream.body_bytes + len(data) > self._limits.request_bytes_max:
-            self._refuse(stream_id, self._state.too_large)
-        elif not self._state.reserve_body(len(data)):
-            self._refuse(stream_id, self._state.too_many)
-        else:
-            stream.body += data
-            stream.body_bytes += len(data)
+        upload = self._upload(stream_id)
+        if upload is not None and event.data and (rejection := upload.add(event.data)):
+            self._refuse(stream_id, rejection)
 
-    def _on_request_complete(self, stream_id: int) -> None:
-        """Dispatch a fully received request."""
-        stream = self._streams.get(stream_id)
-        if stream is None or stream.began_s is None:
+    def _dispatch(self, stream_id: int) -> None:
+        """Dispatch a request that is complete, or whose secret was rejected."""
+        upload = self._upload(stream_id)
+        if upload is None:
             return
-        stream.began_s = None
-        size, stream.body_bytes = stream.body_bytes, 0
-        request = Request(stream.method, stream.target, stream.headers, bytes(stream.body))
-        stream.body = bytearray()
+        self._streams[stream_id].upload = None
+        upload.finish()
         self._in_flight += 1
 
         def respond(response: Response | StreamingResponse) -> None:
             self._in_flight -= 1
-            self._state.release_body(size)
+            upload.release()
             if isinstance(response, StreamingResponse):
                 self._begin_streaming(stream_id, response)
                 return
-            self._respond(stream_id, response, head_only=stream.method == "HEAD")
+            self._respond(stream_id, response, head_only=upload.request.method == "HEAD")
 
-        self._state.dispatch(request, respond)
+        self._state.dispatch(upload.request, respond)
 
     def _refuse(self, stream_id: int, response: Response) -> None:
         """Respond before the request is complete, and discard the rest of its body."""
         self._release(self._streams[stream_id])
-        self._streams[stream_id].began_s = None
         self._respond(stream_id, response, head_only=False)
 
     def _reset(self, stream_id: int, code: h2.errors.ErrorCodes) -> None:
@@ -294,8 +340,9 @@ class Http2:
 
     def _release(self, stream: _Stream) -> None:
         """Release the memory reserved for an incomplete request."""
-        self._state.release_body(stream.body_bytes)
-        stream.body_bytes, stream.body = 0, bytearray()
+        if stream.upload is not None:
+            stream.upload.release()
+        stream.upload = None
 
     # ------------------------------------------------------------ output
 
@@ -308,7 +355,7 @@ class Http2:
             (":status", str(response.status)),
             *response.headers,
             ("content-length", str(len(response.body))),
-            ("traceparent", self._traceparent(stream_id)),
+            ("traceparent", self._streams[stream_id].traceparent),
         ]
         body = b"" if head_only else response.body
         self._h2.send_headers(stream_id, headers, end_stream=not body)
@@ -318,15 +365,12 @@ class Http2:
             self._remove_stream(stream_id)
             self._schedule_flush()
 
-    def _traceparent(self, stream_id: int) -> str:
-        return response_traceparent(self._streams[stream_id].headers.get("traceparent"))
-
     def _begin_streaming(self, stream_id: int, streaming: StreamingResponse) -> None:
         """Send the headers of a streaming response and start its producer."""
         if self._closed or stream_id not in self._streams:
             streaming.stream.lost()
             return
-        trace = ("traceparent", self._traceparent(stream_id))
+        trace = ("traceparent", self._streams[stream_id].traceparent)
         headers = [(":status", str(streaming.status)), *streaming.headers, trace]
         self._h2.send_headers(stream_id, headers)
         self._producers[stream_id] = streaming.stream
@@ -434,14 +478,13 @@ class Http2:
         """Stop reading requests, because the client is not reading its responses."""
         self._paused = True
         self._progress_s = self._state.now_s()
-        self._transport.pause_reading()
+        self._intake.hold(self)
 
     def resume(self) -> None:
         self._paused = False
         for producer in list(self._producers.values()):
             producer.drained()
-        if not self._transport.is_closing():
-            self._transport.resume_reading()
+        self._intake.release(self)
 
     def expire(self, now_s: float) -> None:
         """Enforce the write, request and idle timeouts. Called once a second."""
@@ -449,8 +492,11 @@ class Http2:
         if stalled and now_s - self._progress_s > self._limits.write_s:
             self._transport.abort()
             return
+        late_s = now_s - self._limits.request_s
+        if self._block_began_s is not None and self._block_began_s < late_s:
+            self._close(_ERROR.ENHANCE_YOUR_CALM)
         for stream_id, stream in list(self._streams.items()):
-            if stream.began_s is not None and now_s - stream.began_s > self._limits.request_s:
+            if stream.upload is not None and stream.upload.began_s < late_s and not self._closed:
                 self._reset(stream_id, _ERROR.CANCEL)
         if self._state.closing and not self._in_flight:
             self._send_goaway()
@@ -465,3 +511,4 @@ class Http2:
         self._closed = True
         for stream_id in list(self._streams):
             self._remove_stream(stream_id)
+        self._h2.discard()

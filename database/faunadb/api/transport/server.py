@@ -19,8 +19,9 @@ from faunadb.api.routes import Routes
 from faunadb.api.streams import Streams
 from faunadb.api.transport.http1 import Http1
 from faunadb.api.transport.http2 import Http2
+from faunadb.api.transport.intake import Intake
 from faunadb.api.transport.server_state import ServerState
-from faunadb.net.listener import Listener
+from faunadb.net.listener import Listener, OnAuthenticated
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 _SWEEP_S = 1.0
@@ -63,8 +64,8 @@ class HttpServer:
         """Fetch JWKS in the background until cancelled."""
         await self._keys.run()
 
-    def _accept(self) -> "_Connection":
-        return _Connection(self.state, self._connections)
+    def _accept(self, on_authenticated: OnAuthenticated) -> "_Connection":
+        return _Connection(self.state, self._connections, on_authenticated)
 
     def _count_refused(self) -> None:
         self.state.connections_refused_total += 1
@@ -110,7 +111,11 @@ class HttpServer:
 class _Connection(asyncio.Protocol):
     """Detects the HTTP version of a connection and forwards transport events to its handler."""
 
-    def __init__(self, state: ServerState, connections: "set[_Connection]") -> None:
+    def __init__(
+        self, state: ServerState, connections: "set[_Connection]", on_authenticated: OnAuthenticated
+    ) -> None:
+        self._on_authenticated = on_authenticated
+        self._intake: Intake  # set by `connection_made`
         self._state, self._connections = state, connections
         self._transport: asyncio.Transport | None = None
         self._protocol: Http1 | Http2 | None = None
@@ -120,6 +125,7 @@ class _Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop transports implement the interface of asyncio.Transport without subclassing it.
         self._transport = transport = cast("asyncio.Transport", transport)
+        self._intake = Intake(self._state.input, transport, self._on_authenticated)
         if self._state.draining:
             transport.abort()
             return
@@ -128,42 +134,43 @@ class _Connection(asyncio.Protocol):
         transport.set_write_buffer_limits(high=_WRITE_BUFFER_BYTES)
 
     def data_received(self, data: bytes) -> None:
-        if self._protocol is not None:
-            self._protocol.feed(data)
-            return
-        assert self._transport is not None
-        self._first_bytes += data
-        if self._first_bytes.startswith(_PREFACE):
-            self._protocol = Http2(self._state, self._transport)
-        elif self._first_bytes.startswith(b"PRI ") and not _PREFACE.startswith(self._first_bytes):
-            self._protocol = http1 = Http1(self._state, self._transport, self._switch)
-            http1.refuse()
-        elif not _PREFACE.startswith(self._first_bytes):
-            self._protocol = Http1(self._state, self._transport, self._switch)
-        else:
-            return
-        first, self._first_bytes = self._first_bytes, b""
-        self._protocol.feed(first)
+        if self._protocol is None:
+            data = self._first_bytes = self._first_bytes + data
+            if len(data) < len(_PREFACE) and _PREFACE.startswith(data):
+                return
+            self._first_bytes = b""
+            self._select_protocol(data)
+        self._intake.received(data)
 
-    def _switch(self, http2: Http2) -> None:
-        self._protocol = http2
+    def _select_protocol(self, first_bytes: bytes) -> None:
+        assert self._transport is not None
+        if first_bytes.startswith(_PREFACE):
+            self._switch(Http2(self._state, self._transport, self._intake))
+            return
+        http1 = Http1(self._state, self._transport, self._intake, self._switch)
+        self._switch(http1)
+        if first_bytes.startswith(b"PRI "):
+            http1.refuse()
+
+    def _switch(self, protocol: Http1 | Http2) -> None:
+        self._protocol = self._intake.parser = protocol
 
     def eof_received(self) -> bool:
         """Keep a half-closed HTTP/1.1 connection open for its responses, except over TLS."""
         assert self._transport is not None
-        if self._transport.get_extra_info("sslcontext") is not None:
+        is_tls = self._transport.get_extra_info("sslcontext") is not None
+        if is_tls or not isinstance(self._protocol, Http1):
             return False
-        return (
-            self._protocol is not None
-            and isinstance(self._protocol, Http1)
-            and self._protocol.eof()
-        )
+        self._intake.after_input(self._protocol.eof)
+        return True
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's name
         self._connections.discard(self)
         self._state.connections = len(self._connections)
+        self._intake.close()
         if self._protocol is not None:
             self._protocol.lost()
+        self._protocol = None  # free its buffers without waiting for the garbage collector
 
     def pause_writing(self) -> None:
         if self._protocol is not None:
@@ -176,6 +183,7 @@ class _Connection(asyncio.Protocol):
     def expire(self, now_s: float) -> None:
         if self._protocol is not None:
             self._protocol.expire(now_s)
+            self._intake.measure()
         elif now_s - self._began_s > self._state.limits.request_s or self._state.draining:
             self.abort()
 

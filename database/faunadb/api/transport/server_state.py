@@ -11,6 +11,7 @@ from faunadb.api.limits import Limits
 from faunadb.api.responses import Response, error_response
 from faunadb.api.routes import Request, Respond, Routes
 from faunadb.api.streams import StreamingResponse, Streams
+from faunadb.api.transport.intake import InputBudgets
 from faunadb.errors import RequestTooLarge, TooManyPending
 from faunadb.histogram import Histogram
 
@@ -22,7 +23,8 @@ class ServerState:
 
     def __init__(self, routes: Routes, limits: Limits, now_s: Callable[[], float]) -> None:
         self.limits, self.now_s = limits, now_s
-        self._routes = routes
+        self._routes, self.gate = routes, routes.gate
+        self.input = InputBudgets(limits.anonymous_bytes_max)
         self.connections = 0
         self.connections_refused_total = 0
         self.requests_in_flight = 0
@@ -37,9 +39,12 @@ class ServerState:
         self.too_many = error_response(TooManyPending("Too many pending requests", retry_after_s=1))
 
     def dispatch(self, request: Request, respond: Respond) -> None:
-        """Route a request, or reject it if too many are in flight."""
+        """Route a request, or reject it if too many are in flight.
+
+        Requests whose secret is still being verified have a limit of their own, in `Gate`.
+        """
         self.requests_total += 1
-        if self.requests_in_flight >= self.limits.requests_in_flight_max:
+        if self.requests_in_flight - self.gate.pending >= self.limits.requests_in_flight_max:
             respond(self.too_many)
             return
         self.requests_in_flight += 1
@@ -60,9 +65,9 @@ class ServerState:
     def streams(self) -> Streams:
         return self._routes.streams
 
-    def reserve_body(self, size_bytes: int) -> bool:
-        """Reserve memory for request body bytes. Return False if that would exceed the limit."""
-        if self.bodies_bytes + size_bytes > self.limits.bodies_bytes_max:
+    def reserve_body(self, size_bytes: int, limit_bytes: int) -> bool:
+        """Reserve memory for a request. Return False if the total would exceed `limit_bytes`."""
+        if self.bodies_bytes + size_bytes > limit_bytes:
             return False
         self.bodies_bytes += size_bytes
         return True

@@ -280,14 +280,13 @@ class TimestampCounter:
         self.last_us = first + count - 1
         return first
 
-    def raise_to(self, last_txn_ts: int, now_us: int) -> None:
-        """Make all later timestamps greater than `last_txn_ts`.
 
-        Raises `InvalidRequest` if it is above the counter and more than a minute ahead of `now_us`,
-        because this cluster cannot have issued it. The limit is relative to the clock. If it were
-        relative to the counter, repeated requests could push the counter ahead without bound.
-        """
-        if last_txn_ts > max(self.last_us, now_us + LAST_TXN_TS_AHEAD_MAX_US):
-            formatted = format_time(Time.from_micros(last_txn_ts))
-            raise InvalidRequest(f"Cannot read at {formatted}, it is too far in the future.")
-        self.last_us = max(self.last_us, last_txn_ts)
+def check_client_timestamp(last_txn_ts: int, now_us: int) -> None:
+    """Raise `InvalidRequest` if `last_txn_ts` is more than a minute ahead of `now_us`.
+
+    A client's timestamp has no other effect. Every query sees all committed writes, so one that
+    this cluster issued is already honoured, and any other must not move the time (safety rule 10).
+    """
+    if last_txn_ts > now_us + LAST_TXN_TS_AHEAD_MAX_US:
+        formatted = format_time(Time.from_micros(last_txn_ts))
+        raise InvalidRequest(f"Cannot read at {formatted}, it is too far in the future.")

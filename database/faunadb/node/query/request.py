@@ -51,6 +51,9 @@ class Query(msgspec.Struct, frozen=True, array_like=True):
     schema: SchemaRequest | None = None  # set for a schema API request
     hints: bool = False  # include performance hints in the summary
     typecheck_unspecified: bool = False  # use the database's setting and ignore `typecheck`
+    # A read that only checks a secret. It sees every committed write, but gets no timestamp of its
+    # own, so it can cause no log entry. Its `txn_ts` must not reach a client.
+    is_probe: bool = False
 
 
 class NotReadOnly(Exception):

@@ -35,7 +35,10 @@ class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class ReadPointRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A request for `count` read timestamps, all above `last_txn_ts` (safety rules 8 and 10)."""
+    """A request for `count` read timestamps (safety rule 8), which may be none.
+
+    The request is refused if `last_txn_ts` is too far in the future (safety rule 10).
+    """
 
     call: int
     count: int

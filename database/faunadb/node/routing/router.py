@@ -177,13 +177,14 @@ class Router:
         if not reads:
             return
         highest = max(self._pending[read].query.last_txn_ts for read in reads)
+        count = sum(not self._pending[read].query.is_probe for read in reads)
         leader = self._local.leader
         call = self._next_call()
         self._read_batches[call] = _ReadBatch(leader, reads)
         if leader == self._local.own_id:
-            self._local.read_point(len(reads), highest, lambda p: self._on_read_point(call, p))
+            self._local.read_point(count, highest, lambda p: self._on_read_point(call, p))
             return
-        request = ReadPointRequest(call, len(reads), highest)
+        request = ReadPointRequest(call, count, highest)
         if not leader or not self._local.send(leader, request):
             del self._read_batches[call]
             self._unsent.extend(reads)
@@ -304,8 +305,13 @@ class Router:
             for read in reads:
                 self._retry(read)
         else:
-            for nth, read in enumerate(reads):
-                self._read_at(read, ReadPoint(point.call, point.ts + nth, point.index))
+            ts = point.ts
+            for read in reads:
+                is_probe = self._pending[read].query.is_probe
+                self._read_at(
+                    read, ReadPoint(point.call, point.ts if is_probe else ts, point.index)
+                )
+                ts += not is_probe
 
     def _read_at(self, call: int, point: ReadPoint) -> None:
         pending = self._pending[call]

@@ -1,6 +1,7 @@
 """Tests of the operator's watchdog and health endpoints."""
 
 import asyncio
+import contextlib
 import time
 
 import aiohttp
@@ -8,6 +9,7 @@ import kopf
 import pytest
 from aiohttp import web
 
+from fauna_operator.manager import health
 from fauna_operator.manager.health import run_watchdog, serve_health
 from fauna_operator.manager.watch import WatchMonitor
 from fauna_operator.manager.watchdog import (
@@ -75,6 +77,32 @@ def test_health_endpoints_report_stalled_watch_and_leadership() -> None:
         (503, f"{PODS} has had no response for 240 s"),
         (200, "leader"),
     ] == asyncio.run(probe())
+
+
+@pytest.mark.parametrize(
+    ("limit", "value"), [("CONNECTIONS_MAX", 1), ("CONNECTION_S", 0.5), ("REQUEST_BYTES_MAX", 100)]
+)
+def test_unfinished_request_is_dropped_and_probe_succeeds(
+    monkeypatch: pytest.MonkeyPatch, limit: str, value: float
+) -> None:
+    """Each of the three limits ends the connection on its own."""
+    monkeypatch.setattr(health, "CONNECTION_S", 10 * HANG_S)
+    monkeypatch.setattr(health, limit, value)
+    head = b"GET /livez HTTP/1.1\r\nhost: x\r\n"
+
+    async def run() -> None:
+        async with asyncio.timeout(HANG_S), serve_health(0, Watchdog(), Metrics()) as port:
+            unfinished, first = await asyncio.open_connection("127.0.0.1", port)
+            first.write(head + b"x: " + b"a" * 100)
+            probe, second = await asyncio.open_connection("127.0.0.1", port)
+            second.write(head + b"\r\n")
+            assert (await probe.read()).startswith(b"HTTP/1.1 200")
+            with contextlib.suppress(ConnectionError):
+                assert b"" == await unfinished.read()
+            first.close()
+            second.close()
+
+    asyncio.run(run())
 
 
 def test_stalled_watch_makes_watchdog_raise() -> None:

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 import uvloop
 
-from faunadb.net.listener import ACCEPT_RETRY_S, Listener
+from faunadb.net.listener import ACCEPT_RETRY_S, Listener, OnAuthenticated
 
 HANG_S = 10.0
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -18,16 +18,21 @@ Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 class Clients:
     """Connections to a listener that greets each with one byte."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, anonymous: bool) -> None:
+        self.anonymous = anonymous
         self.port = 0
         self.transports: list[asyncio.BaseTransport] = []
 
-    def protocol(self) -> asyncio.Protocol:
-        transports = self.transports
+    def protocol(self, on_authenticated: OnAuthenticated) -> asyncio.Protocol:
+        transports, anonymous = self.transports, self.anonymous
 
         class Greeter(asyncio.Protocol):
             def connection_made(self, transport: asyncio.BaseTransport) -> None:
                 transports.append(transport)
+                if anonymous:  # such a connection does not notice that its socket was shut down
+                    asyncio.get_running_loop().call_soon(transport.pause_reading)  # type: ignore[attr-defined]
+                else:
+                    on_authenticated()
                 transport.write(b"!")  # type: ignore[attr-defined]
 
         return Greeter()
@@ -40,9 +45,9 @@ class Clients:
 
 
 @contextlib.asynccontextmanager
-async def listening(connections_max: int, *, evicts: bool) -> AsyncIterator[Clients]:
-    clients = Clients()
-    listener = Listener(clients.protocol, None, connections_max, evicts=evicts)
+async def listening(connections_max: int, *, anonymous: bool) -> AsyncIterator[Clients]:
+    clients = Clients(anonymous=anonymous)
+    listener = Listener(clients.protocol, None, connections_max)
     clients.port = await listener.start("127.0.0.1", 0)
     try:
         async with asyncio.timeout(HANG_S):
@@ -56,7 +61,7 @@ async def listening(connections_max: int, *, evicts: bool) -> AsyncIterator[Clie
 
 def test_connection_over_the_limit_is_refused_until_another_closes() -> None:
     async def run() -> None:
-        async with listening(2, evicts=False) as clients:
+        async with listening(2, anonymous=False) as clients:
             connected = [await clients.connect() for _ in range(3)]
             assert [b"!", b"!", b""] == [greeting for greeting, _ in connected]
             reader, writer = connected[0][1]
@@ -69,7 +74,7 @@ def test_connection_over_the_limit_is_refused_until_another_closes() -> None:
 
 def test_oldest_anonymous_connection_of_the_busiest_host_is_evicted() -> None:
     async def run() -> None:
-        async with listening(3, evicts=True) as clients:
+        async with listening(3, anonymous=True) as clients:
             _, probe = await clients.connect("127.0.0.2")
             flood = [await clients.connect() for _ in range(2)]
             for oldest in range(20):
@@ -94,7 +99,7 @@ def test_accept_is_retried_after_a_pause_when_descriptors_run_out(
         return accept(listening)
 
     async def run() -> None:
-        async with listening(2, evicts=False) as clients:
+        async with listening(2, anonymous=False) as clients:
             assert b"!" == (await clients.connect())[0]
 
     monkeypatch.setattr(socket.socket, "accept", failing_accept)

@@ -7,7 +7,7 @@ import random
 import re
 import socket
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import h2.config
 import h2.connection
@@ -21,39 +21,21 @@ from fauna.errors import AuthenticationError, QueryCheckError
 
 from faunadb.api.limits import Limits
 from faunadb.api.transport.http2 import _GracefulConnection
+from support.http_client import (
+    HANG_S,
+    H2Client,
+    assert_still_serving,
+    connected,
+    http1_head,
+    http1_query,
+    until_closed,
+    wait_until,
+)
 from support.http_server import ServerThread, query_body, running_server
 
 FUZZ = int(os.environ.get("FAUNA_FUZZ", "150"))
-HANG_S = 10.0
 UPGRADE = b"connection: upgrade\r\nupgrade: h2c\r\n"
 AUTH = {"authorization": "Bearer secret"}
-
-
-@contextlib.contextmanager
-def connected(server: ServerThread) -> Iterator[socket.socket]:
-    with socket.create_connection(("127.0.0.1", server.port), timeout=HANG_S) as sock:
-        yield sock
-
-
-def until_closed(sock: socket.socket) -> bytes:
-    received = b""
-    with contextlib.suppress(ConnectionResetError):
-        while chunk := sock.recv(65536):
-            received += chunk
-    return received
-
-
-def http1_query(text: str = "1", extra: bytes = b"") -> bytes:
-    body = query_body(text)
-    return (
-        b"POST /query/1 HTTP/1.1\r\nhost: x\r\nauthorization: Bearer secret\r\n%s"
-        b"content-length: %d\r\n\r\n%s"
-    ) % (extra, len(body), body)
-
-
-def assert_still_serving(server: ServerThread) -> None:
-    with httpx.Client() as client:
-        assert 200 == client.get(f"{server.url}/ping", timeout=HANG_S).status_code
 
 
 @pytest.mark.parametrize("http2", [False, True])
@@ -240,7 +222,8 @@ def test_a_chunked_body_over_the_limit_is_413() -> None:
     """The limit also applies to a body without a Content-Length."""
     with running_server(Limits(request_bytes_max=100_000)) as server, connected(server) as sock:
         sock.sendall(
-            b"POST /query/1 HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n"
+            b"POST /query/1 HTTP/1.1\r\nauthorization: Bearer secret\r\n"
+            b"transfer-encoding: chunked\r\n\r\n"
             b"ffff\r\n" + b"x" * 0xFFFF + b"\r\nffff\r\n" + b"x" * 0xFFFF + b"\r\n"
         )
         assert until_closed(sock).startswith(b"HTTP/1.1 413")
@@ -253,7 +236,7 @@ def test_partial_bodies_share_one_memory_limit() -> None:
         running_server(Limits(bodies_bytes_max=100_000)) as server,
         contextlib.ExitStack() as stack,
     ):
-        head = b"POST /query/1 HTTP/1.1\r\nhost: x\r\ncontent-length: 60000\r\n\r\n"
+        head = http1_head(60_000)
         first, second = (stack.enter_context(connected(server)) for _ in range(2))
         first.sendall(head + b"x" * 50_001)
         wait_until(lambda: server.http_server.state.bodies_bytes == 50_001)
@@ -381,10 +364,12 @@ def test_clients_that_do_not_read_share_one_limit() -> None:
 
 
 def test_connection_over_the_limit_is_closed() -> None:
-    """The existing connections are not affected."""
+    """The existing connections are not affected, because they are authenticated."""
     with running_server(Limits(connections_max=2)) as server, contextlib.ExitStack() as stack:
         accepted = [stack.enter_context(connected(server)) for _ in range(2)]
-        wait_until(lambda: server.http_server.state.connections == 2)
+        for sock in accepted:
+            sock.sendall(http1_query())
+            assert sock.recv(65536).startswith(b"HTTP/1.1 200")
         assert b"" == until_closed(stack.enter_context(connected(server)))
         for sock in accepted:
             sock.sendall(http1_query("1", b"connection: close\r\n"))
@@ -448,53 +433,6 @@ def test_drain_completes_pending_requests_and_closes() -> None:
 
 
 # ---------------------------------------------------------------- HTTP/2
-
-
-class H2Client:
-    """A low-level HTTP/2 client, for behaviour that httpx cannot produce."""
-
-    def __init__(self, sock: socket.socket) -> None:
-        self.sock = sock
-        self.h2 = h2.connection.H2Connection(h2.config.H2Configuration(client_side=True))
-        self.events: list[h2.events.Event] = []
-
-    def begin(self, window: int | None = None) -> None:
-        if window is not None:
-            code = h2.settings.SettingCodes.INITIAL_WINDOW_SIZE
-            self.h2.local_settings = h2.settings.Settings(
-                client=True, initial_values={code: window}
-            )
-        self.h2.initiate_connection()
-        self.flush()
-
-    def flush(self) -> None:
-        self.sock.sendall(self.h2.data_to_send())
-
-    def send_query(self, text: str = "1") -> int:
-        stream = self.h2.get_next_available_stream_id()
-        headers = [
-            (":method", "POST"),
-            (":path", "/query/1"),
-            (":scheme", "http"),
-            (":authority", "x"),
-            ("authorization", "Bearer secret"),
-        ]
-        self.h2.send_headers(stream, headers)
-        self.h2.send_data(stream, query_body(text), end_stream=True)
-        return int(stream)
-
-    def receive(self) -> list[h2.events.Event]:
-        data = self.sock.recv(65536)
-        events = self.h2.receive_data(data) if data else []
-        self.events += events
-        return events
-
-    def receive_until(self, kind: type[h2.events.Event], count: int = 1) -> None:
-        deadline = time.monotonic() + HANG_S
-        while sum(isinstance(event, kind) for event in self.events) < count:
-            assert time.monotonic() < deadline
-            self.receive()
-            self.flush()
 
 
 def test_http2_streams_run_concurrently(server: ServerThread) -> None:
@@ -614,10 +552,3 @@ def test_rapid_resets_close_the_connection() -> None:
         server.release_held()
         wait_until(lambda: server.http_server.state.requests_in_flight == 0)
         assert_still_serving(server)
-
-
-def wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + HANG_S
-    while not condition():
-        assert time.monotonic() < deadline, "timed out waiting for the condition"
-        time.sleep(0.005)

@@ -5,7 +5,7 @@ import shutil
 import socket
 import ssl
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 import httpx
@@ -115,7 +115,7 @@ def test_renewed_certificate_is_used_for_new_connections(
 def test_pending_handshakes_count_toward_the_connection_limit(
     credentials: Credentials, folder: Path
 ) -> None:
-    """A connection over the limit is closed immediately."""
+    """A connection over the limit displaces the oldest one."""
     with (
         running_server(Limits(connections_max=3), credentials.api_server) as server,
         ExitStack() as stack,
@@ -124,16 +124,11 @@ def test_pending_handshakes_count_toward_the_connection_limit(
         idle = [
             stack.enter_context(socket.create_connection(address, timeout=10)) for _ in range(4)
         ]
-        assert b"" == idle[3].recv(1)
-
-        idle[0].close()
+        assert b"" == idle[0].recv(1)
 
         with httpx.Client(verify=trusting_context(folder)) as client:
-            for _ in range(100):  # until the server notices the closed connection
-                with suppress(httpx.TransportError):
-                    assert 200 == client.get(f"{server.url}/ping").status_code
-                    return
-        raise AssertionError("the connection slot was never released")
+            assert 200 == client.get(f"{server.url}/ping").status_code
+        assert b"" == idle[1].recv(1)
 
 
 @pytest.mark.parametrize("framing", ["content-length", "chunked", "HTTP/2"])

@@ -16,6 +16,7 @@ from faunadb.node.cluster.clock import (
     LAST_TXN_TS_AHEAD_MAX_US,
     ClockMedian,
     TimestampCounter,
+    check_client_timestamp,
 )
 from support.node import Cluster
 from support.node.cluster import START_US, query
@@ -80,19 +81,10 @@ def test_timestamps_increase_strictly_whatever_the_clock(
 
 
 def test_client_timestamp_may_be_at_most_one_minute_ahead() -> None:
-    """The limit is relative to the clocks, so repetition cannot extend it. The counter never
-    falls.
-    """
-    counter = TimestampCounter(1000)
-    counter.raise_to(500, 0)
-    assert 1001 == counter.issue(None)
     latest = 2000 + LAST_TXN_TS_AHEAD_MAX_US
-    counter.raise_to(latest, 2000)
-    assert latest + 1 == counter.issue(None)
-    counter.raise_to(latest + 1, 0)
-    for now_us in (2000, 0):
-        with pytest.raises(InvalidRequest, match="too far in the future"):
-            counter.raise_to(latest + 2, now_us)
+    check_client_timestamp(latest, 2000)
+    with pytest.raises(InvalidRequest, match="too far in the future"):
+        check_client_timestamp(latest + 1, 2000)
 
 
 @pytest.mark.parametrize("skew_us", [US_PER_HOUR, -US_PER_HOUR])
@@ -136,26 +128,27 @@ def test_leadership_moves_to_member_with_correct_clock(skew_us: int) -> None:
     assert set() == leader_ids & {host.id for host in skewed_hosts}
 
 
-def test_last_txn_ts_is_honoured_unless_far_in_future(three: Cluster) -> None:
-    """`x-last-txn-ts` may be up to a minute ahead, even on an idle cluster (safety rule 10)."""
-    follower = three.others(three.leaders()[-1])[0]
+@pytest.mark.parametrize("text", ["1 + 1", "A.create({}).id"])
+def test_last_txn_ts_never_advances_cluster_time(three: Cluster, text: str) -> None:
+    """It may be up to a minute ahead, as after a restore, but has no effect (safety rule 10)."""
     three.tick(30 * SECONDS)
-    last = follower.execute("1 + 1")
-    assert isinstance(last, QueryResponse)
-    near = follower.execute("1 + 1", last_txn_ts=last.txn_ts + 30_000_000)
-    assert isinstance(near, QueryResponse)
+    for host in three.hosts:
+        last = host.execute(text)
+        assert isinstance(last, QueryResponse)
+        near = host.execute(text, last_txn_ts=last.txn_ts + 58_000_000)
+        far = host.execute(text, last_txn_ts=last.txn_ts + US_PER_HOUR)
 
-    assert near.txn_ts > last.txn_ts + 30_000_000
-    assert isinstance(
-        follower.execute("1 + 1", last_txn_ts=near.txn_ts + US_PER_HOUR), InvalidRequest
-    )
+        assert [200, InvalidRequest] == statuses([near, far])
+        assert isinstance(near, QueryResponse)
+        assert last.txn_ts < near.txn_ts < last.txn_ts + 1_000_000
 
 
 def test_new_leader_starts_above_all_issued_timestamps(three: Cluster) -> None:
     """Reads log only a ceiling, and all clocks may have moved backwards (safety rule 9)."""
     old = three.leaders()[-1]
-    ahead_us = old.clock.wall_us() + LAST_TXN_TS_AHEAD_MAX_US // 2
-    earlier = [old.execute("A.byId(1)!.left", last_txn_ts=ahead_us) for _ in range(5)][-1]
+    assert old.member.leadership is not None
+    old.member.leadership.read_point(30_000_000, 0, lambda *_: None)  # 30 s ahead of the clocks
+    earlier = [old.execute("A.byId(1)!.left") for _ in range(5)][-1]
     three.isolate(old)
     for host in three.hosts:
         host.clock.skew_us = -US_PER_HOUR

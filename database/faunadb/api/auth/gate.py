@@ -1,0 +1,180 @@
+"""The check of a request's secret before the request may use the member's resources.
+
+A secret is first checked against this member's own state, which needs no message to the leader. If
+it is unknown there, it may have been created a moment ago on another member. The gate then waits
+until this member has caught up with the leader, and checks again. Neither check issues a timestamp,
+so a rejected request leaves no trace in the Raft log (safety rule 10 in
+`docs/internals/safety.md`).
+
+Note: passing the gate grants no access. The member's state may be stale, so every query verifies
+the secret again in its own snapshot.
+"""
+
+import hashlib
+import math
+from collections import OrderedDict, deque
+from collections.abc import Callable
+from http import HTTPStatus
+from time import monotonic
+
+from faunadb.api.auth.header import Authenticator, is_root_with_built_in_role
+from faunadb.api.auth.jwt import AuthCallback, JwtAuthenticator, KeyProvider
+from faunadb.api.ports import Database
+from faunadb.errors import FaunaError, TooManyPending, Unauthorized
+from faunadb.fql.auth.database_scope import unauthorized
+from faunadb.node.query.request import HOLD_WITHOUT_LEADER_S, Caller, Outcome, Query, Reply
+
+# An accepted secret passes without another check for this long. The deletion of a key raises the
+# timestamp ceiling by more than that, so its last requests cannot cause a log entry either.
+RECHECK_S = 0.5
+FAMILIAR_S = 300.0  # how long an accepted JWT keeps the budgets of authenticated requests
+ACCEPTED_MAX = 8192
+PENDING_MAX = 4096  # unknown secrets that wait for the leader or for an issuer's keys
+PROBES_MAX = 64  # their queries that the router holds at once, next to those of valid clients
+PROBE_TIMEOUT_MS = 10_000
+_BUSY = "Too many secrets are waiting to be verified. Nothing was applied. Retry later."
+
+
+class Gate:
+    """Authenticates Authorization headers. `pending` counts the unknown secrets being checked."""
+
+    def __init__(
+        self,
+        database: Database,
+        authenticator: Authenticator,
+        keys: KeyProvider,
+        now_s: Callable[[], float] = monotonic,
+    ) -> None:
+        self._database, self._authenticator, self._now_s = database, authenticator, now_s
+        self._keys = keys
+        self._probes = _ProbeQueue(database, now_s)
+        self._accepted_s: OrderedDict[bytes, float] = OrderedDict()  # by digest, oldest first
+        self.pending = 0
+
+    def recognize(self, authorization: str | None) -> Caller | None:
+        """Return the caller if this member's own state accepts the secret, and otherwise None."""
+        if authorization is None or self._authenticator.jwt(authorization) is not None:
+            return None
+        try:
+            caller = self._authenticator.caller(authorization)
+        except Unauthorized:
+            return None
+        if is_root_with_built_in_role(caller):
+            return caller
+        digest = _digest(authorization)
+        if self._age_s(digest) >= RECHECK_S:
+            if not self._database.accepts(caller):
+                self._accepted_s.pop(digest, None)
+                return None
+            self._remember(digest)
+        return caller
+
+    def is_familiar(self, authorization: str | None) -> bool:
+        """Return whether the header was accepted recently. `recognize` cannot verify a JWT."""
+        return authorization is not None and self._age_s(_digest(authorization)) < FAMILIAR_S
+
+    def authenticate(self, authorization: str | None, done: AuthCallback) -> None:
+        """Call `done` once, immediately or later, with the caller or the reason to reject it."""
+        if (caller := self.recognize(authorization)) is not None:
+            done(caller)
+        elif authorization is None:
+            done(unauthorized())
+        elif self.is_familiar(authorization):
+            self._verify(authorization, self._database.submit, done)
+        elif self.pending >= PENDING_MAX:
+            done(TooManyPending(_BUSY, retry_after_s=1))
+        else:
+            self.pending += 1
+
+            def on_result(result: Caller | FaunaError) -> None:
+                self.pending -= 1
+                done(result)
+
+            self._verify(authorization, self._probes.submit, on_result)
+
+    def _verify(
+        self, authorization: str, submit: Callable[[Query, Reply], None], done: AuthCallback
+    ) -> None:
+        def finish(result: Caller | FaunaError) -> None:
+            if isinstance(result, Caller):
+                self._remember(_digest(authorization))
+            elif isinstance(result, Unauthorized):
+                self._accepted_s.pop(_digest(authorization), None)
+            done(result)
+
+        def probe(caller: Caller) -> None:
+            query = Query(
+                b'{"query":"null"}', caller=caller, timeout_ms=PROBE_TIMEOUT_MS, is_probe=True
+            )
+            submit(query, lambda outcome: finish(_probe_result(caller, outcome)))
+
+        def on_signature(result: Caller | FaunaError) -> None:
+            if isinstance(result, Caller) and not self._database.accepts(result):
+                probe(result)
+            else:
+                finish(result)
+
+        if (jwt := self._authenticator.jwt(authorization)) is not None:
+            JwtAuthenticator(submit, self._keys).authenticate(jwt, on_signature)
+            return
+        try:
+            claimed = self._authenticator.caller(authorization)
+        except Unauthorized:
+            finish(unauthorized())  # without a traceback, which would keep the request alive
+        else:
+            probe(claimed)
+
+    def _age_s(self, digest: bytes) -> float:
+        return self._now_s() - self._accepted_s.get(digest, -math.inf)
+
+    def _remember(self, digest: bytes) -> None:
+        self._accepted_s[digest] = self._now_s()
+        self._accepted_s.move_to_end(digest)
+        if len(self._accepted_s) > ACCEPTED_MAX:
+            self._accepted_s.popitem(last=False)
+
+
+class _ProbeQueue:
+    """Submits queries in order, at most `PROBES_MAX` at once."""
+
+    def __init__(self, database: Database, now_s: Callable[[], float]) -> None:
+        self._database, self._now_s = database, now_s
+        self._waiting: deque[tuple[Query, Reply, float]] = deque()
+        self._running = 0
+        self._is_starting = False
+
+    def submit(self, query: Query, reply: Reply) -> None:
+        self._waiting.append((query, reply, self._now_s() + HOLD_WITHOUT_LEADER_S))
+        self._start_waiting()
+
+    def _start_waiting(self) -> None:
+        if self._is_starting:
+            return  # an immediate reply must not recurse once for each waiting query
+        self._is_starting = True
+        try:
+            while self._waiting and self._running < PROBES_MAX:
+                self._start(*self._waiting.popleft())
+        finally:
+            self._is_starting = False
+
+    def _start(self, query: Query, reply: Reply, deadline_s: float) -> None:
+        def on_outcome(outcome: Outcome) -> None:
+            self._running -= 1
+            reply(outcome)
+            self._start_waiting()
+
+        if self._now_s() >= deadline_s:
+            reply(TooManyPending(_BUSY, retry_after_s=1))
+        else:
+            self._running += 1
+            self._database.submit(query, on_outcome)
+
+
+def _probe_result(caller: Caller, outcome: Outcome) -> Caller | FaunaError:
+    if isinstance(outcome, FaunaError):
+        return outcome
+    return unauthorized() if outcome.http_status == HTTPStatus.UNAUTHORIZED else caller
+
+
+def _digest(authorization: str) -> bytes:
+    return hashlib.blake2b(authorization.encode(), digest_size=16).digest()

@@ -1,0 +1,240 @@
+"""The flow of received bytes from client connections to their HTTP parsers.
+
+Parsing is expensive: one read from a socket can hold thousands of HTTP/2 frames. Input is therefore
+parsed in small pieces, and the connections take turns within a time slice of each iteration of the
+event loop (safety rule 29 in `docs/internals/safety.md`).
+
+A connection is anonymous until one of its requests has had a valid secret. Anonymous connections
+have a time slice and a memory budget of their own, so they cannot use up those of the others.
+"""
+
+import asyncio
+import heapq
+import itertools
+from collections.abc import Callable
+from time import monotonic
+from typing import Protocol
+
+TURN_S = 0.001
+AUTHENTICATED_SLICE_S = 0.02
+ANONYMOUS_SLICE_S = 0.005
+REST_S_MAX = 0.05
+BACKLOG_BYTES_MAX = 16 * 1024  # with more unparsed input, the socket is not read
+
+
+class Parser(Protocol):
+    """The protocol that consumes a connection's input."""
+
+    def piece_end(self, data: bytes, start: int) -> int:
+        """Return the end of the next piece of `data`, which `feed` can process in a short time."""
+        ...
+
+    def feed(self, data: bytes) -> None: ...
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The memory held for incomplete headers and unsent responses."""
+        ...
+
+
+class Lane:
+    """A queue of connections that share `slice_s` seconds of each iteration of the event loop.
+
+    After a full slice, the lane rests for as long as it has worked for anonymous connections. They
+    therefore get at most half of the time. Those that have used up the fewest turns go first.
+    """
+
+    def __init__(self, slice_s: float) -> None:
+        self._slice_s = slice_s
+        self._loop = asyncio.get_running_loop()
+        self._waiting: list[tuple[int, int, Intake]] = []
+        self._sequence = itertools.count()
+        self._spent_s = self._anonymous_s = 0.0
+        self._is_running = self._is_scheduled = False
+
+    def add(self, intake: "Intake") -> None:
+        """Queue a turn for `intake`."""
+        priority = 0 if intake.is_authenticated else intake.full_turns
+        heapq.heappush(self._waiting, (priority, next(self._sequence), intake))
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._end_slice)
+
+    def run(self) -> None:
+        """Run the waiting turns that fit into the current slice."""
+        if self._is_running:
+            return
+        self._is_running = True
+        try:
+            while self._waiting and self._spent_s < self._slice_s:
+                intake, began_s = heapq.heappop(self._waiting)[2], monotonic()
+                intake.take_turn(began_s + TURN_S)
+                took_s = monotonic() - began_s
+                self._spent_s += took_s
+                if not intake.is_authenticated:
+                    self._anonymous_s += took_s
+        finally:
+            self._is_running = False
+
+    def _end_slice(self) -> None:
+        if self._anonymous_s and self._spent_s >= self._slice_s:
+            self._loop.call_later(min(self._anonymous_s, REST_S_MAX), self._begin_slice)
+        else:
+            self._begin_slice()
+
+    def _begin_slice(self) -> None:
+        self._spent_s = self._anonymous_s = 0.0
+        self._is_scheduled = bool(self._waiting)
+        if self._waiting:
+            self._loop.call_soon(self._end_slice)
+            self.run()
+
+
+class InputBudgets:
+    """The parsing time of all connections, and the memory of the anonymous ones."""
+
+    def __init__(self, anonymous_bytes_max: int) -> None:
+        self.authenticated_lane = Lane(AUTHENTICATED_SLICE_S)
+        self.anonymous_lane = Lane(ANONYMOUS_SLICE_S)
+        self.anonymous_bytes = 0
+        self.dropped_total = 0
+        self._anonymous_bytes_max = anonymous_bytes_max
+        self._held: dict[Intake, int] = {}
+
+    def record(self, intake: "Intake", held_bytes: int) -> None:
+        """Record a connection's memory. Above the limit, drop those that hold the most."""
+        self.anonymous_bytes += held_bytes - self._held.pop(intake, 0)
+        if held_bytes:
+            self._held[intake] = held_bytes
+        while self.anonymous_bytes > self._anonymous_bytes_max:
+            self.dropped_total += 1
+            max(self._held, key=self._held.__getitem__).abort()
+
+
+class Intake:
+    """The unparsed input of one connection. It alone pauses and resumes reading from the socket.
+
+    `request_bytes` is the memory of the requests that began while the connection was anonymous.
+    """
+
+    def __init__(
+        self,
+        budgets: InputBudgets,
+        transport: asyncio.Transport,
+        on_authenticated: Callable[[], None],
+    ) -> None:
+        self._budgets, self._transport = budgets, transport
+        self._on_authenticated = on_authenticated
+        self.parser: Parser | None = None
+        self.is_authenticated = False
+        self.full_turns = self.request_bytes = 0
+        self._data, self._at = b"", 0
+        self._holds: set[object] = set()
+        self._after_input: Callable[[], None] | None = None
+        self._is_queued = self._is_paused = self._is_closed = False
+
+    def authenticate(self) -> None:
+        """Record that a request on this connection had a valid secret."""
+        if not self.is_authenticated:
+            self.is_authenticated = True
+            self._on_authenticated()
+            self.measure()
+
+    def received(self, data: bytes) -> None:
+        """Parse `data` now or in later turns."""
+        if self._is_closed:
+            return
+        self._data, self._at = self._data[self._at :] + data, 0
+        self._enqueue()
+        self._lane.run()
+        if self._data:
+            self._update_reading()
+            self.measure()
+
+    def after_input(self, callback: Callable[[], None]) -> None:
+        """Call `callback` once everything received so far has been parsed."""
+        if self._data:
+            self._after_input = callback
+        else:
+            callback()
+
+    def hold(self, reason: object) -> None:
+        """Stop parsing and reading until `release` is called with the same `reason`."""
+        self._holds.add(reason)
+        self._update_reading()
+
+    def release(self, reason: object) -> None:
+        self._holds.discard(reason)
+        self._enqueue()
+        self._update_reading()
+
+    def take_turn(self, until_s: float) -> None:
+        """Parse at least one piece, and more until the monotonic time `until_s`."""
+        try:
+            self._parse(until_s)
+        except Exception as error:  # noqa: BLE001 - must not affect the other connections in the lane
+            self.abort()
+            context = {"message": "cannot process a client's input", "exception": error}
+            asyncio.get_running_loop().call_exception_handler(context)
+        self._is_queued = False
+        if self._data:
+            self._enqueue()
+        elif self._after_input is not None:
+            callback, self._after_input = self._after_input, None
+            callback()
+        if self._is_paused:
+            self._update_reading()
+        if not self.is_authenticated or self.request_bytes:
+            self.measure()
+
+    def _parse(self, until_s: float) -> None:
+        while self._data and not self._holds:
+            assert self.parser is not None
+            data, start = self._data, self._at
+            end = self.parser.piece_end(data, start)
+            self._data, self._at = (data, end) if end < len(data) else (b"", 0)
+            self.parser.feed(data[start:end])
+            if self._data and monotonic() >= until_s:
+                self.full_turns += 1
+                return
+
+    def measure(self) -> None:
+        """Update this connection's share of the memory budget for anonymous connections."""
+        if self._is_closed:
+            return
+        held_bytes = self.request_bytes
+        if not self.is_authenticated and self.parser is not None:
+            held_bytes += len(self._data) + self.parser.buffered_bytes
+        self._budgets.record(self, held_bytes)
+
+    def abort(self) -> None:
+        """Close the connection immediately."""
+        self.close()
+        self._transport.abort()
+
+    def close(self) -> None:
+        """Discard the unparsed input of a closed connection."""
+        self._is_closed, self._data, self._after_input = True, b"", None
+        self.parser = None
+        self._holds.clear()
+        self._budgets.record(self, 0)
+
+    @property
+    def _lane(self) -> Lane:
+        budgets = self._budgets
+        return budgets.authenticated_lane if self.is_authenticated else budgets.anonymous_lane
+
+    def _enqueue(self) -> None:
+        if self._data and not self._is_queued and not self._holds:
+            self._is_queued = True
+            self._lane.add(self)
+
+    def _update_reading(self) -> None:
+        pause = bool(self._holds) or len(self._data) - self._at > BACKLOG_BYTES_MAX
+        if pause == self._is_paused or self._is_closed or self._transport.is_closing():
+            return
+        self._is_paused = pause
+        if pause:
+            self._transport.pause_reading()
+        else:
+            self._transport.resume_reading()

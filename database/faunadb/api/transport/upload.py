@@ -1,0 +1,145 @@
+"""A request from its headers to its response: the check of its secret, and the memory of its body.
+
+The secret is checked when the headers are complete. If this member does not recognize it, at most
+`Limits.small_request_bytes` of the body are buffered. The connection is then held until the secret
+is verified, and a request with an invalid secret is answered without the rest of its body.
+"""
+
+from collections.abc import Callable
+
+from faunadb.api.responses import Response
+from faunadb.api.routes import Request
+from faunadb.api.transport.intake import Intake
+from faunadb.api.transport.server_state import ServerState
+from faunadb.errors import FaunaError
+from faunadb.node.query.request import Caller
+
+HEADER_OVERHEAD_BYTES = 128  # the memory of a parsed header, apart from its text
+
+
+class Upload:
+    """One request, independent of the HTTP version. `release` must be called when it ends.
+
+    The request times out `Limits.request_s` after `began_s`, which advances while an authenticated
+    body arrives.
+    """
+
+    __slots__ = (
+        "_anonymous_bytes",
+        "_body",
+        "_declared_bytes",
+        "_intake",
+        "_is_open",
+        "_is_verifying",
+        "_reserved_bytes",
+        "_state",
+        "began_s",
+        "is_trusted",
+        "request",
+    )
+
+    def __init__(
+        self, state: ServerState, intake: Intake, request: Request, began_s: float
+    ) -> None:
+        self._state, self._intake, self.request, self.began_s = state, intake, request, began_s
+        self._body: bytes | bytearray = b""
+        self._reserved_bytes = self._anonymous_bytes = 0
+        self._is_open, self._is_verifying = True, False
+        length = request.headers.get("content-length", "")
+        self._declared_bytes = int(length[:20]) if length.isdecimal() else 0
+        authorization = request.headers.get("authorization")
+        request.caller = state.gate.recognize(authorization)
+        self.is_trusted = request.caller is not None or state.gate.is_familiar(authorization)
+        if self.is_trusted:
+            intake.authenticate()
+        else:
+            request.on_authenticated = intake.authenticate
+
+    @property
+    def is_too_large(self) -> bool:
+        """Whether the Content-Length exceeds the limit."""
+        return self._declared_bytes > self._state.limits.request_bytes_max
+
+    @property
+    def must_verify(self) -> bool:
+        """Whether the secret must be verified before more of the body is read."""
+        if self.is_trusted or not self._is_open:
+            return False
+        return max(self._declared_bytes, len(self._body)) > self._state.limits.small_request_bytes
+
+    def verify(self, done: Callable[[bool], None]) -> None:
+        """Hold the connection and verify the secret. Unless the request ends first, call `done`.
+
+        Its argument is False if the secret was rejected. The caller must then dispatch the request
+        without its body, so that the route responds in its own error format.
+        """
+        if self._is_verifying:
+            return
+        self._is_verifying = True
+
+        def on_result(result: Caller | FaunaError) -> None:
+            self._intake.release(self)
+            if not self._is_open:
+                return
+            self.request.caller, self.is_trusted = result, isinstance(result, Caller)
+            if self.is_trusted:
+                self._intake.authenticate()
+            else:
+                self.release()
+            done(self.is_trusted)
+
+        self._intake.hold(self)
+        self._state.gate.authenticate(self.request.headers.get("authorization"), on_result)
+
+    def reserve_headers(self) -> Response | None:
+        """Count the headers against a memory budget. Return the rejection if they do not fit."""
+        headers = self.request.headers
+        text_bytes = len(self.request.target) + sum(map(len, (*headers, *headers.values())))
+        return self._reserve(text_bytes + HEADER_OVERHEAD_BYTES * len(headers))
+
+    def add(self, data: bytes) -> Response | None:
+        """Append to the body. Return the rejection if it does not fit."""
+        limits = self._state.limits
+        if len(self._body) + len(data) > limits.request_bytes_max:
+            return self._state.too_large
+        if (rejection := self._reserve(len(data))) is not None:
+            return rejection
+        if not self._body:
+            self._body = data  # most bodies arrive in one chunk
+            return None
+        if isinstance(self._body, bytes):
+            self._body = bytearray(self._body)
+        self._body += data  # a list of tiny chunks would use far more memory
+        if self.is_trusted:
+            earned_s = len(data) / limits.upload_bytes_per_s_min
+            self.began_s = min(self._state.now_s(), self.began_s + earned_s)
+        return None
+
+    def finish(self) -> None:
+        """Move the complete body into `request`. Its memory stays reserved."""
+        self.request.body, self._body, self._is_open = bytes(self._body), b"", False
+
+    def release(self) -> None:
+        """Release the request's memory. Further calls do nothing."""
+        self._state.release_body(self._reserved_bytes)
+        self._reserved_bytes, self._body, self._is_open = 0, b"", False
+        if self._anonymous_bytes:
+            self._intake.request_bytes -= self._anonymous_bytes
+            self._anonymous_bytes = 0
+            self._intake.measure()
+
+    def _reserve(self, size_bytes: int) -> Response | None:
+        if not self._intake.is_authenticated:
+            self._anonymous_bytes += size_bytes
+            self._intake.request_bytes += size_bytes
+            return None
+        limits = self._state.limits
+        limit_bytes = limits.bodies_bytes_max
+        if not self.is_trusted:
+            limit_bytes //= 2  # a proxy sends anonymous requests on authenticated connections
+        elif max(self._declared_bytes, len(self._body) + size_bytes) <= limits.small_request_bytes:
+            limit_bytes += limit_bytes // 4  # large uploads cannot take this part
+        if not self._state.reserve_body(size_bytes, limit_bytes):
+            return self._state.too_many
+        self._reserved_bytes += size_bytes
+        return None
