@@ -24,7 +24,6 @@ from faunadb.disk.ports import DATA_NAME
 from faunadb.model.schema import ROOT, CollectionDefinition
 from faunadb.state_machine import StateHash
 from faunadb.store.keyspace import keys, mvcc
-from faunadb.store.keyspace.ports import stored_bytes
 from faunadb.store.metadata import metadata_pair, read_metadata
 from faunadb.store.schema import SchemaCache
 from support.process.cluster import Cluster
@@ -66,16 +65,14 @@ def _write_documents(engine: LmdbEngine, numbers: range, text: str) -> None:
             written = mvcc.newest(reader, prefix, record.last_ts)
             assert written is not None, "the preloaded key differs from the key a query writes"
             assert raw == written.raw, "the preloaded value differs from a query's"
-    added, size = StateHash(), record.stored_bytes
+    added = StateHash()
     for pairs in _batches(coll, numbers, text, keys.suffix(record.last_ts)):
         added.add(pairs)
-        size += stored_bytes(pairs)
+        record = record.with_sizes(pairs)
         with engine.write() as writer:
             writer.put_many(pairs)
     total = int.from_bytes(record.state_hash) + int.from_bytes(added.digest())
-    record = msgspec.structs.replace(
-        record, state_hash=(total % 2**128).to_bytes(16), stored_bytes=size
-    )
+    record = msgspec.structs.replace(record, state_hash=(total % 2**128).to_bytes(16))
     with engine.write() as writer:
         writer.put_many([metadata_pair(record)])
 

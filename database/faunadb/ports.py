@@ -72,12 +72,17 @@ class WriteCost(msgspec.Struct, frozen=True, gc=False):
 
     stored: int = 0
     pairs: int = 0
+    key_bytes: int = 0
 
     def __add__(self, other: "WriteCost") -> "WriteCost":
-        return WriteCost(self.stored + other.stored, self.pairs + other.pairs)
+        return WriteCost(
+            self.stored + other.stored, self.pairs + other.pairs, self.key_bytes + other.key_bytes
+        )
 
     def __sub__(self, other: "WriteCost") -> "WriteCost":
-        return WriteCost(self.stored - other.stored, self.pairs - other.pairs)
+        return WriteCost(
+            self.stored - other.stored, self.pairs - other.pairs, self.key_bytes - other.key_bytes
+        )
 
 
 class Verdict(Enum):
@@ -86,6 +91,7 @@ class Verdict(Enum):
     FITS = auto()
     WAIT = auto()  # not yet, but the member is getting space back
     TOO_LARGE = auto()  # a smaller write would fit
+    THROTTLED = auto()  # not until the idempotency records of earlier writes have expired
     REFUSED = auto()
 
 

@@ -42,7 +42,7 @@ from faunadb.store.idempotency import (
     request_pair,
 )
 from faunadb.store.keyspace import keys
-from faunadb.store.keyspace.ports import KeyValue, Reader, Writer, stored_bytes
+from faunadb.store.keyspace.ports import KeyValue, Reader, Writer
 from faunadb.store.metadata import StateMetadata, lease_worker, metadata_pair, read_metadata
 from faunadb.store.mvcc_gc import removed_pairs
 
@@ -294,17 +294,16 @@ class _Batch:
         self._applied = record.applied
         self._last_ts = record.last_ts
         self._ceiling = record.ceiling
-        self._stored_bytes = record.stored_bytes
 
     def record(self) -> StateMetadata:
         """Return the state metadata as of the last entry applied so far."""
+        state_hash = self._state_hash()  # flushes the puts, which changes the sizes in `_record`
         return msgspec.structs.replace(
             self._record,
             applied=self._applied,
             last_ts=self._last_ts,
             ceiling=self._ceiling,
-            state_hash=self._state_hash(),
-            stored_bytes=self._stored_bytes,  # after `_state_hash`, which flushes the puts
+            state_hash=state_hash,
         )
 
     def finish(self) -> None:
@@ -410,7 +409,7 @@ class _Batch:
     def _update_hash(self, pairs: Sequence[tuple[bytes, bytes]], sign: int) -> None:
         changes = _hash_pairs(pairs, sign)
         self.changes += changes
-        self._stored_bytes += sign * stored_bytes(pairs)
+        self._record = self._record.with_sizes(pairs, sign)
         self._hash += sum([change for _, change in changes])
 
     def _state_hash(self) -> bytes:

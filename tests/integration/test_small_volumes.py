@@ -5,6 +5,8 @@ History expires after a second here, instead of 25 minutes.
 
 import contextlib
 import json
+import random
+import string
 import subprocess
 import sys
 import uuid
@@ -14,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from faunadb.disk.space import MIB
-from support.process import short_history
+from support.process import shifted_clock, short_history
 from support.process.cluster import PROGRAM, Cluster, MemberProcess, Response, cluster, wait_until
 
 pytestmark = pytest.mark.process
@@ -221,6 +223,66 @@ def test_all_small_documents_of_a_full_volume_can_be_deleted(tmp_path: Path) -> 
             assert query(leader, delete, first=first).data is None
         back_up(members, tmp_path / "backups")
         assert query(leader, "A.definition.update({history_days: 0})").data
+        wait_for_writes(members)
+
+
+@pytest.mark.extended
+def test_documents_with_long_index_keys_can_be_deleted_from_a_full_volume(tmp_path: Path) -> None:
+    """Their tombstones repeat the keys, and each one splits another page."""
+    rng = random.Random(1)
+    with small_cluster(tmp_path, 1, volume_bytes=VOLUME_BYTES // 2) as members:
+        leader = members.leader()
+        indexes = '{up: {values: [{field: "t"}]}, down: {values: [{field: "t", order: "desc"}]}}'
+        query(leader, f'Collection.create({{name: "A", history_days: 30, indexes: {indexes}}})')
+        query(leader, 'Collection.create({name: "Small"}).name')
+        query(leader, "Set.sequence(0, 25).forEach(n => Small.create({b: b}))", b=BLOB)
+        create = "Set.sequence(0, 250).forEach(n => A.create({id: first + n + 1, t: texts[n]}))"
+        count = 0
+        while True:
+            texts = ["".join(rng.choices(string.ascii_letters, k=130)) for _ in range(250)]
+            if query(leader, create, first=count, texts=texts).status != 200:
+                break
+            count += 250
+        assert "deletes_only" == leader.status()["writes"]
+        delete = "Set.sequence(1, size + 1).forEach(n => A.byId(first + n)?.delete())"
+        deleted, size = 0, 1000
+        while deleted < count:
+            response = query(leader, delete, first=deleted, size=size)
+            if response.status == 200:
+                deleted += size
+            else:
+                size //= 2
+                assert size >= 25, (deleted, count, leader.admin("/compaction").body)
+        back_up(members, tmp_path / "backups")
+        assert query(leader, "A.definition.update({history_days: 0})").data
+        wait_for_writes(members)
+
+
+@pytest.mark.extended
+def test_full_queue_can_be_drained_one_document_at_a_time(tmp_path: Path) -> None:
+    """Each delete returns its document, and its idempotency record keeps that for two minutes."""
+    clock = shifted_clock.ShiftedClock(tmp_path / "clock")
+    with small_cluster(
+        tmp_path,
+        1,
+        volume_bytes=48 * MIB,
+        program=shifted_clock.PROGRAM,
+        environment=clock.environment,
+    ) as members:
+        leader = members.leader()
+        query(leader, 'Collection.create({name: "Job", history_days: 0}).name')
+        query(leader, 'Collection.create({name: "Small"}).name')
+        query(leader, "Set.sequence(0, 30).forEach(n => Small.create({b: b}))", b=BLOB)
+        count = 50 * fill(
+            leader, "Set.sequence(0, 50).forEach(n => Job.create({t: t}))", t="x" * 3800
+        )
+        pop = "let job = Job.all().first()!\nlet text = job.t\njob.delete()\ntext"
+        for _ in range(count):
+            if (response := query(leader, pop)).status != 200:
+                assert "keeps its response" in response.body["error"]["message"]
+                clock.advance(140)
+                wait_until(lambda: query(leader, pop).status == 200, "the records have expired")
+        clock.advance(3600)
         wait_for_writes(members)
 
 

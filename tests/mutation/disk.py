@@ -208,6 +208,20 @@ MUTATIONS = (
         test=f"{TESTS}/test_space.py::test_log_never_causes_a_refusal",
     ),
     Mutation(
+        name="page splits use the space that a compaction needs",
+        file="disk/space.py",
+        old=" and growth + cost.stored <= self.growth_max",
+        new="",
+        test=f"{TESTS}/test_space.py::test_page_splits_never_use_the_space_that_a_compaction_needs",
+    ),
+    Mutation(
+        name="idempotency records of deletes fill the disk",
+        file="disk/space.py",
+        old="Verdict.THROTTLED if is_flooded else Verdict.FITS",
+        new="Verdict.FITS",
+        test=f"{TESTS}/test_space.py::test_idempotency_records_leave_room_for_the_next_snapshot",
+    ),
+    Mutation(
         name="writes during a compaction miss the copy",
         file="disk/live_state.py",
         old="        copy.mirror(recorder.changes)",

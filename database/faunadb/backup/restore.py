@@ -52,7 +52,7 @@ from faunadb.raft.entries import (
 from faunadb.raft.events import Token, Write
 from faunadb.state_machine import StateHash, check_feature_level
 from faunadb.state_machine import describe as describe_state
-from faunadb.store.keyspace.ports import KeyValue, Reader, stored_bytes
+from faunadb.store.keyspace.ports import KeyValue, Reader
 from faunadb.store.metadata import StateMetadata, metadata_pair
 
 RESTORED = "RESTORED"
@@ -312,19 +312,17 @@ def _load(engine: Engine, manifest: Manifest, base: Iterable[list[Pair]]) -> Non
     Raises `Corrupt` if the backup requires a newer feature level.
     """
     check_feature_level(manifest.feature_level, FEATURE_LEVEL)
-    size = 0
-    for pairs in base:
-        size += stored_bytes(pairs)
-        with engine.write() as writer:
-            writer.put_many(pairs)
     metadata = StateMetadata(
         applied=(manifest.term, manifest.index),
         last_ts=manifest.last_ts,
         ceiling=manifest.ceiling,
         state_hash=bytes.fromhex(manifest.state_hash),
         feature_level=manifest.feature_level,
-        stored_bytes=size,
     )
+    for pairs in base:
+        metadata = metadata.with_sizes(pairs)
+        with engine.write() as writer:
+            writer.put_many(pairs)
     with engine.write() as writer:
         writer.put_many([metadata_pair(metadata)])
 

@@ -91,6 +91,9 @@ def recover(
     wal = Wal(files, identity, scan.start, random_bytes, limits) if fresh else None
     state = _StateOpener(files, states, describe, notes)
     engine, number, description, usable = state.open(number, scan, retained)
+    if states.is_trusted(number):
+        # An interrupted compaction may have left no space for the new segment.
+        states.remove(lambda other: other != number)
     if wal is None:  # opened late so that a corrupt directory gets no new segment
         wal = Wal(files, identity, scan.start, random_bytes, limits)
     states.activate(number)

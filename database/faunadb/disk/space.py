@@ -10,6 +10,9 @@ rule 21 in docs/internals/safety.md):
   deletes its older snapshot, takes a snapshot and compacts its log, or compacts its state file. If
   the room runs out first, writes wait for that work. They are refused only if nothing would help.
 
+A state file can shrink only while the volume has space for its compacted copy. No write may use up
+that space, because deleting data would then never give it back.
+
 All sizes are in bytes, and all reserves are fractions of the volume. This module does no I/O.
 """
 
@@ -62,6 +65,14 @@ def _overshoot_bytes(capacity: int) -> int:
     return capacity // 100
 
 
+def _tombstone_bytes(pairs: int, key_bytes: int) -> int:
+    """Return the space that deleting the pairs adds.
+
+    A tombstone repeats its key. Long keys also need many branch pages and fill pages badly.
+    """
+    return max(pairs * TOMBSTONE_BYTES, key_bytes * 3 // 2)
+
+
 class Space(msgspec.Struct, frozen=True, kw_only=True):
     """A measurement of the data volume."""
 
@@ -70,6 +81,8 @@ class Space(msgspec.Struct, frozen=True, kw_only=True):
     state: Usage
     packed: int  # the size that the state file would have after a compaction
     segment: int
+    key_bytes: int = 0  # the length of all keys in the state
+    request_bytes: int = 0  # the part of `packed` that expires within two minutes
     snapshot: int = 0  # the newest one
     older_snapshot: int = 0  # including one that is being deleted
     copied: int = 0  # already written by the snapshot or compaction in progress
@@ -94,6 +107,7 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True):
     data: int  # what counts against the data limit
     available: int  # how much more data may be written; 0 while ordinary writes are refused
     room: int  # negative if the next snapshot does not fit
+    growth_max: int  # how much the files may grow at once, so that a compaction still fits
     deletes: bool
     is_short: bool  # give up the older snapshot and the log that it needs
     can_reclaim: bool  # there will be more room soon, if a write asks for it
@@ -108,17 +122,22 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True):
         space = self.space
         if not (self.deletes if only_deletes else self.available):
             return Verdict.REFUSED
-        data = cost.stored + cost.pairs * TOMBSTONE_BYTES
+        data = cost.stored + _tombstone_bytes(cost.pairs, cost.key_bytes)
         if not only_deletes and data > self.available + _overshoot_bytes(space.capacity):
             return Verdict.TOO_LARGE
         # At worst, each pair lands on a full page of its own, which is copied and split.
         rewritten = 2 * min(cost.pairs * PAGE_BYTES, space.state.leaf_bytes)
-        can_apply = 2 * cost.stored + rewritten <= space.free - last_reserve_bytes(space.capacity)
+        growth, spare = 2 * cost.stored + rewritten, space.free - last_reserve_bytes(space.capacity)
+        can_apply = growth <= spare and growth + cost.stored <= self.growth_max
         if can_apply and room_needed(cost) <= self.room:
             return Verdict.FITS
         if self.can_reclaim:
             return Verdict.WAIT
-        return Verdict.FITS if can_apply and only_deletes else Verdict.TOO_LARGE
+        if not (can_apply and only_deletes):
+            return Verdict.TOO_LARGE
+        # Deletes may use the room of the next snapshot, but their idempotency records may not.
+        is_flooded = space.request_bytes > _overshoot_bytes(space.capacity)
+        return Verdict.THROTTLED if is_flooded else Verdict.FITS
 
 
 def admit(
@@ -155,7 +174,7 @@ def admit(
 
     # Pages that are less than three quarters full count as if they had been compacted.
     in_use = min(space.state.used_bytes, space.packed * 4 // 3)
-    data = max(in_use, space.packed + space.state.pairs * TOMBSTONE_BYTES)
+    data = max(in_use, space.packed + _tombstone_bytes(space.state.pairs, space.key_bytes))
     available = data_limit_bytes(capacity) - data
     if not can_reclaim:
         available = min(available, room // (1 + COPIES) - _overshoot_bytes(capacity))
@@ -178,6 +197,11 @@ def admit(
         data=data,
         available=available,
         room=room,
+        # A small write is exempt, so that deletes work on a volume that other files have filled.
+        growth_max=max(
+            copy_max + space.log_in_snapshot - space.packed - last_reserve,
+            _overshoot_bytes(capacity),
+        ),
         deletes=space.free >= last_reserve or space.is_busy,
         is_short=is_short,
         can_reclaim=can_reclaim,

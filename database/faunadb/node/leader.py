@@ -59,6 +59,7 @@ from faunadb.ports import Clock, Verdict, WriteCost
 from faunadb.raft.entries import Index, Term
 from faunadb.store.effects import Effects
 from faunadb.store.idempotency import REQUEST_HORIZON_US, is_in_window, response_to_store
+from faunadb.store.idempotency import RESPONSE_BYTES_MAX as STORED_RESPONSE_BYTES_MAX
 
 PROPOSALS_PENDING_MAX = 8192
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024  # a forwarded response must fit in one peer message
@@ -77,6 +78,11 @@ NO_SPACE_LEFT = (
 RECLAIMING = (
     "The write was not applied, because the leader was still getting disk space back when its "
     "deadline came. Retry later. If this is frequent, expand the members' volumes."
+)
+THROTTLED = (
+    "The write was rejected because a member's disk is nearly full, and each write keeps its "
+    f"response there for {REQUEST_HORIZON_US // 1_000_000} s. Retry later, delete more documents "
+    "in each query, or return less data."
 )
 # A write that waits for space is answered this long before the sender reports an unknown outcome.
 SPACE_WAIT_MARGIN_S = 0.25
@@ -531,7 +537,11 @@ class Leader:
         """Propose a write, hold it back or refuse it, depending on disk space (safety rule 21)."""
         effects = evaluated.effects
         only_deletes = effects.only_deletes or not evaluated.writes
-        cost = WriteCost(effects.stored_bytes, len(effects.writes) + len(effects.deferred))
+        cost = WriteCost(
+            effects.stored_bytes + min(len(evaluated.response.data), STORED_RESPONSE_BYTES_MAX),
+            len(effects.writes) + len(effects.deferred),
+            sum([len(prefix) for prefix, _ in effects.writes]),
+        )
         verdict = self._admission.check(cost, only_deletes=only_deletes)
         if verdict is Verdict.FITS:
             self._propose_write(query, evaluated, ts, deadline_s, done)
@@ -540,6 +550,8 @@ class Leader:
             self._wait_for_space(_WriteWaitingForSpace(query, deadline_s, done, cost, only_deletes))
         elif verdict is Verdict.TOO_LARGE:
             done(_too_large_for_disk(cost))
+        elif verdict is Verdict.THROTTLED:
+            done(TooManyPending(THROTTLED, retry_after_s=1))
         else:
             done(TooManyPending(NO_SPACE_LEFT if only_deletes else NO_SPACE))
 

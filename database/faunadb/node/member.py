@@ -20,7 +20,7 @@ from typing import Protocol
 from faunadb.errors import Corrupt, FaunaError, InvalidRequest, Malformed
 from faunadb.model.codec import EnableWrites, HashPoint, RaiseFeatureLevel
 from faunadb.node.cluster.clock import ClusterClock, TimestampCounter
-from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk
+from faunadb.node.cluster.disk_admission import DiskAdmission, LocalDisk, append_cost
 from faunadb.node.cluster.feature_level import FeatureLevels
 from faunadb.node.cluster.peer_health import choose_successor
 from faunadb.node.cluster.pending_reads import PendingReads
@@ -47,7 +47,7 @@ from faunadb.node.routing.messages import (
 from faunadb.node.routing.reply_queue import ReplyQueue
 from faunadb.node.routing.router import Done, NotLeader, ReadDone, Router
 from faunadb.node.run_queue import RunQueue
-from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog, WriteCost
+from faunadb.ports import Clock, Identity, Log, Peers, Random, StoredLog
 from faunadb.raft.core import Core
 from faunadb.raft.entries import Configuration, Entry, Index, MemberId, SnapshotMeta, Term
 from faunadb.raft.events import (
@@ -284,7 +284,7 @@ class Member:
         """Handle a Raft message from an authenticated peer, whose data directory has `nonce`."""
         if not (isinstance(message, AppendEntries) and message.block):
             self._effects.step(Received(message, nonce))
-        elif self.admission.may_append(cost := WriteCost(len(message.block))):
+        elif self.admission.may_append(cost := append_cost(message.block)):
             # Otherwise the entries count as lost, and the leader sends them again.
             self._effects.step(Received(message, nonce))
             self.admission.claim(self.core.last.index, cost)

@@ -35,6 +35,7 @@ from faunadb.raft.entries import Index, MemberId, SnapshotMeta
 from faunadb.raft.events import SendSnapshot, Token
 from faunadb.server.compactor import Compactor, Pause, Step
 from faunadb.store.keyspace.ports import KeyValue
+from faunadb.store.metadata import read_metadata
 
 # Log entries kept in memory: enough for a follower of a busy cluster to catch up after ten
 # seconds without reading the WAL.
@@ -235,12 +236,16 @@ class SnapshotPolicy:
         log_in_snapshot = wal.removable_bytes(min(applied, snapshot_index)) if newest else 0
         log_applied = wal.removable_bytes(applied) - log_in_snapshot
         written = directory.state.written_bytes() - self._snapshot_written_bytes
+        with directory.engine.read() as reader:
+            metadata = read_metadata(reader)
         return Space(
             capacity=capacity,
             free=free,
             state=usage,
             packed=self.compactor.packed_bytes(),
             segment=wal.segment_bytes,
+            key_bytes=metadata.key_bytes,
+            request_bytes=metadata.request_bytes,
             snapshot=snapshot_bytes,
             older_snapshot=older_bytes,
             copied=snapshots.copied_bytes() if self._is_taking else self.compactor.copied_bytes(),

@@ -8,12 +8,14 @@ Note: `configuration` is stored as opaque bytes, because the state machine does 
 Raft package.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from faunadb.errors import Malformed
 from faunadb.store.keyspace.ids import WORKERS_MAX
-from faunadb.store.keyspace.keys import META
-from faunadb.store.keyspace.ports import Reader
+from faunadb.store.keyspace.keys import META, REQUESTS
+from faunadb.store.keyspace.ports import Reader, stored_bytes
 
 _KEY = META + b"state"
 _FORMAT = 1
@@ -40,6 +42,8 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     - `leases` are the assigned worker numbers, and `next_worker` is the next one to try.
     - `feature_level` is the level that all members support.
     - `stored_bytes` is the space that all other pairs take in a compacted state file.
+    - `key_bytes` is the length of their keys, which their tombstones would repeat.
+    - `request_bytes` is the part of `stored_bytes` that idempotency records take.
     """
 
     applied: tuple[int, int] = (0, 0)
@@ -53,6 +57,18 @@ class StateMetadata(msgspec.Struct, frozen=True, array_like=True):
     next_worker: int = 0
     feature_level: int = 1
     stored_bytes: int = 0
+    key_bytes: int = 0
+    request_bytes: int = 0
+
+    def with_sizes(self, pairs: Sequence[tuple[bytes, bytes]], sign: int = 1) -> "StateMetadata":
+        """Return this record with the sizes of `pairs` added, or subtracted if `sign` is -1."""
+        requests = [pair for pair in pairs if pair[0][:1] == REQUESTS]
+        return msgspec.structs.replace(
+            self,
+            stored_bytes=self.stored_bytes + sign * stored_bytes(pairs),
+            key_bytes=self.key_bytes + sign * sum([len(key) for key, _ in pairs]),
+            request_bytes=self.request_bytes + sign * stored_bytes(requests),
+        )
 
     def write_snapshot_ts(self, ts: int) -> int:
         """Return the snapshot time for a write that was issued at `ts` and runs on this state.

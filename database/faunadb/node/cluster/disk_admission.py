@@ -12,14 +12,19 @@ unresponsive is no evidence of a full disk. `majority_admission` accounts for bo
 
 from collections import deque
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from enum import IntEnum
 from typing import Literal, Protocol
 
+from faunadb.errors import Malformed
+from faunadb.model.codec import Transaction, decode_payload
 from faunadb.node.cluster.peer_health import is_unresponsive
 from faunadb.ports import Verdict, WriteCost
 from faunadb.raft.core import Core
-from faunadb.raft.entries import Configuration, Index, MemberId
+from faunadb.raft.entries import Configuration, EntryKind, Index, MemberId, split_entries
 from faunadb.raft.quorum import joint_value
+
+COUNTED_ENTRY_BYTES_MIN = 4096  # a smaller log entry has too few keys to be worth decoding twice
 
 
 class WriteAdmission(IntEnum):
@@ -66,7 +71,7 @@ class DiskAdmission:
         if self._majority_level < required:
             return Verdict.REFUSED
         verdict = self._disk.check(self._claimed + cost, only_deletes=only_deletes)
-        if verdict is Verdict.TOO_LARGE and self._claims:
+        if verdict in {Verdict.TOO_LARGE, Verdict.THROTTLED} and self._claims:
             verdict = Verdict.WAIT  # the claims are estimates, so measure before refusing
         self.is_waiting |= verdict is Verdict.WAIT
         return verdict
@@ -79,8 +84,11 @@ class DiskAdmission:
 
     def claim(self, index: Index, cost: WriteCost) -> None:
         """Set space aside for the log entries up to `index` until they have been applied."""
-        self._claims.append((index, cost))
         self._claimed += cost
+        while self._claims and self._claims[-1][0] > index:
+            # The log was truncated. It may take hours to reach that index again.
+            cost += self._claims.pop()[1]
+        self._claims.append((index, cost))
 
     def measured(self, applied: Index) -> None:
         """Record that the disk has been measured with the log applied up to `applied`."""
@@ -131,6 +139,18 @@ class DiskAdmission:
         unresponsive = [view.member for view in self._core.progress() if is_unresponsive(view)]
         reported = self._reported | {self._own_id: local}
         return majority_admission(self._core.configuration[1], reported, unresponsive)
+
+
+def append_cost(block: bytes) -> WriteCost:
+    """Return what a block of log entries costs a follower. Each key may split a page."""
+    pairs = 0
+    if len(block) >= COUNTED_ENTRY_BYTES_MIN:
+        with suppress(Malformed):  # Raft or the state machine reports it
+            for entry in split_entries(block):
+                if entry.kind is EntryKind.DATA and len(entry.raw) >= COUNTED_ENTRY_BYTES_MIN:
+                    payload = decode_payload(entry.payload)
+                    pairs += len(payload.writes) if isinstance(payload, Transaction) else 0
+    return WriteCost(len(block), pairs)
 
 
 def majority_admission(

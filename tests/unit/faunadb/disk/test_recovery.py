@@ -497,6 +497,19 @@ def test_obsolete_state_is_removed_before_installing_snapshot(storage: Storage) 
     assert received == storage.opened.recovered.state_applied
 
 
+def test_member_starts_after_an_interrupted_compaction_filled_the_disk(storage: Storage) -> None:
+    storage.append(3)
+    storage.commit_and_apply()
+    built = storage.opened.create_state()
+    write_synced(storage.disk, f"state-{built.number}/partial", bytes(2 * MIB))
+    crash(storage)
+    storage.disk.capacity_bytes -= storage.disk.free_bytes()
+
+    storage.open()
+
+    assert f"state-{built.number}" not in storage.disk.list("")
+
+
 def large_snapshot(storage: Storage) -> None:
     """Append and apply more entries, then take a 2 MiB snapshot."""
     storage.append(9)

@@ -134,6 +134,33 @@ def test_space_for_tombstones_is_set_aside() -> None:
     assert 100 * MIB + 64_000_000 == admit(many).data
 
 
+def test_space_for_the_tombstones_of_long_keys_is_set_aside() -> None:
+    state = Usage(100 * MIB, 100 * MIB, 100 * MIB, 100_000)
+    long_keys = volume(0, state=state, packed=100 * MIB, key_bytes=50_000_000)
+
+    assert 100 * MIB + 75_000_000 == admit(long_keys).data
+
+
+@pytest.mark.parametrize("only_deletes", [False, True])
+def test_page_splits_never_use_the_space_that_a_compaction_needs(only_deletes: bool) -> None:
+    """They would fit on the disk, but the state file could then never shrink again."""
+    data = LIMIT * 9 // 10
+    admission = admit(volume(data, state=Usage(data, data, data, 0)))
+    smaller, larger = WriteCost(MIB, 20_000), WriteCost(2 * MIB, 40_000)
+
+    assert Verdict.FITS is admission.check(smaller, only_deletes=only_deletes)
+    assert Verdict.TOO_LARGE is admission.check(larger, only_deletes=only_deletes)
+
+
+@pytest.mark.parametrize(("requests", "verdict"), [(1, Verdict.FITS), (40, Verdict.THROTTLED)])
+def test_idempotency_records_leave_room_for_the_next_snapshot(
+    requests: int, verdict: Verdict
+) -> None:
+    admission = admit(volume(LIMIT + 40 * MIB, request_bytes=requests * MIB))
+
+    assert verdict is admission.check(SMALL_WRITE, only_deletes=True)
+
+
 def test_refused_writes_resume_only_with_a_margin() -> None:
     barely, clearly = volume(LIMIT - MIB), volume(LIMIT - 20 * MIB)
 

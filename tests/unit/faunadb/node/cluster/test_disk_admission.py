@@ -6,8 +6,11 @@ Safety rules are numbered as in docs/internals/safety.md. These tests mainly cov
 import pytest
 
 from faunadb.errors import TooManyPending
-from faunadb.model.codec import QueryResponse
+from faunadb.model.codec import QueryResponse, Transaction, encode_payload
+from faunadb.node.cluster.disk_admission import append_cost
 from faunadb.node.leader import BACKLOG_BYTES_MAX, BACKLOG_FULL, NO_SPACE, NO_SPACE_LEFT
+from faunadb.ports import WriteCost
+from faunadb.raft.entries import Entry, EntryKind, Index, Term, join_entries
 from faunadb.store.catalog_writes import SYNC_BUILD_DOCUMENTS_MAX
 from faunadb.store.idempotency import oldest_request_us
 from support.node import Cluster, Host
@@ -223,3 +226,31 @@ def test_idempotency_records_expire_while_writes_are_refused(one: Host) -> None:
     one.cluster.tick(2 * SECONDS)
 
     assert not has_records()
+
+
+def test_truncated_entries_release_their_space(three: Cluster) -> None:
+    """Otherwise all later writes stay claimed until the log is as long as it was."""
+    old = three.leaders()[-1]
+    three.isolate(old)
+    for _ in range(200):
+        old.submit(query("A.create({})", timeout_ms=100))  # too short to be sent again
+    new = three.elect(after=old)
+    three.heal()
+    three.tick(SECONDS)
+    new.member.transfer_leadership(old.id)
+    three.tick(SECONDS)
+    assert old is three.leaders()[-1]
+    old.snapshots.room_bytes = 100_000
+
+    for _ in range(10):
+        old.data(f'A.create({{text: "{"x" * 20_000}"}}).id')
+        three.tick(20)
+
+
+def test_follower_counts_the_keys_of_large_entries() -> None:
+    writes = tuple((b"%025d" % number, b"\0") for number in range(1000))
+    payload = encode_payload(Transaction(1, 1, writes))
+    block = join_entries([Entry.make(Term(1), Index(1), EntryKind.DATA, payload)])
+
+    assert WriteCost(len(block), 1000) == append_cost(block)
+    assert WriteCost(len(block) - 1) == append_cost(block[:-1])
