@@ -54,6 +54,7 @@ nav:
           - how-to/size-volumes.md
           - how-to/scale.md
           - how-to/upgrade.md
+          - how-to/lifecycle.md
           - how-to/customize-pods.md
           - how-to/networking.md
           - how-to/tune.md

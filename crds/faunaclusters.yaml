@@ -118,7 +118,8 @@ spec:
                 replicas:
                   description: >-
                     The number of members: 1, or 3 to 31. The largest odd number of members up
-                    to `maxVoters` are voters. The others are read replicas.
+                    to `maxVoters` are voters. The others are read replicas. To stop all members,
+                    set `hibernated`.
                   type: integer
                   format: int32
                   default: 3
@@ -182,9 +183,6 @@ spec:
                   type: object
                   required: [size]
                   x-kubernetes-validations:
-                    - rule: has(self.storageClassName) == has(oldSelf.storageClassName)
-                      message: storageClassName cannot be added or removed; restore a backup into
-                        a new cluster instead
                     - rule: '!has(self.autoGrow) || !has(self.autoGrow.limit) || !isQuantity(self.autoGrow.limit)
                         || !isQuantity(self.size) || !quantity(self.autoGrow.limit).isLessThan(quantity(self.size))'
                       message: autoGrow.limit must not be less than size
@@ -222,14 +220,11 @@ spec:
                             for the log and snapshots
                     storageClassName:
                       description: >-
-                        The StorageClass of the volumes. If omitted, the default StorageClass
-                        is used. This field is immutable.
+                        The StorageClass of the volumes. The operator replaces the members whose
+                        volume has another class, one at a time. If omitted, new volumes use the
+                        default StorageClass and existing volumes are kept.
                       type: string
                       minLength: 1
-                      x-kubernetes-validations:
-                        - rule: self == oldSelf
-                          message: storageClassName cannot be changed; restore a backup into a
-                            new cluster instead
                     volumePolicy:
                       description: How the volumes of removed members are handled.
                       type: object
@@ -630,6 +625,13 @@ spec:
                   type: object
                   default: {}
                   properties:
+                    allowRemoveFirst:
+                      description: >-
+                        If the new member in a replacement has had no node for 30 s, remove the
+                        old member first to free its node. The cluster then has one member less
+                        until the new one has joined. The only member of a cluster is never removed.
+                      type: boolean
+                      default: false
                     memberReadyTimeout:
                       description: >-
                         How long an updated member may take to become Ready. After this time the
@@ -1217,6 +1219,39 @@ spec:
                     the status.
                   type: boolean
                   default: false
+                hibernated:
+                  description: >-
+                    Stop all members and keep their volumes. Set it to false to resume with the
+                    same data. Scheduled backups and log archiving are suspended meanwhile.
+                  type: boolean
+                  default: false
+                restartedAt:
+                  description: >-
+                    The time at which a rolling restart was last requested. Any change of this
+                    value, including its removal, restarts the members one at a time. It does not
+                    schedule a restart.
+                  type: string
+                  format: date-time
+                replaceMembers:
+                  description: >-
+                    The IDs of members to replace with new members on new volumes, such as 2 for
+                    `orders-2`. Each new member joins before the old one is removed. IDs are never
+                    reused, so an entry has no effect afterwards and may stay in the manifest.
+                  type: array
+                  maxItems: 256
+                  x-kubernetes-list-type: set
+                  items:
+                    type: integer
+                    format: int32
+                    minimum: 1
+                    maximum: 1000000
+                enablePDB:
+                  description: >-
+                    Keep a PodDisruptionBudget that protects the quorum during node drains. It
+                    blocks the drain of a one-member cluster's node. Set it to false to accept
+                    the downtime instead.
+                  type: boolean
+                  default: true
                 deletionProtection:
                   description: >-
                     Reject attempts to delete this resource. This requires Kubernetes 1.30 or
@@ -1471,6 +1506,11 @@ spec:
                           NoPod or NoVolume, or the reason that its pod is not running, such as
                           ImagePullBackOff.
                         type: string
+                      pendingReplacement:
+                        description: >-
+                          Why the member is going to be replaced: Requested if it is listed in
+                          `spec.replaceMembers`, or StorageClass if its volume has another class.
+                        type: string
                       problem:
                         description: Why the member's pod is not running, as Kubernetes reports it.
                         type: string
@@ -1487,8 +1527,8 @@ spec:
                   properties:
                     type:
                       description: >-
-                        The kind of operation: Bootstrap, AddMember, RemoveMember, ReplaceMember
-                        or Rollout.
+                        The kind of operation: Bootstrap, AddMember, RemoveMember, ReplaceMember,
+                        Rollout or Hibernate.
                       type: string
                     step:
                       description: The current step of the operation.

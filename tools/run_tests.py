@@ -69,7 +69,14 @@ SELECTIONS = {
     "e2e": Selection(("tests/e2e",), ("e2e",), ("extended",)),
     "extended-process": Selection(("tests/integration",), ("process", "extended")),
     "extended-e2e-operator": _extended_e2e(
-        "bootstrap", "failures", "operator_killed", "replace", "rollout", "scale", "volumes"
+        "bootstrap",
+        "failures",
+        "lifecycle",
+        "operator_killed",
+        "replace",
+        "rollout",
+        "scale",
+        "volumes",
     ),
     "extended-e2e-data": _extended_e2e(
         "backup", "recovery", "restore", "status", "examples", "registry"

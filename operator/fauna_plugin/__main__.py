@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 import click
 
-from fauna_plugin import manifests, output
+from fauna_plugin import lifecycle, manifests, output
 from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
 from fauna_plugin.member_client import (
     CLIENT_PORT,
@@ -22,11 +22,9 @@ from fauna_plugin.member_client import (
     transfer_leadership,
 )
 from fauna_plugin.report import report
+from fauna_plugin.waiting import wait_with_progress
 
 FAILED, USAGE, SHORT_OF_SPACE = 1, 2, 3
-POLL_S = 1.0
-API_OUTAGE_S_MAX = 60.0
-PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
 BACKUP, CLUSTER, RESTORE = (f"fauna{kind}s.fauna.dev" for kind in ("backup", "cluster", "restore"))
 PROMPT = "fql> "
 
@@ -66,7 +64,7 @@ def _kubectl_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.version_option(package_name="faunadb-kubernetes")
 @click.pass_context
 def commands(context: click.Context, namespace: str, context_name: str, program: str) -> None:
-    """Inspect, query, back up and restore FaunaClusters."""
+    """Inspect, query, maintain, back up and restore FaunaClusters."""
     context.obj = Kubectl(program, namespace, context_name)
 
 
@@ -86,7 +84,7 @@ def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
         click.echo(found or "No FaunaCluster found. Use -n to select a namespace.\n", nl=False)
         return
     if wait:
-        _wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready)
+        wait_with_progress(lambda: kubectl.get(CLUSTER, name), output.is_ready_or_hibernated)
     cluster = kubectl.get(CLUSTER, name)
     try:
         backups, warning = kubectl.find(BACKUP), ""
@@ -125,7 +123,7 @@ def status(kubectl: Kubectl, name: str, *, wait: bool) -> None:
 @click.pass_obj
 def backup(kubectl: Kubectl, cluster: str, name: str, verify: str, *, no_wait: bool) -> None:
     """Back up CLUSTER to the storage in its spec.backup.storage."""
-    kubectl.get(CLUSTER, cluster)  # fail at once if the name is mistyped
+    lifecycle.require_awake(kubectl.get(CLUSTER, cluster))
     _create_and_wait(
         kubectl,
         manifests.backup(name or _timestamped_name(cluster), cluster, verify),
@@ -293,6 +291,7 @@ def shell(kubectl: Kubectl, name: str, query: str) -> None:
     Each line is one query. Press Ctrl-D to exit.
     """
     cluster = kubectl.get(CLUSTER, name)
+    lifecycle.require_awake(cluster)
     secret, certificate = root_secret(kubectl, cluster), server_certificate(kubectl, cluster)
     with kubectl.forward(f"service/{name}", CLIENT_PORT) as port:
         client = QueryClient(port, secret, certificate)
@@ -306,8 +305,9 @@ def shell(kubectl: Kubectl, name: str, query: str) -> None:
             client.close()
 
 
-_kubectl_options(report)
-commands.add_command(report)
+for _command in (report, *lifecycle.COMMANDS):
+    _kubectl_options(_command)
+    commands.add_command(_command)
 
 
 def _repl(client: QueryClient) -> None:
@@ -330,39 +330,10 @@ def _create_and_wait(kubectl: Kubectl, manifest: Object, *, wait: bool) -> None:
         click.echo(name)
         return
     plural = BACKUP if kind == "FaunaBackup" else RESTORE
-    finished = _wait_with_progress(lambda: kubectl.get(plural, name), output.has_ended)
+    finished = wait_with_progress(lambda: kubectl.get(plural, name), output.has_ended)
     click.echo(f"{name}: {output.progress(finished)}")
     if output.has_failed(finished):
         sys.exit(FAILED)
-
-
-def _wait_with_progress(fetch: Callable[[], Object], is_done: Callable[[Object], bool]) -> Object:
-    """Poll a resource until `is_done`, printing its progress, and return its final version.
-
-    API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
-    """
-    started_s = last_success_s = time.monotonic()
-    printed, printed_at_s = "", started_s
-    while True:
-        try:
-            resource = fetch()
-        except NotFound:
-            raise
-        except Refused as refused:
-            if time.monotonic() - last_success_s > API_OUTAGE_S_MAX:
-                hint = "Stopped waiting. The operation continues; check its status later."
-                raise Refused(f"{refused}\n{hint}") from None
-            line = str(refused)
-        else:
-            last_success_s = time.monotonic()
-            if is_done(resource):
-                return resource
-            line = output.progress(resource)
-        now = time.monotonic()
-        if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
-            click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
-            printed, printed_at_s = line, now
-        time.sleep(POLL_S)
 
 
 def _timestamped_name(name: str) -> str:

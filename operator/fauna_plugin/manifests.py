@@ -7,7 +7,7 @@ Object = dict[str, Any]
 
 API_VERSION = "fauna.dev/v1alpha1"
 # Spec fields that a new cluster does not inherit.
-NOT_COPIED = ("bootstrap", "deletionProtection", "paused")
+NOT_COPIED = ("bootstrap", "deletionProtection", "hibernated", "paused", "replaceMembers")
 
 
 def backup(name: str, cluster: str, verify: str) -> Object:

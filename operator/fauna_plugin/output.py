@@ -17,6 +17,8 @@ HEALTHY_STATUS = {  # condition type -> its healthy status, which is not printed
     "BackupHealthy": "True",
     "ArchiveHealthy": "True",
     "Paused": "False",
+    "Hibernated": "False",
+    "DrainBlocked": "False",
 }
 TERMINAL_PHASES = ("Completed", "Failed")
 
@@ -27,6 +29,8 @@ def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
     ready, desired = status.get("readyReplicas", 0), spec.get("replicas", 3)
     phase = status.get("phase", "not yet reconciled by the operator")
     yield f"{metadata['namespace']}/{metadata['name']}: {phase}, {ready} of {desired} members ready"
+    if is_hibernated(cluster):
+        yield f"The volumes are kept. To start the members: kubectl fauna resume {metadata['name']}"
     yield (
         f"leader {status.get('leader') or 'unknown'}, term {status.get('term', '-')},"
         f" incarnation {status.get('incarnation', '-')}, {status.get('voters', 0)} voters,"
@@ -37,6 +41,12 @@ def cluster_lines(cluster: Object, backups: Sequence[Object]) -> Iterator[str]:
     if operation := status.get("operation"):
         parts = (operation.get(key) for key in ("type", "step", "member", "blockedBy"))
         yield from _block("Current operation", [" ".join(part for part in parts if part)])
+    pending = [
+        f"{each['name']}  {each['pendingReplacement']}"
+        for each in status.get("members", ())
+        if each.get("pendingReplacement")
+    ]
+    yield from _block("Members to be replaced", pending)
     quarantined = [
         f"{each['name']}  until {each.get('deleteAfter', 'you delete it')}"
         for each in status.get("quarantinedVolumes", ())
@@ -74,8 +84,30 @@ def stale_status_warning(cluster: Object, pods: Iterable[Object]) -> str:
 
 def is_ready(cluster: Object) -> bool:
     """Return whether the cluster is Ready for the current generation of its spec."""
-    found, generation = _condition(cluster, "Ready"), cluster["metadata"].get("generation")
-    return found.get("status") == "True" and found.get("observedGeneration") == generation
+    return _current_condition(cluster, "Ready").get("status") == "True"
+
+
+def is_hibernated(cluster: Object) -> bool:
+    """Return whether all members have stopped as the current generation of the spec requires."""
+    return _current_condition(cluster, "Hibernated").get("status") == "True"
+
+
+def is_ready_or_hibernated(cluster: Object) -> bool:
+    """Return whether the cluster has reached the state that its spec describes."""
+    return is_ready(cluster) or is_hibernated(cluster)
+
+
+def has_stopped(cluster: Object) -> bool:
+    """Return whether the operator makes no further progress until the spec changes."""
+    reason = _current_condition(cluster, "Ready").get("reason")
+    is_idle = _condition(cluster, "Progressing").get("status") != "True"
+    return is_idle and reason in ("Hibernated", "Paused", "RolloutStuck")
+
+
+def is_serving(pod: Object) -> bool:
+    """Return whether a pod is Ready and is not terminating."""
+    is_terminating = "deletionTimestamp" in pod["metadata"]
+    return not is_terminating and _condition(pod, "Ready").get("status") == "True"
 
 
 def progress(resource: Object) -> str:
@@ -134,6 +166,7 @@ def _problems(conditions: Iterable[Object]) -> list[str]:
         f"{each['type']}={each['status']} {each.get('reason', '')}: {each.get('message', '')}"
         for each in conditions
         if each["type"] in HEALTHY_STATUS and HEALTHY_STATUS[each["type"]] != each["status"]
+        if each.get("reason") != "Hibernated"
     ]
 
 
@@ -165,6 +198,13 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
         "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
         for row in rows
     ]
+
+
+def _current_condition(resource: Object, kind: str) -> Object:
+    """Return a condition, or {} if it describes an earlier generation of the spec."""
+    found = _condition(resource, kind)
+    is_current = found.get("observedGeneration") == resource["metadata"].get("generation")
+    return found if is_current else {}
 
 
 def _condition(resource: Object, kind: str) -> Object:

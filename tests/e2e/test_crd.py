@@ -71,7 +71,8 @@ def test_invalid_spec_is_rejected_on_create(
 
 
 INVALID_CHANGES = [
-    ({"storage": {"storageClassName": "fast"}}, "storageClassName cannot be added or removed"),
+    ({"replaceMembers": [0]}, "spec.replaceMembers"),
+    ({"restartedAt": "now"}, "spec.restartedAt"),
     ({"auth": {"rootSecret": {"name": "other"}}}, "auth.rootSecret cannot be changed"),
     ({"replicas": 2}, "replicas must be 1, or 3 to 31"),
 ]

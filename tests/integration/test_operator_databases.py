@@ -395,6 +395,14 @@ def test_deletion_waits_for_the_cluster_unless_it_is_gone(shop: Scenario) -> Non
     assert shop.database_exists()
 
 
+def test_database_waits_for_a_hibernated_cluster_and_keeps_its_secrets(shop: Scenario) -> None:
+    shop.converge()
+    shop.kube.objects["FaunaCluster", "orders"]["spec"]["hibernated"] = True
+
+    assert "ClusterHibernated" == shop.converge()["reason"]
+    assert ("Secret", "shop-app") in shop.kube.objects
+
+
 def test_duplicate_resource_neither_changes_nor_deletes_the_database(shop: Scenario) -> None:
     shop.declare("another")["spec"]["reclaimPolicy"] = "Delete"
 

@@ -4,7 +4,7 @@ groups:
   - name: fauna
     rules:
       - alert: FaunaClusterUnavailable
-        expr: 'fauna_cluster_condition{condition="Available", status="True"} == 0'
+        expr: 'fauna_cluster_condition{condition="Available", status="True"} == 0 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -25,21 +25,21 @@ groups:
           summary: 'FaunaCluster {{ $labels.namespace }}/{{ $labels.name }} has less redundancy than its spec requires, or is short of disk space'
           runbook_url: RUNBOOKS/FaunaClusterDegraded.md
       - alert: FaunaClusterBlocked
-        expr: 'fauna_operator_blocked{reason!~"Paused|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring|Retiring|Waiting"} == 1'
+        expr: 'fauna_operator_blocked{reason!~"Paused|Hibernated|Deleting|CatchingUp|Bootstrapping|ChangePending|WaitingForMember|Recovering|Restoring|Retiring|Waiting"} == 1'
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'Reconciliation of {{ $labels.namespace }}/{{ $labels.name }} is blocked: {{ $labels.reason }}'
           runbook_url: RUNBOOKS/FaunaClusterBlocked.md
       - alert: FaunaTLSNotReady
-        expr: 'fauna_cluster_condition{condition="TLSReady", status="True"} == 0'
+        expr: 'fauna_cluster_condition{condition="TLSReady", status="True"} == 0 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'The TLS certificates of {{ $labels.namespace }}/{{ $labels.name }} are not ready'
           runbook_url: RUNBOOKS/FaunaTLSNotReady.md
       - alert: FaunaBackupNotVerified
-        expr: 'time() - fauna_backup_last_verified_timestamp_seconds > 172800'
+        expr: 'time() - fauna_backup_last_verified_timestamp_seconds > 172800 unless on (namespace, name) fauna_cluster_condition{condition="Hibernated", status="True"} == 1'
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -92,9 +92,9 @@ true
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get, list, create, patch]
-- apiGroups: [policy]
+- apiGroups: [policy]   # delete is for spec.enablePDB: false
   resources: [poddisruptionbudgets]
-  verbs: [get, list, create, patch]
+  verbs: [get, list, create, patch, delete]
 - apiGroups: [events.k8s.io]   # list: to report why a pod or Job does not start
   resources: [events]
   verbs: [create, list]

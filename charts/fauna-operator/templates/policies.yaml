@@ -16,7 +16,7 @@
     "group" "" "version" "v1" "resource" "persistentvolumeclaims"
     "labelled" "fauna.dev/cluster"
     "expression" (printf "request.userInfo.username == '%s' || (has(oldObject.metadata.labels) && 'fauna.dev/quarantined' in oldObject.metadata.labels && oldObject.metadata.labels['fauna.dev/quarantined'] == 'true')" (include "fauna-operator.account" .))
-    "message" "this PVC holds the data of a FaunaCluster member: to delete it and its data, first label it fauna.dev/quarantined=true") }}
+    "message" "this PVC holds the data of a FaunaCluster member: to delete it and its data, use kubectl fauna destroy") }}
 {{- end }}
 {{- range $chosen }}
 ---

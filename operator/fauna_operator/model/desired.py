@@ -191,10 +191,11 @@ class SelfHealing(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class UpdateStrategy(msgspec.Struct, frozen=True, rename="camel"):
-    """The timing of rolling updates."""
+    """The timing of rolling updates, and the order of the steps in a replacement."""
 
     member_ready_timeout: str = "15m"  # the rollout fails if a member takes longer
     min_ready_seconds: int = 15  # how long a member must be Ready before the next restarts
+    allow_remove_first: bool = False  # remove a member first if its successor has no node
 
 
 class BootstrapRestore(msgspec.Struct, frozen=True, rename="camel"):
@@ -244,6 +245,10 @@ class Spec(msgspec.Struct, frozen=True, rename="camel"):
     bootstrap: Bootstrap = Bootstrap()
     backup: Backups = Backups()
     paused: bool = False
+    hibernated: bool = False
+    restarted_at: str = ""  # part of the pod template, so any change restarts the members
+    replace_members: tuple[int, ...] = ()  # member IDs
+    enable_pdb: bool = msgspec.field(name="enablePDB", default=True)
     # Enforced by the chart's admission policy, not by the operator.
     deletion_protection: bool = False
 

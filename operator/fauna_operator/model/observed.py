@@ -63,6 +63,8 @@ class Pvc(msgspec.Struct, frozen=True):
     deleting: bool = False
     size: str = ""  # requested size
     capacity: str = ""  # actual size; "" until the PVC is bound
+    storage_class: str = ""
+    requested_class: str = ""  # the class in the spec when the PVC was created; "" for the default
     resize_error: str = ""  # "<size>: <error>" of the last rejected resize
     resize_retry_at: float = 0.0  # when the rejected size is requested again; 0 means never
     nonce: str = ""  # nonce of its data directory, recorded when the member joined
@@ -194,6 +196,7 @@ class Node(msgspec.Struct, frozen=True):
     hostname: str = ""  # the hostname label, to which local volumes are pinned
     zone: str = ""  # value of the label named by spec.scheduling.zoneKey
     out_of_service: bool = False  # has the taint by which an administrator declares it shut down
+    cordoned: bool = False
 
 
 class TemplateHistory(msgspec.Struct, frozen=True):

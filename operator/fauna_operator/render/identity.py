@@ -56,9 +56,9 @@ def member_pvc(
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": size}},
     }
-    if desired.spec.storage.storage_class_name is not None:
-        spec["storageClassName"] = desired.spec.storage.storage_class_name
     annotations = pvc_annotations(desired, identity)
+    if (storage_class := desired.spec.storage.storage_class_name) is not None:
+        spec["storageClassName"] = annotations[names.REQUESTED_CLASS] = storage_class
     if replaces:
         annotations[names.REPLACES] = str(replaces)
     return {

@@ -40,6 +40,8 @@ RESIZE_ERROR = f"{GROUP}/resize-error"
 RESIZE_RETRY_AT = f"{GROUP}/resize-retry-at"
 DELETE_AFTER = f"{GROUP}/delete-after"
 TEMPLATE_HASH = f"{GROUP}/template-hash"
+REQUESTED_CLASS = f"{GROUP}/requested-storage-class"
+RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # as set by `kubectl rollout restart`
 
 CLIENT_PORT = 8443
 ADMIN_PORT = 8444

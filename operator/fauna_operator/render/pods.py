@@ -40,7 +40,7 @@ def member_pod(desired: Desired, identity: ClusterIdentity, member_id: int) -> M
             "name": desired.member(member_id),
             "namespace": desired.namespace,
             "labels": names.labels(desired, component="member", member_id=member_id),
-            "annotations": {names.TEMPLATE_HASH: template_hash(desired)},
+            "annotations": {names.TEMPLATE_HASH: template_hash(desired), **_restart(desired)},
             "ownerReferences": [names.owner(desired, controller=True)],
         },
         "spec": _with_recovery_flags(
@@ -101,7 +101,13 @@ def template_hash(desired: Desired) -> str:
     """Return a 12-digit hex hash that changes whenever the rendered pod changes."""
     pod = {"spec": _spec(desired, PLACEHOLDER_MEMBER_ID, "", 0)}
     pod = customize(pod, pod_template(desired.spec, "member"))
-    return names.digest(pod["spec"] | pod.get("metadata", {}))
+    return names.digest(pod["spec"] | pod.get("metadata", {}) | _restart(desired))
+
+
+def _restart(desired: Desired) -> dict[str, str]:
+    """Return the annotation for `spec.restartedAt`, or {} if that is not set."""
+    restarted_at = desired.spec.restarted_at
+    return {names.RESTARTED_AT: restarted_at} if restarted_at else {}
 
 
 def _spec(desired: Desired, member_id: int, cluster_id: str, incarnation: int) -> Manifest:

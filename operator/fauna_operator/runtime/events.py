@@ -98,6 +98,7 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
     """Return the Events for a change of a FaunaCluster's status from `before` to `after`."""
     return [
         *_outage_events(before, after),
+        *_lifecycle_events(before, after),
         *_operation_events(before, after),
         *_member_events(before, after),
         *_volume_events(before, after),
@@ -107,7 +108,7 @@ def events_for_transition(before: Mapping[str, Any], after: Mapping[str, Any]) -
 def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
     previous, current = find_condition(before, "Available"), find_condition(after, "Available")
     lost = current.get("status") == "False" and current.get("reason") in OUTAGE_REASONS
-    if lost and has_quorum(before):
+    if lost and (has_quorum(before) or previous.get("reason") == "Resuming"):
         yield Event(
             "QuorumLost", f"{current['reason']}: {current.get('message', '')}", warning=True
         )
@@ -117,6 +118,17 @@ def _outage_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Itera
         yield Event("WritesRefused", current["message"], warning=True)
     if previous.get("reason") == "DiskFull" and current.get("status") == "True":
         yield Event("WritesResumed", "a majority of the voters has disk space again")
+
+
+def _lifecycle_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:
+    previous, current = (find_condition(status, "Hibernated") for status in (before, after))
+    if current.get("reason") == "Hibernated" != previous.get("reason"):
+        yield Event("Hibernated", current["message"])
+    if previous.get("reason") == "Resuming" and has_quorum(after):
+        yield Event("Resumed", "the cluster is available again after hibernation")
+    blocked = find_condition(after, "DrainBlocked")
+    if blocked and not find_condition(before, "DrainBlocked"):
+        yield Event("DrainBlocked", blocked["message"], warning=True)
 
 
 def _volume_events(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterable[Event]:

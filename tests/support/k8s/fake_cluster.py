@@ -26,6 +26,7 @@ from fauna_operator.render import names
 from support.k8s.api_faults import FaultyApiServer, InvariantViolation
 
 NAMESPACE, NAME = "default", "orders"
+MISSING_CLASS = "missing"  # a StorageClass whose PVCs never get a volume
 
 
 @dataclass
@@ -124,12 +125,13 @@ class ClusterEnvironment(FaultyApiServer):
         if live is None:
             raise Stale(f"{name} is gone")
         self._check_preconditions(live, preconditions)
-        member_id = int(live["metadata"]["labels"][names.MEMBER_ID])
+        member_id = int(live["metadata"]["labels"].get(names.MEMBER_ID, "0"))
+        hibernated = self.objects[names.KIND, NAME]["spec"].get("hibernated")
         if kind == "PersistentVolumeClaim":
             self._check_invariant(
                 member_id not in self.voters, f"volume of voter {member_id} deleted"
             )
-        elif member_id in self.alive():
+        elif member_id in self.alive() and not hibernated:
             remaining = [s for s in self.voters if s in self.alive() and s != member_id]
             single = len(self.voters) == 1
             enough = member_id not in self.voters or 2 * len(remaining) > len(self.voters) or single
@@ -204,7 +206,9 @@ class ClusterEnvironment(FaultyApiServer):
     def run_kubelets(self) -> None:
         """Bind PVCs, start pods, update readiness and finish pending deletions."""
         for (kind, name), item in list(self.objects.items()):
-            if kind == "PersistentVolumeClaim":
+            if kind == "PersistentVolumeClaim" and _has_missing_class(item):
+                item["status"] = {"phase": "Pending"}
+            elif kind == "PersistentVolumeClaim":
                 requested = item["spec"]["resources"]["requests"]
                 item.setdefault("status", {}).update(
                     {"phase": "Bound", "capacity": dict(requested)}
@@ -225,9 +229,8 @@ class ClusterEnvironment(FaultyApiServer):
                         "phase": "Pending",
                         "containerStatuses": [{"name": "faunadb", "state": waiting}],
                     }
-                elif (
-                    "podIP" not in item.get("status", {})
-                    and self._scheduled_pod_count() >= self.nodes
+                elif "podIP" not in item.get("status", {}) and (
+                    self._scheduled_pod_count() >= self.nodes or _has_missing_class(pvc)
                 ):
                     condition = {
                         "type": "PodScheduled",
@@ -371,6 +374,10 @@ class ClusterEnvironment(FaultyApiServer):
         if pod.get("status", {}).get("phase") != "Running" or uid not in self.directories:
             raise Unreachable("connection refused")
         return self.directories[uid]
+
+
+def _has_missing_class(pvc: Object | None) -> bool:
+    return pvc is not None and pvc["spec"].get("storageClassName") == MISSING_CLASS
 
 
 def _merged(live: Object, manifest: Object) -> Object:

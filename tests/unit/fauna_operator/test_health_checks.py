@@ -26,7 +26,12 @@ def argo_health(resource: dict[str, Any]) -> str:
 
 @pytest.mark.parametrize(
     ("spec", "expected"),
-    [({}, "Healthy"), ({"paused": True}, "Suspended"), ({"image": {"tag": "broken"}}, "Degraded")],
+    [
+        ({}, "Healthy"),
+        ({"paused": True}, "Suspended"),
+        ({"hibernated": True}, "Suspended"),
+        ({"image": {"tag": "broken"}}, "Degraded"),
+    ],
 )
 def test_argo_cd_health_of_a_cluster(spec: dict[str, Any], expected: str) -> None:
     env = new_environment(replicas=1, **spec)

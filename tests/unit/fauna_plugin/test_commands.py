@@ -52,6 +52,8 @@ elif args[0] == "create":
 elif args[0] == "port-forward":
     print(f"Forwarding from 127.0.0.1:{{store['port']}} -> 8443", flush=True)
     time.sleep(600)
+elif args[0] in ("patch", "label", "annotate", "delete"):
+    pass
 elif args[0] == "logs":
     print("[pod/orders-1] line")
 else:
@@ -207,9 +209,10 @@ def test_runbook_commands_run(plugin: Plugin, page: Path, monkeypatch: pytest.Mo
     """The fake kubectl has no admin API. `test_member_client.py` tests the request to it."""
     clock = {"time_us": 1_800_000_000_000_000, "offset_us": 0}
     monkeypatch.setattr("fauna_plugin.__main__.confirm_clocks", lambda *_: clock)
+    put_cluster(plugin)
     for line in re.findall(r"kubectl fauna ([^`\n]+)", page.read_text()):
-        args = line.replace("NAMESPACE", "shop").replace("NAME", "orders").split()
-        result = plugin.run(*args)
+        args = line.replace("NAMESPACE", "shop").replace("NAME", "orders")
+        result = plugin.run(*args.replace("POD", "orders-3").split())
         assert 0 == result.exit_code, result.output
         assert "shop" in plugin.kubectl_calls()[0][:4]
 
@@ -373,6 +376,96 @@ def test_shell_sends_queries_with_root_secret(
 
     assert ["1", "wrong", "2", "3"] == [each["query"] for each in member_requests]
     assert {"Bearer s3cret"} == {each["secret"] for each in member_requests}
+
+
+def put_cluster(plugin: Plugin, ready: str = "AllMembersReady", **spec: Any) -> None:
+    """Store a cluster of three voters, their pods and one PVC. `ready` is the reason of Ready."""
+    for number in (1, 2, 3):
+        put_pod(plugin, f"orders-{number}")
+    plugin.put(pvc__data={"metadata": {"name": "data-orders-3", "labels": {}}})
+    states = {"Ready": ready == "AllMembersReady", "Hibernated": ready == "Hibernated"}
+    states["Available"] = not states["Hibernated"]
+    status = {
+        **CLUSTER["status"],
+        "members": [{"name": f"orders-{number}", "role": "Voter"} for number in (1, 2, 3)],
+        "conditions": [
+            {"type": kind, "status": str(state), "reason": ready, "observedGeneration": 1}
+            for kind, state in states.items()
+        ],
+    }
+    cluster = {**CLUSTER, "spec": {**CLUSTER["spec"], **spec}, "status": status}
+    plugin.put(**{"faunaclusters.fauna.dev/orders": cluster})
+
+
+def put_pod(plugin: Plugin, name: str, **metadata: str) -> None:
+    status = {"conditions": [{"type": "Ready", "status": "True"}]}
+    plugin.put(**{f"pods/{name}": {"metadata": {"name": name, **metadata}, "status": status}})
+
+
+def writes(plugin: Plugin) -> list[list[str]]:
+    return [args for args in plugin.kubectl_calls() if args[0] != "get"]
+
+
+def test_replace_appends_to_the_list_once(plugin: Plugin) -> None:
+    put_cluster(plugin, replaceMembers=[9])
+
+    assert 0 == plugin.run("replace", "orders", "orders-2").exit_code
+    assert 0 == plugin.run("replace", "orders", "9").exit_code
+
+    (patch,) = writes(plugin)
+    assert [{"op": "add", "path": "/spec/replaceMembers/-", "value": 2}] == json.loads(patch[-1])
+
+
+@pytest.mark.parametrize(
+    ("spec", "command", "message"),
+    [
+        ({}, "replace orders orders-7", "members: orders-1, orders-2, orders-3"),
+        ({}, "replace orders other-1", "use a name such as orders-1"),
+        ({}, "set-storage-class orders typo", "StorageClass typo does not exist"),
+        ({"paused": True}, "hibernate orders", "set spec.paused to false"),
+        ({"hibernated": True}, "restart orders", "kubectl fauna resume orders"),
+        ({"hibernated": True}, "shell orders", "kubectl fauna resume orders"),
+        ({"hibernated": True}, "backup orders", "kubectl fauna resume orders"),
+    ],
+)
+def test_command_that_cannot_succeed_changes_nothing(
+    plugin: Plugin, spec: Object, command: str, message: str
+) -> None:
+    put_cluster(plugin, **spec)
+
+    error = plugin.run(*command.split()).exception
+
+    assert (Refused, True, []) == (type(error), message in str(error), writes(plugin))
+
+
+def test_restart_fails_if_the_rollout_is_stuck(plugin: Plugin) -> None:
+    put_cluster(plugin, "RolloutStuck")
+
+    assert "RolloutStuck" in str(plugin.run("restart", "orders").exception)
+
+
+def test_status_of_a_hibernated_cluster_does_not_wait_and_names_resume(plugin: Plugin) -> None:
+    put_cluster(plugin, "Hibernated", hibernated=True)
+
+    result = plugin.run("status", "orders", "--wait")
+
+    assert (1, True) == (result.exit_code, "kubectl fauna resume orders" in result.output)
+    assert "Problems" not in result.output
+
+
+def test_destroy_needs_confirmation_and_a_majority_of_other_voters(plugin: Plugin) -> None:
+    put_cluster(plugin)
+    put_pod(plugin, "orders-2", deletionTimestamp="now")
+    confirmed = ("destroy", "orders", "orders-3", "--accept-data-loss")
+    assert "not a majority" in str(plugin.run(*confirmed).exception)
+    assert "still exists" in str(plugin.run("destroy", "orders", "--accept-data-loss").exception)
+    put_pod(plugin, "orders-2")
+    assert "Nothing was changed" in plugin.run(*confirmed[:3]).output
+    assert [] == writes(plugin)
+
+    assert 0 == plugin.run(*confirmed).exit_code
+
+    assert ["label pvc", "delete pvc", "delete pods"] == [" ".join(w[:2]) for w in writes(plugin)]
 
 
 def test_missing_kubectl_is_reported_without_traceback() -> None:

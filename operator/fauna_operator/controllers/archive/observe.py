@@ -13,6 +13,7 @@ from fauna_operator.controllers.backup.model import KIND, Record
 from fauna_operator.controllers.backup.observe import parse_cluster
 from fauna_operator.controllers.backup.render import tls_secret
 from fauna_operator.model import Certificate, Desired
+from fauna_operator.model.conditions import find_condition
 
 
 async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Observation:
@@ -37,6 +38,7 @@ async def observe(kube: Kubernetes, desired: Desired, resource: Object) -> Obser
         certificate=_parse_certificate(tls.result()),
         archiver=deployment,
         archiver_problem=await diagnose_deployment(kube, deployment) if deployment else None,
+        members_stopped=bool(find_condition(resource.get("status") or {}, "Hibernated", "True")),
         backups=tuple(
             _parse_backup(item)
             for item in backups.result()

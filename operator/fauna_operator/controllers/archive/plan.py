@@ -52,6 +52,7 @@ class Observation(msgspec.Struct, frozen=True):
     backups: tuple[BackupSummary, ...] = ()
     archiver: Manifest | None = None  # the archiver's Deployment
     archiver_problem: Problem | None = None  # why the archiver is not running
+    members_stopped: bool = False  # the cluster's Hibernated condition is true
 
     @property
     def archive_enabled(self) -> bool:
@@ -94,17 +95,26 @@ def plan(observed: Observation, now: float) -> tuple[Action, ...]:
 
 
 def _plan_archiver(observed: Observation) -> tuple[Action, ...]:
-    """Create or update the archiver's Deployment, or delete it if archiving is disabled."""
+    """Create or update the archiver's Deployment, or delete it if it has nothing to archive.
+
+    In hibernation it outlives the members, so that it can read their last entries.
+    """
     live = observed.archiver
+    if observed.source.hibernated:
+        return _delete(live, "the cluster is hibernated") if observed.members_stopped else ()
     valid = not template_error(observed.desired.spec, "archive")  # reported in the Ready condition
     if observed.archive_enabled and observed.source.hosts and valid:
         wanted = archive_deployment(observed.desired, observed.source)
         return () if _template_hash(live) == _template_hash(wanted) else (Apply(wanted),)
-    if live is None or observed.archive_enabled:
+    return () if observed.archive_enabled else _delete(live, "log archiving is disabled")
+
+
+def _delete(live: Manifest | None, why: str) -> tuple[Action, ...]:
+    if live is None:
         return ()
     metadata = live["metadata"]
     preconditions = (metadata["uid"], metadata["resourceVersion"])
-    return (Delete("Deployment", metadata["name"], *preconditions, "log archiving is disabled"),)
+    return (Delete("Deployment", metadata["name"], *preconditions, why),)
 
 
 def _template_hash(manifest: Manifest | None) -> str:
@@ -119,7 +129,9 @@ def updated_status(
     if not observed.uses_backups:
         return None
     states = {BACKUP_HEALTHY: _backup_health(observed.backups)}
-    if observed.archive_enabled:
+    if observed.archive_enabled and observed.members_stopped:
+        states[ARCHIVE_HEALTHY] = "Unknown", "Hibernated", "archiving continues after hibernation"
+    elif observed.archive_enabled:
         states[ARCHIVE_HEALTHY] = _archive_health(observed.archiver, observed.archiver_problem)
     entries = before.get("conditions") or []
     fresh = conditions(states, entries, generation, now)

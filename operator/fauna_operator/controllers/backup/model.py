@@ -207,6 +207,7 @@ class SourceCluster(msgspec.Struct, frozen=True):
     cluster_id: str = ""  # "" until the cluster has an identity
     incarnation: int = 0
     available: bool = False
+    hibernated: bool = False  # according to the spec
     hosts: tuple[str, ...] = ()  # the members' DNS names
     storage: BackupStore | None = None
     subpath: str = ""  # the subfolder of any store that this cluster writes to

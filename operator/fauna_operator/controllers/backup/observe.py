@@ -105,6 +105,7 @@ def parse_cluster(cluster: Object | None) -> SourceCluster | None:
         cluster_id=status.get("clusterID", ""),
         incarnation=int(status.get("incarnation", 0)),
         available=has_quorum(status),
+        hibernated=desired.spec.hibernated,
         hosts=tuple(desired.host(int(member["memberID"])) for member in members),
         storage=desired.spec.backup.storage,
         subpath=status.get("backupSubpath", ""),

@@ -208,6 +208,7 @@ def _start_blocker(view: View) -> Blocked | None:
     no_storage = f"no storage is configured: set spec.storage, or spec.backup.storage of {name}"
     others = f"FaunaBackup {', '.join(view.observed.running_backups)} is running"
     reasons = (
+        (cluster.hibernated, "ClusterHibernated", f"FaunaCluster {name} is hibernated; resume it"),
         (not cluster.cluster_id, "NoMembers", f"FaunaCluster {name} has no identity yet"),
         (not cluster.hosts, "NoMembers", f"FaunaCluster {name} has no members yet"),
         (view.storage is None, "NoStorage", no_storage),

@@ -15,6 +15,8 @@ from fauna_operator.model.observed import CONTACT_MS_MAX
 from fauna_operator.model.problems import PERSISTENT_REASONS
 
 ELECTION_S_MAX = 15.0  # a longer period without a leader is an outage, not an election
+RESUME_S_MAX = 300.0  # a cluster that has no leader this long after hibernation has an outage
+HIBERNATION_REASONS = ("Hibernating", "Hibernated", "Resuming")  # of the Available condition
 # The reason of the Progressing condition for each blocking reason.
 PROGRESS_REASONS = {
     "Adopting": "Bootstrapping",
@@ -24,6 +26,7 @@ PROGRESS_REASONS = {
     "ChangePending": "Scaling",
     "Draining": "Scaling",
     "Retiring": "Scaling",
+    "Hibernating": "Hibernating",
     "WaitingForMember": "Updating",
     "RolloutStuck": "Stalled",
     "InvalidPodTemplate": "Stalled",
@@ -43,6 +46,7 @@ WAITING_REASONS = (
     "CatchingUp",
     "MembersNotReady",
     "Restoring",
+    "Resuming",
     "WaitingForMember",
 )
 # The reasons of Ready that make the Stalled condition true.
@@ -64,20 +68,35 @@ def condition_states(
     desired: Desired, observed: Observed, plan: Plan, blocked: Sequence[Blocked]
 ) -> dict[str, ConditionState]:
     """Return the state of each condition that the cluster controller owns, by condition type."""
-    available = _available(desired, observed)
+    available = _hibernation(desired, observed, plan) or _available(desired, observed)
     ready = _with_problems(_ready(desired, observed, plan, blocked, available), observed)
     stalled = ready[1] in INTERVENTION_REASONS
-    return {
+    suspended = desired.spec.paused or ready[1] == "Hibernated"
+    hibernated = str(available[1] == "Hibernated"), *available[1:]
+    resuming = available[1] == "Resuming" and not desired.spec.paused
+    stopped = available[1] in ("Hibernating", "Hibernated")
+    states = {
         "Available": available,
-        **({"Ready": ready} if desired.spec.paused else readiness(ready, stalled=stalled)),
-        "Progressing": _progressing(plan, blocked, observed),
-        "Degraded": _degraded(desired, observed, blocked),
+        **({"Ready": ready} if suspended else readiness(ready, stalled=stalled)),
+        "Progressing": _progressing(plan, blocked, observed, resuming=resuming),
+        "Degraded": (
+            _degraded_in_hibernation(observed) if stopped else _degraded(desired, observed, blocked)
+        ),
         "QuorumAtRisk": _quorum_at_risk(observed),
         "TopologySatisfied": _topology_satisfied(observed),
         "TLSReady": _tls_ready(observed, blocked),
         "VolumesReady": volumes_ready(desired, observed),
         "Paused": ("True", "Paused", "") if desired.spec.paused else ("False", "NotPaused", ""),
+        "Hibernated": (
+            hibernated if available[1] in HIBERNATION_REASONS else ("False", "NotHibernated", "")
+        ),
+        **_drain_blocked(desired, observed),
     }
+    if stopped:  # these are unknown for lack of a leader, which is not a fault here
+        states |= dict.fromkeys(
+            ("QuorumAtRisk", "TopologySatisfied"), ("Unknown", "Hibernated", "")
+        )
+    return states
 
 
 def phase(desired: Desired, states: Mapping[str, ConditionState]) -> str:
@@ -104,6 +123,52 @@ def is_reachable(observed: Observed, member_id: int) -> bool:
     progress = observed.progress(member_id)
     contact_ms = progress.last_contact_ms if progress is not None else None
     return contact_ms is not None and contact_ms <= CONTACT_MS_MAX
+
+
+def _hibernation(desired: Desired, observed: Observed, plan: Plan) -> ConditionState | None:
+    """Return the Available condition of a cluster that is stopped on purpose, otherwise None."""
+    inventory, identity = observed.inventory, observed.status_identity
+    if desired.spec.hibernated and not inventory.pods and not inventory.predecessor_pods:
+        return "False", "Hibernated", "the members are stopped and their volumes are kept"
+    if plan.rule == "hibernate":
+        return "False", "Hibernating", "the members are stopping"
+    was_stopped = find_condition(observed.status, "Available").get("reason") in HIBERNATION_REASONS
+    has_data = identity is not None and identity.bootstrapped
+    if was_stopped and has_data and not observed.leader and observed.leaderless_s < RESUME_S_MAX:
+        return "False", "Resuming", "the members are starting after hibernation"
+    return None
+
+
+def _degraded_in_hibernation(observed: Observed) -> ConditionState:
+    kept = {pvc.name for pvc in observed.inventory.pvcs if pvc.phase != "Lost"}
+    claims = [entry.get("claimName", "") for entry in observed.status.get("members") or ()]
+    if lost := [name for name in claims if name not in kept]:
+        return "True", "VolumeLost", f"the volumes of PVCs {', '.join(lost)} no longer exist"
+    return "False", "Hibernated", ""
+
+
+def _drain_blocked(desired: Desired, observed: Observed) -> dict[str, ConditionState]:
+    """Return DrainBlocked if the budget keeps a voter on a cordoned node, and otherwise {}."""
+    configuration = observed.configuration
+    if configuration is None or not desired.spec.enable_pdb:
+        return {}
+    cordoned = {node.name for node in observed.inventory.nodes or () if node.cordoned}
+    pods = [observed.pod(peer.id) for peer in configuration.voters]
+    ready = [pod for pod in pods if pod is not None and pod.ready and not pod.deleting]
+    held = next((pod for pod in ready if pod.node in cordoned), None)
+    if held is None or len(ready) > quorum(max(len(pods), desired.spec.voters)):
+        return {}
+    reason, advice = "QuorumAtRisk", "the drain continues when the other voters are Ready"
+    if desired.spec.voters == 1:
+        reason, advice = (
+            "SingleMember",
+            (
+                f"move it with `kubectl fauna replace {desired.name} {held.name}`, or accept "
+                "downtime by setting spec.enablePDB to false"
+            ),
+        )
+    message = f"the PodDisruptionBudget keeps {held.name} on the cordoned node {held.node}"
+    return {"DrainBlocked": ("True", reason, f"{message}; {advice}")}
 
 
 def _available(desired: Desired, observed: Observed) -> ConditionState:
@@ -186,7 +251,9 @@ def _with_problems(ready: ConditionState, observed: Observed) -> ConditionState:
     return status, reason, "; ".join([*unmentioned, message])
 
 
-def _progressing(plan: Plan, blocked: Iterable[Blocked], observed: Observed) -> ConditionState:
+def _progressing(
+    plan: Plan, blocked: Iterable[Blocked], observed: Observed, *, resuming: bool
+) -> ConditionState:
     waits = [
         (PROGRESS_REASONS[blocker.reason], blocker.message)
         for blocker in blocked
@@ -194,7 +261,8 @@ def _progressing(plan: Plan, blocked: Iterable[Blocked], observed: Observed) -> 
     ]
     for reason, message in waits:
         if reason not in STALLED_REASONS:
-            return "True", reason, message
+            replacing = reason == "Scaling" and plan.progress_reason == "Replacing"
+            return "True", "Replacing" if replacing else reason, message
     actions = "; ".join(str(action) for action in plan.actions)
     if plan.actions and plan.progress_reason:  # one operation proceeds even if another is stalled
         return "True", plan.progress_reason, actions
@@ -205,8 +273,8 @@ def _progressing(plan: Plan, blocked: Iterable[Blocked], observed: Observed) -> 
         nodes = observed.inventory.nodes
         node_count = f" ({len(nodes)} nodes)" if nodes is not None else ""
         return "False", "Unschedulable", f"{pending.name}{node_count}: {pending.unschedulable}"
-    if plan.actions:
-        return "True", "Reconciling", actions
+    if plan.actions or resuming:
+        return "True", "Resuming" if resuming else "Reconciling", actions
     return "False", "Idle", ""
 
 
@@ -246,7 +314,7 @@ def _redundancy_shortfall(desired: Desired, observed: Observed) -> ConditionStat
             f"{len(config.learners)} of {spec.read_replicas} read replicas have joined",
         ),
         (
-            learners_down,
+            len(config.learners) - len(learners_down) < spec.read_replicas,
             "ReadReplicaDown",
             f"the leader cannot reach read replicas {learners_down}",
         ),

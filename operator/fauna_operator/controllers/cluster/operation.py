@@ -25,6 +25,7 @@ from fauna_operator.model.dates import iso
 
 Operation = dict[str, Any]
 
+WHOLE_CLUSTER_TYPES = ("Hibernate", "Rollout")  # one operation, whichever member it has reached
 MEMBERSHIP_STEPS = {
     "add_learner": "AddLearner",
     "promote": "Promote",
@@ -35,6 +36,7 @@ MEMBERSHIP_STEPS = {
 BLOCKED_OPERATIONS = {
     "Bootstrapping": ("Bootstrap", "FirstMember"),
     "Draining": ("RemoveMember", "Drain"),
+    "Hibernating": ("Hibernate", "StopPod"),
     "RemoveBlocked": ("RemoveMember", "Remove"),
     "ReplaceBlocked": ("ReplaceMember", "AddLearner"),
     "RolloutStuck": ("Rollout", "Stuck"),
@@ -53,6 +55,7 @@ TRANSIENT_REASONS = (
     "CatchingUp",
     "ChangePending",
     "Draining",
+    "Hibernating",
     "Retiring",
     "WaitingForMember",
 )
@@ -67,9 +70,9 @@ def current_operation(desired: Desired, observed: Observed, plan: Plan, now: flo
     previous: Operation = observed.status.get("operation") or {}
     current = _from_actions(desired, plan) or _from_blockers(previous, plan)
     if current is None:
-        busy = plan.actions or any(blocker.final for blocker in plan.blocked)
+        busy = plan.actions or any(b.final and b.reason != "Hibernated" for b in plan.blocked)
         return previous if busy else {}
-    identifying_keys = ("type",) if current["type"] == "Rollout" else ("type", "member")
+    identifying_keys = ("type",) if current["type"] in WHOLE_CLUSTER_TYPES else ("type", "member")
     if all(previous.get(key) == current.get(key) for key in identifying_keys):
         current["startedAt"] = previous.get("startedAt", iso(now))
     return {"startedAt": iso(now), **current}
@@ -121,6 +124,8 @@ def _from_blockers(previous: Operation, plan: Plan) -> Operation | None:
                 operation_type, previous = "AddMember", {}
         else:
             continue
+        if blocker.final and plan.operation_type == "ReplaceMember":
+            operation_type = plan.operation_type
         operation = {"type": operation_type, "step": step}
         if previous.get("member"):
             operation["member"] = previous["member"]

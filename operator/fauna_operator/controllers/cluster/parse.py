@@ -131,6 +131,8 @@ def pvc(item: Object, nodes: tuple[str, ...] | None) -> Pvc:
         deleting="deletionTimestamp" in metadata,
         size=item["spec"].get("resources", {}).get("requests", {}).get("storage", ""),
         capacity=item.get("status", {}).get("capacity", {}).get("storage", ""),
+        storage_class=item["spec"].get("storageClassName") or "",
+        requested_class=annotation(item, names.REQUESTED_CLASS),
         resize_error=annotation(item, names.RESIZE_ERROR),
         resize_retry_at=_timestamp(annotation(item, names.RESIZE_RETRY_AT)),
         nonce=annotation(item, names.NONCE),
@@ -177,6 +179,7 @@ def node(item: Object, zone_key: str) -> Node:
         hostname=labels.get(HOSTNAME_LABEL, ""),
         zone=labels.get(zone_key, ""),
         out_of_service=any(taint.get("key") == OUT_OF_SERVICE_TAINT for taint in taints),
+        cordoned=bool(item.get("spec", {}).get("unschedulable")),
     )
 
 

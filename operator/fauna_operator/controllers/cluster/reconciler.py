@@ -79,6 +79,7 @@ class ClusterReconciler(Reconciler):
         self._templates = TemplateCheck(kube)
         self._events = EventRecorder(kube)
         self._uid = ""
+        self._hibernated = False
 
     def record_duration(self, seconds: float, error: str) -> None:
         """Record the duration and outcome of a reconcile in the metrics."""
@@ -101,6 +102,8 @@ class ClusterReconciler(Reconciler):
         desired = Desired.from_resource(resource)
         if self._uid != desired.uid:  # the resource was recreated, so discard the old state
             self._uid, self._timers, self._last_error = desired.uid, Timers(), None
+        if self._hibernated != desired.spec.hibernated:  # time in hibernation is not an outage
+            self._hibernated, self._timers = desired.spec.hibernated, Timers()
         now = time.time()
         rejections = await self._templates.rejections(desired, self._clock())
         raw = await observe(self._kube, self._members, resource, desired, now=now)

@@ -12,7 +12,7 @@ import msgspec
 
 from fauna_operator.controllers.cluster.conditions import condition_states, is_reachable, phase
 from fauna_operator.controllers.cluster.operation import current_operation
-from fauna_operator.controllers.cluster.volumes import in_use, volume_state
+from fauna_operator.controllers.cluster.volumes import in_use, pending_replacements, volume_state
 from fauna_operator.model import Blocked, Desired, Observed, Plan
 from fauna_operator.model.conditions import conditions
 from fauna_operator.model.dates import iso
@@ -159,8 +159,11 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
     member_ids = {pod.member_id for pod in observed.inventory.pods} | voters | learners
     if config is None:  # a member stays listed during an outage, even without a pod and a PVC
         member_ids |= {int(entry["memberID"]) for entry in observed.status.get("members") or ()}
-    entries = []
+    if config is None and desired.spec.hibernated:  # also if the status has been lost
+        member_ids |= {pvc.member_id for pvc in in_use(desired, observed)}
+    entries, replacements = [], pending_replacements(desired, observed)
     for member_id in sorted(member_ids):
+        why = replacements.get(member_id)
         pod, response = observed.pod(member_id), observed.responses.get(member_id)
         role = "Voter" if member_id in voters else "Learner" if member_id in learners else "Unknown"
         if response is not None and response.role == "leader" and response is observed.leader:
@@ -175,6 +178,7 @@ def _members(desired: Desired, observed: Observed) -> list[Status]:
                 "role": role,
                 "state": _member_state(observed, member_id),
                 **({"problem": str(pod.problem)} if pod and pod.problem else {}),
+                **({"pendingReplacement": why} if why else {}),
                 "ready": bool(pod and pod.ready),
                 "version": response.version if response else "",
             }

@@ -1,4 +1,4 @@
-"""The free space and the target size of member volumes, for both the planner and the status.
+"""The free space, target size and storage class of volumes, for the planner and the status.
 
 Automatic growth never changes the spec, so it cannot conflict with a GitOps tool. The grown size is
 stored only in the requests of the PVCs, and `spec.storage.size` acts as a minimum.
@@ -76,6 +76,28 @@ def in_use(desired: Desired, observed: Observed) -> list[Pvc]:
     """Return the cluster's PVCs that are not quarantined, ordered by member ID."""
     pvcs = sorted(observed.inventory.pvcs, key=lambda pvc: pvc.member_id)
     return [pvc for pvc in pvcs if pvc.cluster_uid == desired.uid and not pvc.quarantined]
+
+
+def has_wrong_class(desired: Desired, pvc: Pvc) -> bool:
+    """Return whether a PVC conflicts with `spec.storage.storageClassName`.
+
+    A class that an admission webhook has substituted counts as the requested one. Without a class
+    in the spec, every existing volume is acceptable.
+    """
+    wanted = desired.spec.storage.storage_class_name
+    if wanted is None:
+        return bool(pvc.requested_class) and pvc.phase == "Pending" and not pvc.nonce
+    return wanted not in (pvc.storage_class, pvc.requested_class)
+
+
+def pending_replacements(desired: Desired, observed: Observed) -> dict[int, str]:
+    """Return "Requested" or "StorageClass" for each member that is to be replaced, by member ID."""
+    pvcs, configuration = in_use(desired, observed), observed.configuration
+    reasons = {pvc.member_id: "StorageClass" for pvc in pvcs if has_wrong_class(desired, pvc)}
+    reasons |= dict.fromkeys(desired.spec.replace_members, "Requested")
+    member_ids = [p.id for p in configuration.members] if configuration else []
+    member_ids = member_ids or [pvc.member_id for pvc in pvcs]
+    return {member_id: reasons[member_id] for member_id in member_ids if member_id in reasons}
 
 
 def space_shortage(desired: Desired, observed: Observed) -> tuple[str, str] | None:

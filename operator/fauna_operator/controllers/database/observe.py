@@ -107,6 +107,8 @@ class Observer:
 
     async def _connect(self, cluster: Desired) -> tuple[Connection, str] | Blocked:
         """Return a connection to a ready member, and the CA certificate for clients or ""."""
+        if cluster.spec.hibernated:
+            return Blocked("ClusterHibernated", f"FaunaCluster {cluster.name} is hibernated")
         pods = await self._kube.find("Pod", cluster.namespace, f"{names.CLUSTER}={cluster.name}")
         leaders = [
             pod["status"]["podIP"]

@@ -161,6 +161,10 @@ def _start(request: RestoreRequest, observed: Observation, now: float) -> Step:
         return _wait(request, now, source)
     if request.spec.target.in_place is not None and observed.target is None:
         return _wait(request, now, f"FaunaCluster {request.cluster} not found")
+    needs_members = request.from_survivor or not request.spec.dry_run
+    if needs_members and observed.target is not None and observed.target.desired.spec.hibernated:
+        why = f"FaunaCluster {request.cluster} is hibernated; resume it to continue"
+        return _wait(request, now, why)
     if observed.other_restores:
         return _wait(request, now, f"waiting for FaunaRestore {', '.join(observed.other_restores)}")
     return _update_status(request, now, source=source, **_first_phase(request, source))

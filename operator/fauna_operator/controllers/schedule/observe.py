@@ -17,7 +17,10 @@ async def observe(kube: Kubernetes, schedule: Schedule) -> Observation:
     base_backups = await _read_base_backups(kube, schedule)
     inactive = {backup.name for backup in (*backups, *base_backups) if not backup.active}
     restores = await active_restores(kube, schedule.namespace, inactive) if inactive else {}
-    return Observation(backups, frozenset(restores.values()), base_backups)
+    name = schedule.spec.template.spec.cluster_ref.name
+    cluster = await kube.get(names.KIND, schedule.namespace, name)
+    hibernated = cluster is not None and bool(cluster["spec"].get("hibernated"))
+    return Observation(backups, frozenset(restores.values()), base_backups, hibernated)
 
 
 async def _read_base_backups(kube: Kubernetes, schedule: Schedule) -> tuple[ScheduledBackup, ...]:

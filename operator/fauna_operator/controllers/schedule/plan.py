@@ -94,6 +94,7 @@ class Observation(msgspec.Struct, frozen=True):
     backups: tuple[ScheduledBackup, ...] = ()
     in_use: frozenset[str] = frozenset()  # names of the backups that a FaunaRestore is reading
     base_backups: tuple[ScheduledBackup, ...] = ()  # taken by the operator after restores
+    cluster_hibernated: bool = False
 
 
 class SkipRuns(msgspec.Struct, frozen=True, tag=True):
@@ -136,18 +137,27 @@ def _next_run(
     schedule: Schedule, observed: Observation, cron: CronSchedule, now: float
 ) -> PlanResult:
     spec, last = schedule.spec, last_handled_time(schedule, observed.backups)
-    if spec.immediate and last is None and not spec.suspend:
+    suspension = _suspension(spec, observed)
+    if spec.immediate and last is None and not suspension:
         return (Create(backup_manifest(schedule, schedule.created)),)
     since = schedule.created if last is None else last
     due = cron.last(now)
     if due is None or due <= since:
-        return Blocked("Suspended", "spec.suspend is true") if spec.suspend else ()
-    if spec.suspend:
+        return Blocked("Suspended", suspension) if suspension else ()
+    if suspension:
         return (SkipRuns(due, 0, "suspended"),)
     due_count = cron.count(since, due, MISSED_MAX)
     if now - due > seconds(spec.starting_deadline):
         return (SkipRuns(due, due_count, f"could not start within {spec.starting_deadline}"),)
     return _due_run(schedule, observed, cron, due=due, due_count=due_count)
+
+
+def _suspension(spec: ScheduleSpec, observed: Observation) -> str:
+    """Return why runs are skipped without counting as missed, or "" if they are not."""
+    if spec.suspend:
+        return "spec.suspend is true"
+    name = spec.template.spec.cluster_ref.name
+    return f"FaunaCluster {name} is hibernated" if observed.cluster_hibernated else ""
 
 
 def _due_run(
@@ -220,7 +230,8 @@ def status(
     )
     fields: dict[str, Any] = msgspec.to_builtins(record)
     fields["missedRuns"] = record.missed_runs
-    upcoming = None if spec.suspend or schedule.deleting else _upcoming(spec, last, now)
+    stopped = _suspension(spec, observed) or schedule.deleting
+    upcoming = None if stopped else _upcoming(spec, last, now)
     if upcoming is not None:
         fields["nextScheduleTime"] = iso(upcoming)
     reason, message = (blocked.reason, blocked.message) if blocked else ("Scheduled", "")

@@ -19,9 +19,11 @@ import msgspec
 from fauna_operator.controllers.cluster.plan import (
     adoption,
     base_backup,
+    hibernation,
     identity,
     membership,
     recovery,
+    replacement,
     resources,
     rollout,
     total_loss,
@@ -72,9 +74,11 @@ RULES = (
     Rule("stop_when_paused", stop_when_paused, polls=False),
     Rule("adopt_volumes", adoption.adopt_volumes, polls=False),
     Rule("ensure_identity", identity.ensure_identity, polls=False),
+    Rule("hibernate", hibernation.hibernate, "Hibernate", "Hibernating", polls=False),
     Rule("recover", recovery.recover, progress_reason="Restoring"),
     Rule("ensure_objects", resources.ensure_objects),
     Rule("report_invalid_templates", rollout.report_invalid_templates, polls=False),
+    Rule("recreate_unbound_pvcs", replacement.recreate_unbound_pvcs),
     Rule("ensure_pvcs", resources.ensure_pvcs),
     Rule(
         "restore_bootstrap_volume", recovery.restore_bootstrap_volume, progress_reason="Restoring"
@@ -97,8 +101,13 @@ RULES = (
     Rule("take_base_backup", base_backup.take_base_backup, progress_reason="Restoring"),
     Rule("enable_writes", membership.enable_writes, "Bootstrap"),
     Rule("remove_lost_learner", membership.remove_lost_learner, "ReplaceMember", "Replacing"),
+    Rule(
+        "remove_unwanted_learner", replacement.remove_unwanted_learner, "ReplaceMember", "Replacing"
+    ),
+    Rule("free_node", replacement.free_node, "ReplaceMember", "Replacing"),
     Rule("replace_lost_voter", membership.replace_lost_voter, "ReplaceMember", "Replacing"),
     Rule("remove_surplus_learner", membership.remove_surplus_learner, "RemoveMember", "Scaling"),
+    Rule("replace_members", replacement.replace_members, "ReplaceMember", "Replacing"),
     Rule("scale_voters", membership.scale_voters, "AddMember", "Scaling"),
     Rule("scale_read_replicas", membership.scale_read_replicas, "AddMember", "Scaling"),
     Rule("protect_deleted_pvcs", rollout.protect_deleted_pvcs),

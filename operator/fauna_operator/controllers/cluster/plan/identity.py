@@ -30,7 +30,9 @@ def ensure_identity(view: View) -> Outcome:
     if isinstance(identity, IdentityMismatch):
         return Outcome.stop("IdentityMismatch", identity.message)
     if identity is None:
-        first = max(view.observed.config_map_next_member_id, _highest_member_id(view) + 1)
+        # The IDs in `replaceMembers` are those of an earlier cluster with the same manifest.
+        used = max((_highest_member_id(view), *view.desired.spec.replace_members))
+        first = max(view.observed.config_map_next_member_id, used + 1)
         next_id = first + view.desired.spec.replicas
         generated = ClusterIdentity(
             view.observed.new_cluster_id, 1, first, next_id, bootstrapped=False

@@ -98,11 +98,11 @@ def remove_lost_learner(view: View) -> Outcome:
         if not why or is_new:
             continue
         blocker = _self_healing_blocker(view)
-        if blocker:
+        if blocker and learner.id not in view.desired.spec.replace_members:
             return Outcome.note(
                 "ReplaceBlocked", f"cannot replace member {learner.id} ({why}): {blocker}"
             )
-        return Outcome((_change(view, "remove", learner.id),))
+        return Outcome((change(view, "remove", learner.id),))
     return NOTHING
 
 
@@ -119,16 +119,18 @@ def replace_lost_voter(view: View) -> Outcome:
     replacement = _replacement_learner(view)
     lost, why = _voter_to_replace(view, replacement)
     blocker = _replacement_blocker(view, lost) or ("" if replacement else _rate_limit_blocker(view))
+    if blocker and lost.id in view.desired.spec.replace_members:
+        return NOTHING  # the limits do not apply to `replace_members`
     if blocker:
         return Outcome.note("ReplaceBlocked", f"cannot replace member {lost.id} ({why}): {blocker}")
     if replacement is None:
-        return _add_member(view)
+        return add_member(view)
     leader = view.observed.leader
     assert leader is not None, "require_leader runs first"
     candidates = [p.id for p in view.configuration.voters if p.id != lost.id and view.healthy(p.id)]
     if lost.id == leader.member_id and candidates and _caught_up(view, replacement):
-        return Outcome((TransferLeadership(lost.id, candidates[0], "its volume is lost"),))
-    return _promote_when_ready(view, replacement, lost)
+        return transfer_leadership(view, candidates[0], "its volume is lost")
+    return promote_when_ready(view, replacement, lost)
 
 
 def _replacement_learner(view: View) -> Peer | None:
@@ -191,45 +193,52 @@ def remove_surplus_learner(view: View) -> Outcome:
     if len(configuration.voters) <= spec.voters and spec.self_healing.enabled:
         replacement = _replacement_learner(view) if view.lost_voters else None
         replacements = {replacement.id} if replacement is not None else set()
+    if not replacements and view.successor and len(configuration.voters) <= spec.voters:
+        replacements = {view.successor.id}
     missing = max(0, spec.voters - len(configuration.voters))
     needed = spec.read_replicas + max(missing, len(replacements))
     if len(configuration.learners) <= needed:
         return NOTHING
     victim = min(
-        configuration.learners, key=lambda p: (p.id in replacements, view.healthy(p.id), -p.id)
+        configuration.learners,
+        key=lambda p: (
+            p.id in replacements,
+            view.healthy(p.id),
+            p.id not in view.replacements,
+            -p.id,
+        ),
     )
-    return _drain_and_remove(view, victim.id)
+    return drain_and_remove(view, victim.id)
 
 
 def scale_voters(view: View) -> Outcome:
     """Add or remove one voter to approach the desired count. An even count is only transitional."""
     voters, desired_voters = len(view.configuration.voters), view.desired.spec.voters
     if voters > desired_voters:
-        return _remove_voter(view)
+        return remove_voter(view, _voter_to_remove(view))
     if voters == desired_voters:
         return NOTHING
     learners = sorted(
         view.configuration.learners,
         key=lambda p: (not _caught_up(view, p), _stalled(view, p), p.id),
     )
-    return _promote_when_ready(view, learners[0]) if learners else _add_member(view)
+    return promote_when_ready(view, learners[0]) if learners else add_member(view)
 
 
 def scale_read_replicas(view: View) -> Outcome:
     """Add one missing read replica. Later steps do not wait for it to catch up."""
     if len(view.configuration.learners) < view.desired.spec.read_replicas:
-        return _add_member(view)
+        return add_member(view)
     return NOTHING
 
 
-def _promote_when_ready(view: View, learner: Peer, lost: Peer | None = None) -> Outcome:
+def promote_when_ready(view: View, learner: Peer, lost: Peer | None = None) -> Outcome:
     """Promote a caught-up learner, swapping out `lost` if given; otherwise wait or abandon it."""
     progress = view.observed.progress(learner.id)
     if progress is not None and progress.caught_up and progress.nonce:
         if lost is None:
-            return Outcome((_change(view, "promote", learner.id, nonce=progress.nonce),))
-        change = _change(view, "swap", learner.id, nonce=progress.nonce, outgoing=lost.id)
-        return Outcome((change,))
+            return Outcome((change(view, "promote", learner.id, nonce=progress.nonce),))
+        return Outcome((change(view, "swap", learner.id, nonce=progress.nonce, outgoing=lost.id),))
     if _stalled(view, learner):
         return _abandon_learner(view, learner)
     no_node, pod = unschedulable_reason(view, learner.id), view.observed.pod(learner.id)
@@ -250,7 +259,7 @@ def _abandon_learner(view: View, learner: Peer) -> Outcome:
     pvcs = view.observed.inventory.pvcs
     abandoned = sum(c.quarantined and view.now - c.created < DAY_S for c in pvcs)
     if abandoned < ATTEMPTS_PER_DAY_MAX:
-        return Outcome((_change(view, "remove", learner.id),))
+        return Outcome((change(view, "remove", learner.id),))
     why = (
         f"member {learner.id} is not catching up, and {abandoned} other new members were "
         "quarantined in the last 24 hours"
@@ -272,23 +281,23 @@ def _stalled(view: View, learner: Peer) -> bool:
     return started and not _caught_up(view, learner) and learner_stalled_s > limit_s
 
 
-def _add_member(view: View) -> Outcome:
+def add_member(view: View) -> Outcome:
     """Add the lowest unused member ID as a learner, allocating a new ID first if there is none."""
     quarantined = {pvc.member_id for pvc in view.observed.inventory.pvcs if pvc.quarantined}
     free = [member_id for member_id in view.joining_member_ids if member_id not in quarantined]
     if free:
         host = view.desired.host(free[0])
-        return Outcome((_change(view, "add_learner", free[0], host=host),))
+        return Outcome((change(view, "add_learner", free[0], host=host),))
     identity = view.identity
     allocated = msgspec.structs.replace(identity, next_member_id=identity.next_member_id + 1)
     return Outcome((PersistIdentity(allocated),))
 
 
-def _remove_voter(view: View) -> Outcome:
-    """Remove one voter without losing quorum.
+def _voter_to_remove(view: View) -> int:
+    """Return the ID of the voter to remove when scaling down.
 
-    Lost and unhealthy voters go first and the leader last. Ties go to the newest member in the zone
-    that has the most voters.
+    Lost and unhealthy voters go first, then those that are to be replaced, and the leader last.
+    Ties go to the newest member in the zone that has the most voters.
     """
     leader = view.observed.leader
     assert leader is not None, "require_leader runs first"
@@ -303,26 +312,40 @@ def _remove_voter(view: View) -> Outcome:
         key=lambda peer: (
             peer.id not in lost,
             view.healthy(peer.id),
+            peer.id not in view.replacements,
             peer.id == leader.member_id,
             -zones.count(view.zone(peer.id)),
             -peer.id,
         ),
     )
-    if not removable:
+    return victim.id
+
+
+def remove_voter(view: View, member_id: int) -> Outcome:
+    """Take one step towards removing a voter, unless the others would lack a quorum."""
+    leader, voters = view.observed.leader, view.configuration.voters
+    assert leader is not None, "require_leader runs first"
+    if not view.has_quorum_without(member_id, voters_after=len(voters) - 1):
         return Outcome.stop(
             "RemoveBlocked",
-            f"cannot remove member {victim.id}: the remaining healthy voters would not form "
+            f"cannot remove member {member_id}: the remaining healthy voters would not form "
             "a quorum",
         )
-    if victim.id == leader.member_id:
-        new_leader = next(p.id for p in voters if p.id != victim.id and view.healthy(p.id))
-        return Outcome(
-            (TransferLeadership(leader.member_id, new_leader, "the leader is about to be removed"),)
-        )
-    return _drain_and_remove(view, victim.id)
+    if member_id == leader.member_id:
+        others = [peer.id for peer in voters if peer.id != member_id and view.healthy(peer.id)]
+        new_leader = min(others, key=lambda other: other in view.replacements)
+        return transfer_leadership(view, new_leader, "the leader is about to be removed")
+    return drain_and_remove(view, member_id)
 
 
-def _drain_and_remove(view: View, member_id: int) -> Outcome:
+def transfer_leadership(view: View, to: int, why: str) -> Outcome:
+    """Make the voter `to` the leader."""
+    leader = view.observed.leader
+    assert leader is not None, "require_leader runs first"
+    return Outcome((TransferLeadership(leader.member_id, to, why),))
+
+
+def drain_and_remove(view: View, member_id: int) -> Outcome:
     """Remove a member once its clients have left, because a removed member cannot serve them."""
     response, pod = view.observed.responses.get(member_id), view.observed.pod(member_id)
     drain = response.drain if response is not None else None
@@ -330,10 +353,10 @@ def _drain_and_remove(view: View, member_id: int) -> Outcome:
         return Outcome((DrainMember(member_id),))
     if drain == "draining":
         return Outcome.stop("Draining", f"the clients of member {member_id} are moving to others")
-    return Outcome((_change(view, "remove", member_id),))
+    return Outcome((change(view, "remove", member_id),))
 
 
-def _change(
+def change(
     view: View,
     op: MembershipOp,
     member_id: int,
@@ -342,6 +365,7 @@ def _change(
     nonce: str = "",
     outgoing: int = 0,
 ) -> ChangeMembership:
+    """Return a membership change that is conditional on the observed configuration."""
     leader = view.observed.leader
     assert leader is not None, "require_leader runs first"
     return ChangeMembership(

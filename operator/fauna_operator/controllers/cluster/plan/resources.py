@@ -83,7 +83,11 @@ def ensure_objects(view: View) -> Outcome:
     if inventory.ca_fingerprint is not None:
         actions.extend(_certificates_to_issue(view, inventory.ca_fingerprint))
     manifests = [*services(desired, read_replicas_only=_has_read_replica(view))]
-    manifests += [disruption_budget(desired, _voter_count(view))]
+    if desired.spec.enable_pdb:
+        manifests.append(disruption_budget(desired, _voter_count(view)))
+    elif budget := inventory.objects.get(f"PodDisruptionBudget/{desired.name}"):
+        version = budget["metadata"]["uid"], budget["metadata"]["resourceVersion"]
+        actions.append(Delete("PodDisruptionBudget", desired.name, *version, "enablePDB is false"))
     if desired.spec.tls.mode == "SelfSigned" and inventory.ca_pem:
         manifests.append(ca_config_map(desired, inventory.ca_pem))
     if view.server_secret_unusable:

@@ -6,11 +6,11 @@ last. The next pod is deleted only after the previous one has caught up and has 
 
 If a member does not become Ready in time, the rollout stops. The template is recorded as failed and
 that member returns to the last good template. The other members stay as they are until the spec
-changes. To retry, remove the key `failed` from the ConfigMap `{cluster}-template`.
+changes. `spec.restartedAt` is part of the template, so a rolling restart is also a retry.
 
-That ConfigMap holds the hash of the failed template and the spec of the last good one. The spec is
-sufficient because a golden test ensures that later operator releases render it identically. If the
-ConfigMap is lost, the only consequence is that no rollback is possible.
+The ConfigMap `{cluster}-template` holds the hash of the failed template and the spec of the last
+good one. The spec is sufficient because a golden test ensures that later operator releases render
+it identically. If the ConfigMap is lost, the only consequence is that no rollback is possible.
 """
 
 import msgspec
@@ -50,8 +50,8 @@ def detect_failed_rollout(view: View) -> Outcome:
         return Outcome.note(
             "RolloutStuck",
             f"{error}; rolled back to template {history.good} (pods still on the new "
-            f"template: {', '.join(remaining) or 'none'}). Correct the spec, or remove the key "
-            f"`failed` from ConfigMap {view.desired.name}-template to retry",
+            f"template: {', '.join(remaining) or 'none'}). Correct the spec, or retry with "
+            f"`kubectl fauna restart {view.desired.name}`",
         )
     if history.good in ("", view.desired_hash):
         return NOTHING

@@ -12,6 +12,7 @@ from functools import cached_property
 
 import msgspec
 
+from fauna_operator.controllers.cluster.volumes import pending_replacements
 from fauna_operator.model import (
     Action,
     Blocked,
@@ -232,6 +233,20 @@ class View:
         """Return each lost voter with the reason, ordered by member ID."""
         reasons = ((peer, self.loss_reason(peer)) for peer in self.configuration.voters)
         return tuple(sorted(((peer, why) for peer, why in reasons if why), key=lambda p: p[0].id))
+
+    @cached_property
+    def replacements(self) -> dict[int, str]:
+        """Return the reason for each member that the spec requires to be replaced, by ID."""
+        return pending_replacements(self.desired, self.observed)
+
+    @cached_property
+    def successor(self) -> Peer | None:
+        """Return the additional learner that will take over from one of `replacements`, or None."""
+        learners = self.configuration.learners
+        if not self.replacements or len(learners) <= self.desired.spec.read_replicas:
+            return None
+        newest = max(learners, key=lambda peer: peer.id)
+        return None if newest.id in self.replacements else newest
 
     def healthy(self, member_id: int) -> bool:
         """Return whether a member is the leader, or is in contact with it and not far behind."""

@@ -191,6 +191,26 @@ def test_archiver_deployment_follows_spec() -> None:
     assert "" == condition(env, "ArchiveHealthy")
 
 
+def test_archiver_stops_after_the_members_in_hibernation_and_starts_again() -> None:
+    env = with_ca(new_environment())
+    key, resource = ("Deployment", f"{CLUSTER}-archive"), env.objects["FaunaCluster", CLUSTER]
+    resource["spec"]["backup"]["archive"] = {"enabled": True}
+
+    def has_archiver(*, hibernated: bool, stopped: bool) -> bool:
+        cluster = env.objects["FaunaCluster", CLUSTER]
+        cluster["spec"]["hibernated"] = hibernated
+        cluster["status"]["conditions"] = [{"type": "Hibernated", "status": str(stopped)}]
+        for _ in range(2):
+            reconcile(env)
+        return key in env.objects
+
+    assert has_archiver(hibernated=False, stopped=False)
+    assert has_archiver(hibernated=True, stopped=False)
+    assert not has_archiver(hibernated=True, stopped=True)
+    assert "Unknown" == condition(env, "ArchiveHealthy")
+    assert has_archiver(hibernated=False, stopped=False)
+
+
 def condition(env: BackupEnvironment, kind: str) -> str:
     entries = env.objects["FaunaCluster", CLUSTER]["status"]["conditions"]
     return next((entry["status"] for entry in entries if entry["type"] == kind), "")

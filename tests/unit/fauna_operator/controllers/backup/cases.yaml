@@ -23,6 +23,10 @@
 - name: waits for an unavailable cluster
   cluster: {available: false}
   blocked: ClusterUnavailable
+- name: waits for a hibernated cluster even with allowUnhealthyCluster
+  spec: {allowUnhealthyCluster: true}
+  cluster: {available: false, hibernated: true}
+  blocked: ClusterHibernated
 - name: allowUnhealthyCluster starts without a majority
   spec: {allowUnhealthyCluster: true}
   cluster: {available: false}

@@ -44,6 +44,8 @@ STORES: Json = {
 TEST_VALUES: dict[Field, Any] = {
     ("replicas",): 5,
     ("maxVoters",): 1,
+    ("restartedAt",): "2026-01-01T00:00:00Z",
+    ("replaceMembers",): [2],
     ("image", "digest"): "sha256:" + "ab" * 32,
     ("image", "pullSecrets"): ["registry"],
     ("scheduling", "tolerations"): [{"key": "dedicated", "operator": "Exists"}],
@@ -156,8 +158,9 @@ def test_changing_and_reverting_field_restarts_pods_only_for_new_template(
         kept = {name for name in old_pods if new_pods.get(name) == old_pods[name]}
         stayed = set(old_pods) & set(new_pods)
         assert (stayed if template_hash(old) == template_hash(new) else set()) == kept
-        assert len(new_pods) == new.spec.replicas
-        expected = ("False", "Paused") if new.spec.paused else ("True", "AllMembersReady")
+        assert len(new_pods) == (0 if new.spec.hibernated else new.spec.replicas)
+        suspension = "Paused" if new.spec.paused else "Hibernated" if new.spec.hibernated else ""
+        expected = ("False", suspension) if suspension else ("True", "AllMembersReady")
         assert expected == conditions(env)["Ready"]
 
 

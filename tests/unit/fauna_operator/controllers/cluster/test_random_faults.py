@@ -18,6 +18,7 @@ from fauna_operator.errors import OperatorError
 from fauna_operator.render import names
 from support.k8s.api_faults import Crash
 from support.k8s.fake_cluster import (
+    MISSING_CLASS,
     NAME,
     NAMESPACE,
     ClusterEnvironment,
@@ -149,9 +150,22 @@ class Machine(RuleBasedStateMachine):
         resource["metadata"]["generation"] += 1
         self.env._bump_version(resource)
 
-    def edit_image(self, tag: str) -> None:
+    @rule(hibernated=st.booleans())
+    def hibernate(self, hibernated: bool) -> None:
+        self.set_spec(hibernated=hibernated)
+
+    @rule(member_id=st.integers(1, 7))
+    def replace_member(self, member_id: int) -> None:
+        if member_id in (*self.env.voters, *self.env.learners):
+            self.set_spec(replaceMembers=[member_id])
+
+    @rule(name=st.sampled_from(["fast", "slow", MISSING_CLASS]))
+    def change_storage_class(self, name: str) -> None:
+        self.set_spec(storage={"size": "1Gi", "storageClassName": name})
+
+    def set_spec(self, **fields: object) -> None:
         resource = self.env.objects[names.KIND, NAME]
-        resource["spec"]["image"] = {"tag": tag}
+        resource["spec"] |= fields
         self.env._bump_version(resource)
 
     def intact(self, member_id: int) -> bool:
@@ -166,7 +180,10 @@ class Machine(RuleBasedStateMachine):
         self.env.faults = type(self.env.faults)()
         spec = self.env.objects[names.KIND, NAME]["spec"]
         if spec.get("image") == {"tag": "broken"}:
-            self.edit_image("one")
+            self.set_spec(image={"tag": "one"})
+        if spec["storage"].get("storageClassName") == MISSING_CLASS:
+            self.set_spec(storage={"size": "1Gi"})
+        self.set_spec(hibernated=False)
         self.start()
         self.runner.run(converge(self.env, self.cluster, reconciles_max=400))
         voters_max = min(spec["replicas"], spec.get("maxVoters", 5))
@@ -175,6 +192,7 @@ class Machine(RuleBasedStateMachine):
         assert spec["replicas"] - voters == len(self.env.learners)
         assert ("True", "AllMembersReady") == conditions(self.env)["Ready"]
         assert 1 == self.env.bootstrap_count
+        assert not {*self.env.voters, *self.env.learners} & {*spec.get("replaceMembers", ())}
         self.runner.close()
 
 

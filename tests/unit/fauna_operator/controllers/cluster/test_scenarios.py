@@ -446,7 +446,7 @@ def test_broken_template_is_tried_on_one_member_and_rolled_back() -> None:
     assert ("True", "QuorumHealthy") == conditions(env)["Available"]
     operation = env.objects[names.KIND, NAME]["status"]["operation"]
     assert ("Rollout", "Stuck") == (operation["type"], operation["step"])
-    assert f"{NAME}-template" in operation["blockedBy"]
+    assert f"kubectl fauna restart {NAME}" in operation["blockedBy"]
 
 
 @pytest.mark.parametrize("next_tag", ["latest", "next"])
@@ -463,14 +463,14 @@ def test_stuck_rollout_resumes_when_spec_is_fixed_or_reverted(next_tag: str) -> 
     assert ("True", "AllMembersReady") == conditions(env)["Ready"]
 
 
-def test_failed_template_is_retried_when_failed_key_is_removed() -> None:
+def test_failed_template_is_retried_by_a_restart() -> None:
     env = new_environment(updateStrategy={"minReadySeconds": 0, "memberReadyTimeout": "0s"})
     run(env)
     edit_spec(env, image={"tag": "broken"})
     run(env)
     env.bad_tag = ""
 
-    del env.objects["ConfigMap", f"{NAME}-template"]["data"]["failed"]
+    edit_spec(env, restartedAt="2026-01-01T00:00:00Z")
     run(env)
 
     assert ["broken"] * 3 == images(env)

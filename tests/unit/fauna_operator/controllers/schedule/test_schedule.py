@@ -252,6 +252,19 @@ def test_hourly_backups_are_created_and_pruned() -> None:
     assert ("shop", "nightly") == (labels["team"], labels[names.SCHEDULE])
 
 
+def test_schedule_is_suspended_while_its_cluster_is_hibernated() -> None:
+    scenario = Scenario(with_schedule(new_environment()))
+    spec = scenario.env.objects["FaunaCluster", CLUSTER]["spec"]
+
+    spec["hibernated"] = True
+    asyncio.run(scenario.advance(2.5 * HOUR))
+    assert "Suspended" == scenario.status()["conditions"][0]["reason"]
+    spec["hibernated"] = False
+    asyncio.run(scenario.advance(HOUR))
+
+    assert (backup_names(3), 0) == (scenario.created(), scenario.status()["missedRuns"])
+
+
 def test_immediate_creates_exactly_one_initial_backup() -> None:
     """An operator restart does not create a second one."""
     scenario = Scenario(with_schedule(new_environment(), immediate=True))

@@ -1,0 +1,141 @@
+"""Rules that replace members because of `spec.replaceMembers` or a change of the storage class.
+
+    add a learner → it catches up → promote it → transfer leadership → drain → remove the old member
+
+These are the steps of scaling up and down by one member, so they also work for a cluster of one.
+No request is recorded anywhere. Member IDs are never reused, so an entry of `spec.replaceMembers`
+has no effect once its member has left the configuration.
+
+Invariant: a member leaves only after its successor holds the data, unless
+`spec.updateStrategy.allowRemoveFirst` is set. A volume that cannot be provisioned therefore costs
+no member.
+"""
+
+from fauna_operator.controllers.cluster.plan import membership
+from fauna_operator.controllers.cluster.plan.scheduling import is_new
+from fauna_operator.controllers.cluster.plan.view import NOTHING, Outcome, View
+from fauna_operator.controllers.cluster.volumes import has_wrong_class, in_use
+from fauna_operator.model import Delete, Peer
+
+# Long enough for the provisioner to report a failure, which then replaces the scheduler's reason.
+NO_NODE_S_MIN = 30.0
+WRONG_CLASS = "spec.storage.storageClassName changed before it had a volume"
+
+
+def recreate_unbound_pvcs(view: View) -> Outcome:
+    """Before bootstrap, delete the PVCs that have the wrong class and have never had a volume."""
+    if view.identity.bootstrapped:
+        return NOTHING
+    actions = []
+    for pvc in in_use(view.desired, view.observed):
+        if pvc.phase != "Pending" or pvc.deleting or not has_wrong_class(view.desired, pvc):
+            continue
+        if pod := view.observed.pod(pvc.member_id):
+            actions.append(Delete("Pod", pod.name, pod.uid, pod.resource_version, WRONG_CLASS))
+        kind = "PersistentVolumeClaim"
+        actions.append(Delete(kind, pvc.name, pvc.uid, pvc.resource_version, WRONG_CLASS))
+    return Outcome(tuple(actions))
+
+
+def remove_unwanted_learner(view: View) -> Outcome:
+    """Remove a learner that is to be replaced before it has received any data."""
+    for learner in view.configuration.learners:
+        if learner.id in view.replacements and is_new(view, learner.id):
+            return Outcome((membership.change(view, "remove", learner.id),))
+    return NOTHING
+
+
+def free_node(view: View) -> Outcome:
+    """With `allowRemoveFirst`, remove the outgoing member if its successor has no node."""
+    spec, configuration = view.desired.spec, view.configuration
+    if not spec.update_strategy.allow_remove_first or len(configuration.voters) != spec.voters:
+        return NOTHING
+    learners = sorted(configuration.learners, key=lambda peer: peer.id)
+    if len(learners) <= spec.read_replicas or not _lacks_only_a_node(view, learners[-1]):
+        return NOTHING
+    victim = view.lost_voters[0][0].id if view.lost_voters else _outgoing(view)
+    if not victim:
+        return NOTHING
+    if not _is_voter(view, victim):
+        return membership.drain_and_remove(view, victim)
+    others = [peer.id for peer in configuration.voters if peer.id != victim]
+    if not others or not all(view.healthy(member_id) for member_id in others):
+        return NOTHING
+    return membership.remove_voter(view, victim)
+
+
+def _lacks_only_a_node(view: View, learner: Peer) -> bool:
+    pod = view.observed.pod(learner.id)
+    return (
+        pod is not None
+        and pod.problem is not None
+        and pod.problem.reason == "Unschedulable"
+        and view.observed.unready_s.get(pod.uid, 0.0) > NO_NODE_S_MIN
+        and not any(each.deleting for each in view.observed.inventory.pods)  # about to free a node
+    )
+
+
+def replace_members(view: View) -> Outcome:
+    """Take one step in the replacement of one member. Scaling goes first."""
+    outgoing = _outgoing(view)
+    surplus = len(view.configuration.voters) - view.desired.spec.voters
+    if not outgoing or surplus not in (0, 1):
+        return NOTHING
+    if surplus:  # the successor has been promoted
+        lost = [peer.id for peer, _ in view.lost_voters]
+        if not _is_voter(view, outgoing) or (lost and outgoing not in lost):
+            return NOTHING  # `scale_voters` selects the voter to remove
+        return membership.remove_voter(view, outgoing)
+    return _take_over(view, view.successor, outgoing) if view.successor else _add_successor(view)
+
+
+def _outgoing(view: View) -> int:
+    """Return the ID of the member to replace next, or 0 if there is none.
+
+    Listed members go first, and among equals the unhealthy ones, the voters, and the leader last.
+    """
+    leader, listed = view.observed.leader, view.desired.spec.replace_members
+    assert leader is not None, "require_leader runs first"
+    has_surplus_voter = len(view.configuration.voters) > view.desired.spec.voters
+    return min(
+        view.replacements,
+        key=lambda member_id: (
+            has_surplus_voter and not _is_voter(view, member_id),
+            member_id not in listed,
+            view.healthy(member_id),
+            member_id == leader.member_id,
+            not _is_voter(view, member_id),
+            member_id,
+        ),
+        default=0,
+    )
+
+
+def _is_voter(view: View, member_id: int) -> bool:
+    return any(peer.id == member_id for peer in view.configuration.voters)
+
+
+def _add_successor(view: View) -> Outcome:
+    """Add a learner, once a listed member no longer leads and earlier learners have joined."""
+    leader, listed = view.observed.leader, view.desired.spec.replace_members
+    assert leader is not None, "require_leader runs first"
+    if leader.member_id in listed:  # it may have diverged, and a new member copies the leader
+        for peer in view.configuration.voters:
+            if peer.id not in listed and view.healthy(peer.id):
+                return membership.transfer_leadership(view, peer.id, "it is to be replaced")
+    for learner in view.configuration.learners:
+        if is_new(view, learner.id):
+            message = f"the next replacement waits until member {learner.id} has joined"
+            return Outcome.note("CatchingUp", message)
+    return membership.add_member(view)
+
+
+def _take_over(view: View, successor: Peer, outgoing: int) -> Outcome:
+    """Once the successor can serve clients, promote it or remove the read replica it replaces."""
+    progress, pod = view.observed.progress(successor.id), view.observed.pod(successor.id)
+    if progress is not None and progress.caught_up and progress.nonce:
+        if pod is None or not pod.ready:
+            return Outcome.stop("CatchingUp", f"member {successor.id} is not Ready yet")
+        if not _is_voter(view, outgoing):
+            return membership.drain_and_remove(view, outgoing)
+    return membership.promote_when_ready(view, successor)

@@ -1,0 +1,234 @@
+"""The commands that hibernate and restart a cluster, replace its members and delete its volumes.
+
+Except for `destroy` and `keep-volume`, each command only sets a field of the spec and then follows
+the status. Interrupting it does not cancel the operation.
+"""
+
+import json
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+import click
+
+from fauna_plugin import output
+from fauna_plugin.kubectl import Kubectl, NotFound, Object, Refused
+from fauna_plugin.waiting import wait_with_progress
+
+CLUSTER = "faunaclusters.fauna.dev"
+QUARANTINED = "fauna.dev/quarantined"
+
+_no_wait = click.option("--no-wait", is_flag=True, help="Change the spec and exit without waiting.")
+
+
+@click.command()
+@click.argument("name")
+@_no_wait
+@click.pass_obj
+def hibernate(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
+    """Stop all members of cluster NAME and keep their volumes. Sets spec.hibernated."""
+    _unpaused(kubectl, name)
+    _set_spec(kubectl, name, {"hibernated": True})
+    _follow(kubectl, name, output.is_hibernated, no_wait=no_wait)
+
+
+@click.command()
+@click.argument("name")
+@_no_wait
+@click.pass_obj
+def resume(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
+    """Start the members of the hibernated cluster NAME on their volumes."""
+    _unpaused(kubectl, name)
+    _set_spec(kubectl, name, {"hibernated": False})
+    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+
+@click.command()
+@click.argument("name")
+@_no_wait
+@click.pass_obj
+def restart(kubectl: Kubectl, name: str, *, no_wait: bool) -> None:
+    """Restart the members of cluster NAME one at a time. Sets spec.restartedAt.
+
+    This also retries a rolling update that was rolled back. A cluster with one member is
+    unavailable while it restarts.
+    """
+    require_awake(_unpaused(kubectl, name))
+    _set_spec(kubectl, name, {"restartedAt": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())})
+    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+
+@click.command()
+@click.argument("name")
+@click.argument("member")
+@_no_wait
+@click.pass_obj
+def replace(kubectl: Kubectl, name: str, member: str, *, no_wait: bool) -> None:
+    """Replace MEMBER of cluster NAME with a new member on a new volume.
+
+    MEMBER is a name such as orders-2, or its ID. The ID is added to spec.replaceMembers. The new
+    member joins first, so it needs a node. The old volume is quarantined.
+    """
+    cluster, member_id = _unpaused(kubectl, name), _member_id(name, member)
+    require_awake(cluster)
+    listed = cluster["spec"].get("replaceMembers")
+    if member_id not in (listed or ()):
+        members = [each["name"] for each in (cluster.get("status") or {}).get("members", ())]
+        if f"{name}-{member_id}" not in members:
+            known = ", ".join(members) or "none"
+            raise Refused(f"{member} is not a member of {name} (members: {known})")
+        path, value = ("/-", member_id) if listed is not None else ("", [member_id])
+        patch = [{"op": "add", "path": f"/spec/replaceMembers{path}", "value": value}]
+        kubectl.text("patch", CLUSTER, name, "--type=json", "-p", json.dumps(patch))
+    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+
+@click.command("set-storage-class")
+@click.argument("name")
+@click.argument("storage_class", metavar="CLASS")
+@_no_wait
+@click.pass_obj
+def set_storage_class(kubectl: Kubectl, name: str, storage_class: str, *, no_wait: bool) -> None:
+    """Move cluster NAME to the StorageClass CLASS by replacing its members one at a time.
+
+    Sets spec.storage.storageClassName. The old volumes are quarantined.
+    """
+    require_awake(_unpaused(kubectl, name))
+    try:
+        kubectl.get("storageclass", storage_class)
+    except NotFound:
+        message = f"StorageClass {storage_class} does not exist; see kubectl get storageclass"
+        raise Refused(message) from None
+    except Refused as refused:  # the user may not be allowed to read StorageClasses
+        click.echo(f"cannot check that the StorageClass exists: {refused}", err=True)
+    _set_spec(kubectl, name, {"storage": {"storageClassName": storage_class}})
+    _follow(kubectl, name, output.is_ready, no_wait=no_wait)
+
+
+@click.command()
+@click.argument("name")
+@click.argument("state", type=click.Choice(["on", "off"]))
+@click.pass_obj
+def maintenance(kubectl: Kubectl, name: str, state: str) -> None:
+    """Let node drains evict any member of cluster NAME (on), or protect its quorum again (off).
+
+    Sets spec.enablePDB to false for on, and to true for off. While it is on, a drain can make the
+    cluster unavailable.
+    """
+    _unpaused(kubectl, name)
+    _set_spec(kubectl, name, {"enablePDB": state == "off"})
+    effect = "can make it unavailable" if state == "on" else "cannot take away its quorum"
+    click.echo(f"{name}: maintenance is {state}, so a node drain {effect}")
+
+
+@click.command()
+@click.argument("name")
+@click.argument("member", default="")
+@click.option("--accept-data-loss", is_flag=True, help="Delete the volumes. This cannot be undone.")
+@click.pass_obj
+def destroy(kubectl: Kubectl, name: str, member: str, *, accept_data_loss: bool) -> None:
+    """Delete the volume and the pod of MEMBER, or all volumes of the deleted cluster NAME.
+
+    This lifts the deletion protection of the PVCs. A current member is deleted only if a majority
+    of the voters is Ready without it. Without --accept-data-loss, the command lists the PVCs and
+    changes nothing.
+    """
+    members = selector = f"fauna.dev/cluster={name},fauna.dev/component=member"
+    if member:
+        selector += f",fauna.dev/member-id={_member_id(name, member)}"
+    pvcs = kubectl.find("pvc", selector)
+    if not pvcs:
+        raise Refused(f"found no PVC of {member or name}; see kubectl get pvc -l {members}")
+    with suppress(NotFound):
+        cluster = kubectl.get(CLUSTER, name)
+        if not member:
+            raise Refused(f"FaunaCluster {name} still exists; delete it first, or name a member")
+        if pvcs[0]["metadata"]["labels"].get(QUARANTINED) != "true":
+            victim = f"{name}-{_member_id(name, member)}"
+            _require_quorum_without(cluster, kubectl.find("pods", members), victim)
+    names = [pvc["metadata"]["name"] for pvc in pvcs]
+    if not accept_data_loss:
+        click.echo(f"Nothing was changed. Add --accept-data-loss to delete {', '.join(names)}.")
+        return
+    kubectl.text("label", "pvc", *names, f"{QUARANTINED}=true", "--overwrite")
+    kubectl.text("delete", "pvc", *names, "--wait=false")
+    kubectl.text("delete", "pods", "-l", selector, "--wait=false")
+    click.echo(f"deleted {', '.join(names)}")
+
+
+@click.command("keep-volume")
+@click.argument("pvc")
+@click.pass_obj
+def keep_volume(kubectl: Kubectl, pvc: str) -> None:
+    """Keep the quarantined PVC until you delete it, instead of letting its quarantine expire."""
+    if kubectl.get("pvc", pvc)["metadata"].get("labels", {}).get(QUARANTINED) != "true":
+        raise Refused(f"{pvc} is not quarantined; kubectl fauna status lists the PVCs that are")
+    kubectl.text("annotate", "pvc", pvc, "fauna.dev/delete-after-")
+    click.echo(f"{pvc} is kept until you delete it")
+
+
+COMMANDS = (
+    hibernate,
+    resume,
+    restart,
+    replace,
+    set_storage_class,
+    maintenance,
+    destroy,
+    keep_volume,
+)
+
+
+def require_awake(cluster: Object) -> None:
+    """Raise `Refused` if the cluster's spec says that it is hibernated."""
+    if cluster["spec"].get("hibernated"):
+        name = cluster["metadata"]["name"]
+        raise Refused(f"{name} is hibernated; first run kubectl fauna resume {name}")
+
+
+def _unpaused(kubectl: Kubectl, name: str) -> Object:
+    """Return the cluster. Raises `Refused` if the operator would ignore a change to it."""
+    cluster = kubectl.get(CLUSTER, name)
+    if cluster["spec"].get("paused"):
+        raise Refused(f"the operator makes no changes to {name}; first set spec.paused to false")
+    return cluster
+
+
+def _member_id(name: str, member: str) -> int:
+    text = member.removeprefix(f"{name}-")
+    if not text.isdecimal():
+        raise Refused(f"{member} is not a member of {name}; use a name such as {name}-1, or an ID")
+    return int(text)
+
+
+def _require_quorum_without(cluster: Object, pods: list[Object], member: str) -> None:
+    status, name = cluster.get("status") or {}, cluster["metadata"]["name"]
+    voters = {m["name"] for m in status.get("members", ()) if m.get("role") in ("Leader", "Voter")}
+    ready = {pod["metadata"]["name"] for pod in pods if output.is_serving(pod)}
+    remaining = len(voters & ready - {member})
+    if 2 * remaining <= len(voters):
+        raise Refused(
+            f"cannot destroy {member}: only {remaining} other voters are Ready, which is not a "
+            f"majority, so data could be lost. Use kubectl fauna replace {name} {member}, which "
+            "copies the data first"
+        )
+
+
+def _set_spec(kubectl: Kubectl, name: str, fields: Object) -> None:
+    kubectl.text("patch", CLUSTER, name, "--type=merge", "-p", json.dumps({"spec": fields}))
+
+
+def _follow(
+    kubectl: Kubectl, name: str, is_done: Callable[[Object], bool], *, no_wait: bool
+) -> None:
+    """Wait until `is_done`. Raises `Refused` if the operator has stopped working towards that."""
+    if no_wait:
+        click.echo(f"{name}: requested; follow it with kubectl fauna status {name} --wait")
+        return
+    cluster = wait_with_progress(
+        lambda: kubectl.get(CLUSTER, name), lambda each: is_done(each) or output.has_stopped(each)
+    )
+    summary = f"{name}: {output.progress(cluster)}"
+    if not is_done(cluster):
+        raise Refused(summary)
+    click.echo(summary)

@@ -1,0 +1,42 @@
+"""The polling loop with which commands follow an operation and print its progress."""
+
+import time
+from collections.abc import Callable
+
+import click
+
+from fauna_plugin import output
+from fauna_plugin.kubectl import NotFound, Object, Refused
+
+POLL_S = 1.0
+API_OUTAGE_S_MAX = 60.0
+PROGRESS_INTERVAL_S = 10.0  # an unchanged progress line is repeated this often
+
+
+def wait_with_progress(fetch: Callable[[], Object], is_done: Callable[[Object], bool]) -> Object:
+    """Poll a resource until `is_done`, printing its progress, and return its final version.
+
+    API errors are tolerated for `API_OUTAGE_S_MAX`, because the operation continues meanwhile.
+    """
+    started_s = last_success_s = time.monotonic()
+    printed, printed_at_s = "", started_s
+    while True:
+        try:
+            resource = fetch()
+        except NotFound:
+            raise
+        except Refused as refused:
+            if time.monotonic() - last_success_s > API_OUTAGE_S_MAX:
+                hint = "Stopped waiting. The operation continues; check its status later."
+                raise Refused(f"{refused}\n{hint}") from None
+            line = str(refused)
+        else:
+            last_success_s = time.monotonic()
+            if is_done(resource):
+                return resource
+            line = output.progress(resource)
+        now = time.monotonic()
+        if line != printed or now - printed_at_s >= PROGRESS_INTERVAL_S:
+            click.echo(f"[{now - started_s:5.0f} s] {line}", err=True)
+            printed, printed_at_s = line, now
+        time.sleep(POLL_S)
